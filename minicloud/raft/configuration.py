@@ -85,8 +85,8 @@ class Configuration:
 
         With ``match_index`` as the value, this is the paper's commit rule (figure 2: "a majority of matchIndex[i] ≥ N").
         """
-        values = sorted((value_of(voter) for voter in self.voters), reverse=True)
-        return values[self.quorum - 1] if values else 0
+        values = sorted(map(value_of, self.voters))
+        return values[-self.quorum] if values else 0
 
     def with_member(self, member: Member) -> Configuration:
         """Return this configuration with that member added. It replaces a member with the same id."""

@@ -52,6 +52,8 @@ class RaftLog:
             # The snapshot covers some of these entries. The oldest one becomes the base.
             self.base_index, self.base_term = entries[0].index, entries[0].term
             entries = entries[1:]
+        self.last_index = self.base_index
+        """Index of the newest entry."""
         self.append(entries)
         self.stable_index = self.last_index
 
@@ -59,11 +61,6 @@ class RaftLog:
     def first_index(self) -> int:
         """Index of the oldest entry in memory; in an empty log, of the next entry."""
         return self.base_index + 1
-
-    @property
-    def last_index(self) -> int:
-        """Index of the newest entry."""
-        return self.base_index + len(self._entries) - self._unfreed
 
     @property
     def last_term(self) -> int:
@@ -137,6 +134,7 @@ class RaftLog:
         assert last.term >= first.term >= self.last_term, (first.term, last.term, self.last_term)
         before = total = self._bytes_through(self.last_index)
         self._entries += entries
+        self.last_index = last.index
         for entry in entries:
             total += entry_bytes(entry)
             self._ends.append(total)
@@ -164,6 +162,7 @@ class RaftLog:
         del self._entries[self._position(index) :]
         del self._ends[self._position(index) :]
         self._forget_encoded()
+        self.last_index = min(self.last_index, index - 1)
         self.stable_index = min(self.stable_index, index - 1)
         while self._configurations[-1][0] >= index:
             self._configurations.pop()
@@ -194,7 +193,7 @@ class RaftLog:
         self._unfreed = len(self._entries)
         self._forget_encoded()
         self.base_index, self.base_term = snapshot.index, snapshot.term
-        self.stable_index = snapshot.index
+        self.last_index = self.stable_index = snapshot.index
         self._configurations = [(snapshot.configuration_index, snapshot.configuration)]
 
     def unstable(self, max_bytes: int) -> list[Batch]:
@@ -226,6 +225,7 @@ class RaftLog:
 
         If all known ones are later, returns the oldest of them.
         """
-        return next(
-            item for item in reversed(self._configurations) if item[0] <= index or item is self._configurations[0]
-        )
+        for item in reversed(self._configurations):
+            if item[0] <= index:
+                return item
+        return self._configurations[0]
