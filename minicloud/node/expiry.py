@@ -90,18 +90,19 @@ class Expiry:
             return
         now = self._now()
         self._notice_leadership(now)
-        changed = store.ttl_changes[-MAX_KEYS_PER_TICK:]
-        del store.ttl_changes[-MAX_KEYS_PER_TICK:]
-        for key in changed:
-            self._review(store, key, now)
+        if store.ttl_changes:
+            changed = store.ttl_changes[-MAX_KEYS_PER_TICK:]
+            del store.ttl_changes[-MAX_KEYS_PER_TICK:]
+            for key in changed:
+                self._review(store, key, now)
         if now < self._not_before_s:
             return
-        keys = [(key, self._review(store, key, now)) for key in self._due(now)]
-        expired = tuple((key, ttl_revision) for key, ttl_revision in keys if ttl_revision)
+        expired = [(key, ttl_revision) for key in self._due(now) if (ttl_revision := self._review(store, key, now))]
         outcomes_through = self._outcomes_through(store, now) if self._term else 0
         if expired or outcomes_through:
             self._not_before_s = math.inf
-            self._propose(Expire(expired, outcomes_through), PROPOSAL_TIMEOUT_S).addCallbacks(self._done, self._failed)
+            command = Expire(tuple(expired), outcomes_through)
+            self._propose(command, PROPOSAL_TIMEOUT_S).addCallbacks(self._done, self._failed)
 
     def _done(self, _outcome: Outcome) -> None:
         self._not_before_s = 0.0
@@ -143,6 +144,8 @@ class Expiry:
 
     def _due(self, now: float) -> list[str]:
         """Return the keys to look at now."""
+        if not self._queue.count:
+            return []
         end = _place(now, "")
         places = takewhile(lambda item: item[0] < end, self._queue.items(_ALL))
         return [key for _place, key in islice(places, MAX_KEYS_PER_TICK)]

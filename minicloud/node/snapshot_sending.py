@@ -89,6 +89,8 @@ class SnapshotSender:
 
     def tick(self) -> bool:
         """Repeat a chunk, or give up a transfer, if the follower does not respond; return whether there is anything to send."""
+        if not self._transfers:
+            return False
         now = self._now()
         for peer, transfer in list(self._transfers.items()):
             if self._is_over(peer):
