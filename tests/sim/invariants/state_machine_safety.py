@@ -6,11 +6,20 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
 
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.store import Store
 from minicloud.raft.entries import Entry
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
     from tests.sim.process import Process
+
+
+def state_of(store: Store) -> object:
+    """Return everything that ``Store.digest`` covers. Comparing it is much faster than hashing it."""
+    staged = store.staged
+    restore = None if staged is None else (staged.restore_id, staged.records.count, [*staged.records.items(KeyRange())])
+    return store.applied_index, restore, [*store.items(KeyRange())], [*store.outcomes]
 
 
 class StateMachineSafety:
@@ -19,7 +28,8 @@ class StateMachineSafety:
     def __init__(self) -> None:
         self.applied: dict[int, Entry] = {}
         """By index."""
-        self._digests: dict[int, str] = {}
+        self.states: dict[int, object] = {}
+        """By index, see ``state_of``."""
 
     def after(self, process: Process) -> None:
         store, log = process.node.store, process.raft.log
@@ -34,6 +44,6 @@ class StateMachineSafety:
             known = self.applied.setdefault(entry.index, entry)
             if known is not entry and astuple(known) != astuple(entry):
                 raise Violation("state machine safety", f"{process.name} applies a different entry {entry.index}")
-        digest = store.digest()
-        if self._digests.setdefault(store.applied_index, digest) != digest:
+        state = state_of(store)
+        if self.states.setdefault(store.applied_index, state) != state:
             raise Violation("state machine safety", f"{process.name} has a different state at {store.applied_index}")

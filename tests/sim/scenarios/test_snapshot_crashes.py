@@ -15,6 +15,7 @@ from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage
 from minicloud.storage.whole_files import TEMPORARY_SUFFIX
 from tests.harness.memory_files import MemoryFiles
+from tests.sim.invariants.state_machine_safety import state_of
 from tests.sim.process import Process
 from tests.sim.stage import (
     SMALL,
@@ -88,7 +89,7 @@ def check_left(world: World, node_id: str, point: CrashPoint, promised: int) -> 
         if found.snapshot != point.snapshot:
             assert covered > (point.snapshot.index if point.snapshot is not None else 0)
             assert world.invariants.commit_safety.terms[covered] == found.snapshot.term
-            assert load_newest(storage).digest() == world.invariants.state_machine_safety._digests[covered]
+            assert state_of(load_newest(storage)) == world.invariants.state_machine_safety.states[covered]
         indexes = [entry.index for entry in found.entries]
         first = indexes[0] if indexes else covered + 1
         assert first <= covered + 1, "no gap between snapshot and log"
