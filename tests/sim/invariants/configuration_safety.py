@@ -41,11 +41,13 @@ class ConfigurationSafety:
         index, configuration = raft.committed_configuration
         if index > raft.commit_index:
             return
-        if index and not _are_equal(self._committed.setdefault(index, configuration), configuration):
-            raise Violation(
-                "configuration safety", f"{process.name}: another node has committed another configuration at {index}"
-            )
-        newest = max((known for known in self._committed if known <= raft.commit_index), default=0)
+        # Neither a configuration nor the committed one at an index ever changes, so they are compared once.
+        if index and process.seen.get("committed configuration") != (index, configuration):
+            process.seen["committed configuration"] = (index, configuration)
+            if self._committed.setdefault(index, configuration) != configuration:
+                detail = f"{process.name}: another node has committed another configuration at {index}"
+                raise Violation("configuration safety", detail)
+        newest = max([known for known in self._committed if known <= raft.commit_index], default=0)
         if newest != index:
             raise Violation(
                 "configuration safety", f"{process.name} uses the configuration at {index}, but {newest} is committed"

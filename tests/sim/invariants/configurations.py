@@ -23,9 +23,11 @@ class Configurations:
         if process.seen.get("configurations") == key:
             return
         process.seen["configurations"] = key
-        for (_, old), (index, new) in itertools.pairwise(known):
-            if old.members and len(frozenset(old.voters) ^ frozenset(new.voters)) > 1:
-                raise Violation("one vote at a time", f"{process.name}: {old.voters} to {new.voters} at {index}")
+        if process.seen.get("votes") != known:
+            process.seen["votes"] = known.copy()
+            for (_, old), (index, new) in itertools.pairwise(known):
+                if old.members and len(frozenset(old.voters) ^ frozenset(new.voters)) > 1:
+                    raise Violation("one vote at a time", f"{process.name}: {old.voters} to {new.voters} at {index}")
         if raft.role is Role.LEADER:
             pending = [index for index, _ in known if index > raft.commit_index]
             if len(pending) > 1:

@@ -22,19 +22,20 @@ class MatchIndex:
         raft = process.raft
         if raft.role is not Role.LEADER:
             return
+        configuration = raft.configuration
         for node_id, progress in raft.progress.items():
             machine = self._world.machines.get(node_id)
             follower = machine.process if machine is not None else None
             if follower is None or follower.raft.current_term != raft.current_term:
                 continue
-            member = raft.configuration.get(node_id)
+            member = configuration.get(node_id)
             if member is None or member.instance_id not in ("", follower.instance_id):
                 continue
             match_index, log = progress.match_index, follower.raft.log
-            terms = {raft.log.term_at(match_index), log.term_at(match_index)} - {None}
-            if match_index > log.stable_index or len(terms) > 1:
+            ours, theirs = raft.log.term_at(match_index), log.term_at(match_index)
+            if match_index > log.stable_index or (ours != theirs and None not in (ours, theirs)):
                 raise Violation(
                     "match index",
                     f"{process.name} counts entry {match_index} as synced on {follower.name}, "
-                    f"whose log is synced to {log.stable_index} and has term {log.term_at(match_index)} there",
+                    f"whose log is synced to {log.stable_index} and has term {theirs} there",
                 )

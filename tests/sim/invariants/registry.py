@@ -77,7 +77,7 @@ class Invariants:
             log.stable_index,
             log.base_index,
             log.configuration_index,
-            sum(each.match_index for each in raft.progress.values()) if raft.role is Role.LEADER else 0,
+            sum([each.match_index for each in raft.progress.values()]) if raft.role is Role.LEADER else 0,
         )
         if fingerprint != process.fingerprint:
             process.fingerprint = fingerprint
