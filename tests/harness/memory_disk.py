@@ -31,7 +31,8 @@ class Write:
 
     def apply(self, content: bytearray) -> None:
         """Apply the change."""
-        content.extend(bytes(max(0, self.offset - len(content))))
+        if self.offset > len(content):
+            content.extend(bytes(self.offset - len(content)))
         content[self.offset : self.offset + len(self.data)] = self.data
 
     def spares(self, size: int) -> bool:

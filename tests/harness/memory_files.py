@@ -131,8 +131,10 @@ class MemoryFiles:
         file = self._file(path)
         if folder.durable.get(name) is not file:
             return False
+        if not file.unsynced and file.durable == file.content:
+            return True
         if size is None:
-            return not file.unsynced and file.durable == file.content
+            return False
         return file.durable[:size] == file.content[:size] and all(change.spares(size) for change in file.unsynced)
 
     def flip(self, path: str, offset: int, mask: int = 0xFF) -> None:

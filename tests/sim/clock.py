@@ -53,10 +53,11 @@ class WorldClock(Clock):
 class ProcessCall:
     """A scheduled call of a process. Its time is that of the process's own clock."""
 
-    __slots__ = ("_args", "_clock", "_function", "_kw", "_state", "due", "version")
+    __slots__ = ("_args", "_clock", "_function", "_kw", "_state", "due", "name", "version")
 
     def __init__(self, clock: ProcessClock, due: float, function: Callable[..., Any], args: Any, kw: Any) -> None:
         self.due = due
+        self.name: str = getattr(function, "__name__", "")
         self.version = 0
         """Number of times that the call was scheduled. Older entries in the heap of the world's clock are ignored."""
         self._clock = clock
@@ -64,11 +65,6 @@ class ProcessCall:
         self._args = args
         self._kw = kw
         self._state = ""
-
-    @property
-    def name(self) -> str:
-        """Name of the function."""
-        return getattr(self._function, "__name__", "")
 
     def run(self) -> None:
         """Make the call, unless it was cancelled while the process was paused."""
@@ -147,5 +143,6 @@ class ProcessClock:
         self._world.call_at(when, self._fire, call, call.version)
 
     def _fire(self, call: ProcessCall, version: int) -> None:
-        if call.version == version and call.active() and self._pending.pop(call, self) is None:
+        if call.version == version and call in self._pending:
+            del self._pending[call]
             self._process.run(TICK if call.name == "_tick" else "timer", call.run)

@@ -83,7 +83,7 @@ def _of_the_disk(process: Process) -> dict[str, object]:
 def _of_links(process: Process) -> dict[str, object]:
     world = process.world
     peers = sorted(world.machines)
-    connections = {peer: world.network.connections(process, peer) for peer in peers}
+    connections = world.network.connections(process)
     timers = process.clock.getDelayedCalls()
     return {
         "connections": {peer: count for peer, count in connections.items() if count > CONNECTIONS_PER_PEER},

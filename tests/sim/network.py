@@ -7,6 +7,7 @@ delays them.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -166,9 +167,9 @@ class SimNetwork:
 
     # Connections
 
-    def connections(self, process: Process, peer: str) -> int:
-        """Return the number of connections between a process and the machine of a peer."""
-        return sum(end.process is process and end.other.host == peer for end in self._transports)
+    def connections(self, process: Process) -> Counter[str]:
+        """Return the number of connections of a process, by the machine at their other end."""
+        return Counter(end.other.host for end in self._transports if end.process is process)
 
     def delay(self) -> float:
         """Return a random delay for one line, in seconds."""

@@ -297,7 +297,7 @@ class Process:
                 self._cluster_id = self.storage.identity.cluster_id
                 if self.is_foreign:
                     world.check_founding(self)
-            world.look_at(self)
+            world.check(self, world.invariants.after)
 
     def _go_on(self) -> None:
         """Handle the inputs that came during a pause, all in one turn."""

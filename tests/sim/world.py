@@ -375,10 +375,6 @@ class World:
 
     # Checks
 
-    def look_at(self, process: Process) -> None:
-        """Check the invariants after a step of a process."""
-        self.check(process, self.invariants.after)
-
     def check_founding(self, founder: Process) -> None:
         """Check that no member of this cluster was running when a node founded another one (scenario 51).
 
@@ -422,8 +418,7 @@ class World:
 
     def trace_line(self, source: str, target: str, data: bytes) -> None:
         """Add an arriving line to the trace."""
-        self._hash.update(struct.pack("<d", self.clock.rightNow))
-        self._hash.update(data)
+        self._hash.update(struct.pack("<d", self.clock.rightNow) + data)
 
     @property
     def trace_hash(self) -> str:
