@@ -40,39 +40,39 @@ _IGNORING = (Phase.STREAMING, *_ENDED)
 class Connection(Protocol):
     """An HTTP/1.1 connection. A reserved one serves a member, or a single vital request. ``number`` counts up from 1."""
 
-    output: Output
-    phase = _IDLE
-    since = 0.0
-    """When this phase began, or when the client last made progress in it: read waiting output, or sent a piece of a streamed body.
-    RESPONDING keeps the time of the phase before it."""
-    served = 0
-    """Responses sent."""
-    _keeps_alive = True
-    _is_lost = False
-    _is_reading_paused = False
-    """Whether reading is paused, because the client has sent too much while its request is in progress."""
-    _is_body_paused = False
-    """Whether the application has paused a streamed body."""
-    _is_serving = False
-    """Whether ``serve`` is running."""
-    _has_built = False
-    """Whether a costly response was built for this client in this turn."""
-    _early_response: Response | None = None
-    """The response to a request that was rejected or redirected before its body was complete."""
-    _pending: Deferred[Any] | None = None
-    """The application's response, until it arrives."""
-    stream: Stream | None = None
-    """The streamed response."""
-    is_refused = False
-    """Whether there was no room for this connection."""
-    _is_shed = False
-    _drained_bytes = 0
-    """How much was received and discarded."""
-
     def __init__(self, server: SharedState, network: str, is_reserved: bool, number: int) -> None:
+        # No attribute has its default in the class: Python 3.11 would read it more slowly.
         self._server, self.network, self.is_reserved, self.number = server, network, is_reserved, number
+        self.output: Output
+        self.phase = _IDLE
+        self.since = 0.0
+        """When this phase began, or when the client last made progress in it: read waiting output, or sent a piece of a streamed body.
+        RESPONDING keeps the time of the phase before it."""
+        self.served = 0
+        """Responses sent."""
+        self.stream: Stream | None = None
+        """The streamed response."""
+        self.is_refused = False
+        """Whether there was no room for this connection."""
         self._reader = Reader()
         self._request: Request | None = None
+        self._keeps_alive = True
+        self._is_lost = False
+        self._is_shed = False
+        self._is_reading_paused = False
+        """Whether reading is paused, because the client has sent too much while its request is in progress."""
+        self._is_body_paused = False
+        """Whether the application has paused a streamed body."""
+        self._is_serving = False
+        """Whether ``serve`` is running."""
+        self._has_built = False
+        """Whether a costly response was built for this client in this turn."""
+        self._early_response: Response | None = None
+        """The response to a request that was rejected or redirected before its body was complete."""
+        self._pending: Deferred[Any] | None = None
+        """The application's response, until it arrives."""
+        self._drained_bytes = 0
+        """How much was received and discarded."""
 
     def connectionMade(self) -> None:
         """Wait for a handshake or a request."""
@@ -155,27 +155,32 @@ class Connection(Protocol):
 
     def _begin_request(self) -> None:
         """Begin a request whose head has arrived: reject it, respond to it, or wait for its body."""
-        reader, application = self._reader, self._server.application
-        headers = reader.headers
-        request = application.request_type(reader.method, reader.target, headers, reader.is_http_1_0)
-        request.request_id = self._server.request_id(headers)
-        request.started_at = self._server.now()
-        self._request = request
+        reader, server = self._reader, self._server
+        application, headers = server.application, reader.headers
+        request = self._request = application.request_type(reader.method, reader.target, headers, reader.is_http_1_0)
+        request.request_id = server.request_id(headers)
+        request.started_at = server.now()
         self._keeps_alive = reader.keeps_alive and not self.is_reserved
         try:
             self._early_response = application.begin(request)
             if self.is_reserved:
                 self._check_reserved(request)
             if not reader.is_complete and request.on_body is None:
-                self._server.check_room(request, reader.missing_bytes or 0)
+                self._expect_body(request)
         except Exception:
-            self._early_response = self._server.error_response(Failure(), request)
-        if reader.has_whole_body and self._early_response is None and request.on_body is None:
-            self._receive_piece(request, reader.read_body())
+            self._early_response = server.error_response(Failure(), request)
         if reader.is_complete:
             self._respond(request)
         else:
             self._begin_body(request)
+
+    def _expect_body(self, request: Request) -> None:
+        """Raise Problem if there is no room for the body. Most bodies arrive with their head: read those at once."""
+        size = self._reader.missing_bytes or 0
+        if 0 < size <= self._reader.unread_bytes and self._early_response is None:
+            self._server.keep_body(request, self._reader.read_body())
+        else:
+            self._server.check_room(request, size)
 
     def _check_reserved(self, request: Request) -> None:
         """Raise Problem if the request may not use a reserved connection."""

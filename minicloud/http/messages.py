@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
+from types import MappingProxyType
 from typing import Any, TypeAlias
 
 import msgspec
@@ -11,7 +12,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 
 from minicloud.http.limits import MAX_BODY_BYTES
-from minicloud.http.output import Stream
+from minicloud.http.output import Stream, do_nothing
 
 JSON_TYPE = b"application/json"
 TEXT_TYPE = b"text/plain; charset=utf-8"
@@ -38,11 +39,14 @@ UNMATCHED = "unmatched"
 
 _PROBLEM_TYPE_PREFIX = "urn:minicloud:problem:"
 
+_NO_PROGRESS: Mapping[str, int] = MappingProxyType({})
+
 
 Headers: TypeAlias = Mapping[bytes, bytes]
 """Keys are lower-case names. Several lines with one name are joined by commas (RFC 9110, section 5.3)."""
 
 
+@define(eq=False)
 class Request:
     """One request. Its body is either kept whole or streamed."""
 
@@ -62,9 +66,9 @@ class Request:
     """Set by an application that streams the body. The server then asks for the response as soon as the header has arrived, and passes
     each piece of the body to this function, then ``b""`` at its end. It is not called for a request without a body. If the client leaves
     before the response, its Deferred is cancelled."""
-    pause_body: Callable[[bool], object]
+    pause_body: Callable[[bool], object] = do_nothing
     """Pauses (True) or resumes (False) the stream of the body."""
-    progress: Mapping[str, int] = {}
+    progress: Mapping[str, int] = _NO_PROGRESS
     """Counts of what the application has done so far, such as ``written``. If the server rejects the request before its body is complete,
     the response contains them."""
     request_id: bytes = b""
@@ -73,12 +77,6 @@ class Request:
     body_bytes: int = 0
     """Size of the body in memory."""
     _body: bytes | bytearray = b""
-
-    def __init__(self, method: bytes, target: bytes, headers: Headers, is_http_1_0: bool) -> None:
-        self.method = method
-        self.target = target
-        self.headers = headers
-        self.is_http_1_0 = is_http_1_0
 
     @property
     def only_reads(self) -> bool:

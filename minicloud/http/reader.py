@@ -15,15 +15,15 @@ from minicloud.http.limits import FEED_BYTES, MAX_HEAD_BYTES, MAX_HEADER_LINES
 from minicloud.http.messages import Problem, bad_request
 
 _HEAD_END = b"\r\n\r\n"
+_HEAD_END_BYTES = len(_HEAD_END)
 _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]+) HTTP/1\.([01])\r\n")
 """Three parts, separated by single spaces (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
-_SMALL_HEAD_BYTES = 4 * MAX_HEADER_LINES
-"""A header up to this size cannot have too many lines: each has at least four bytes."""
+_COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
+"""The request lines whose headers are cached. With a cached header, they are far below MAX_HEAD_BYTES."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
 """No leading zeros: some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)
 _BARE_LINE_END = re.compile(rb"(?<!\r)\n|\r(?!\n|\Z)")
-_COMMON_METHODS = frozenset((b"GET", b"HEAD", b"PUT", b"POST", b"DELETE"))
 _MAX_CACHED_HEADERS = 256
 """How many parsed headers are cached: most clients send the same lines with each request. A full cache is cleared."""
 _MAX_CACHED_BYTES = 1024
@@ -39,29 +39,28 @@ _header_cache: dict[bytes, tuple[dict[bytes, bytes], bool, int]] = {}
 class Reader:
     """Splits one client's data into requests. If ``read_head`` or ``read_body`` raises Problem, nothing more can be read."""
 
-    method = b""
-    target = b""
-    is_http_1_0 = False
-    keeps_alive = True
-    """Whether the client may send more requests after this one."""
-    headers: dict[bytes, bytes]
-    """See ``messages.Headers``. Never change them: they may be cached."""
-    missing_bytes: int | None = 0
-    """Bytes of the body that are not read yet; None for a chunked body."""
-    is_complete = True
-    """Whether the whole request has been read."""
-    unread_bytes = 0
-    """Bytes received but not read yet."""
-    _framing_bytes = 0
-    """Bytes of a chunked body received since its last data. Limited, because the parser keeps a trailer in memory until its line ends."""
-    _parser: HttpRequestParser
-    """The parser of the last chunked body. Other requests leave none here: it refers back to this object, so only the garbage collector
-    could free the two."""
-
     def __init__(self) -> None:
+        self.method = b""
+        self.target = b""
+        self.is_http_1_0 = False
+        self.keeps_alive = True
+        """Whether the client may send more requests after this one."""
+        self.headers: dict[bytes, bytes] = {}
+        """See ``messages.Headers``. Never change them: they may be cached."""
+        self.missing_bytes: int | None = 0
+        """Bytes of the body that are not read yet; None for a chunked body."""
+        self.is_complete = True
+        """Whether the whole request has been read."""
+        self.unread_bytes = 0
+        """Bytes received but not read yet."""
         self._data = b""
         self._at = 0
         self._body: list[bytes] = []
+        self._framing_bytes = 0
+        """Bytes of a chunked body received since its last data. Limited, because the parser keeps each line of a trailer in memory."""
+        self._parser: HttpRequestParser
+        """The parser of the last chunked body. Other requests leave none here: it refers back to this object, so only the garbage collector
+        could free the two."""
 
     def add(self, data: bytes) -> None:
         """Add bytes from the client."""
@@ -74,46 +73,52 @@ class Reader:
     def read_head(self) -> bool:
         """Read the request line and the header; return False if they have not fully arrived."""
         data, at = self._data, self._at
-        end = data.find(_HEAD_END, at) + len(_HEAD_END)
-        if end < len(_HEAD_END):
+        end = data.find(_HEAD_END, at) + _HEAD_END_BYTES
+        if end < _HEAD_END_BYTES:
             self._check_unfinished(data[at:])
             return False
         self._at, self.unread_bytes = end, len(data) - end
-        head = data[at:end]
-        if len(head) > _SMALL_HEAD_BYTES:
-            _check_size(head)
+        common = _COMMON_LINE.match(data, at, end)
+        if common is None:
+            return self._read_new_head(data[at:end])
+        lines = data[common.end() : end]
+        cached = _header_cache.get(lines)
+        if cached is not None:
+            self.method, self.target = common.groups()
+            self.headers, self.keeps_alive, self.missing_bytes = cached
+            self.is_http_1_0, self.is_complete = False, not self.missing_bytes
+            return True
+        self._read_new_head(data[at:end])
+        if self.missing_bytes is not None and len(lines) <= _MAX_CACHED_BYTES:
+            if len(_header_cache) >= _MAX_CACHED_HEADERS:
+                _header_cache.clear()
+            _header_cache[lines] = self.headers, self.keeps_alive, self.missing_bytes
+        return True
+
+    def _read_new_head(self, head: bytes) -> bool:
+        """Parse a head that is not in the cache. Return False if it was only empty lines, and no whole head follows."""
+        if head == _HEAD_END:
+            self._skip_empty_lines()
+            return self.read_head()
+        _check_size(head)
         line = _REQUEST_LINE.match(head)
         if line is None:
-            if head == _HEAD_END:
-                self._skip_empty_lines()
-                return self.read_head()
             head = _in_ascii(head)
             line = _REQUEST_LINE.match(head)
         if line is None:
             raise bad_request("A request must begin with METHOD TARGET HTTP/1.1 (RFC 9112, section 3).")
         self.method, self.target, self.is_http_1_0 = line[1], line[2], line[3] == b"0"
-        lines = head[line.end() :]
-        is_common = line[1] in _COMMON_METHODS and line[2].startswith(b"/") and not self.is_http_1_0
-        cached = _header_cache.get(lines) if is_common else None
-        if cached is not None:
-            self.headers, self.keeps_alive, self.missing_bytes = cached
-            self.is_complete = not self.missing_bytes
-            return True
         self._parse(head, line.end(1))
         options = self.headers.get(b"connection")
         self.keeps_alive = not self.is_http_1_0 and (options is None or not _says_close(options))
         self.missing_bytes = 0
         if not self.is_complete or b"content-length" in self.headers:
             self._find_length()
-        if is_common and self.missing_bytes is not None and len(lines) <= _MAX_CACHED_BYTES:
-            if len(_header_cache) >= _MAX_CACHED_HEADERS:
-                _header_cache.clear()
-            _header_cache[lines] = self.headers, self.keeps_alive, self.missing_bytes
         return True
 
     def _skip_empty_lines(self) -> None:
         while self._data.startswith(_HEAD_END, self._at):
-            self._at += len(_HEAD_END)
+            self._at += _HEAD_END_BYTES
         self.unread_bytes = len(self._data) - self._at
 
     def _check_unfinished(self, data: bytes) -> None:
@@ -163,20 +168,17 @@ class Reader:
 
     # The body
 
-    @property
-    def has_whole_body(self) -> bool:
-        """Whether there is a body of known length, and all of it has arrived."""
-        return 0 < (self.missing_bytes or 0) <= self.unread_bytes
-
     def read_body(self) -> bytes:
         """Return the next piece of the body. It is empty if only the framing of a chunk has arrived."""
         data, at = self._data, self._at
         if self.missing_bytes is not None:
-            end = min(len(data), at + self.missing_bytes)
-            self.missing_bytes -= end - at
+            piece = data[at : at + self.missing_bytes]
+            size = len(piece)
+            self._at += size
+            self.unread_bytes -= size
+            self.missing_bytes -= size
             self.is_complete = not self.missing_bytes
-            self._at, self.unread_bytes = end, len(data) - end
-            return data[at:end]
+            return piece
         end = _end_of_chunks(data, at)
         self._at, self.unread_bytes = end, len(data) - end
         self.headers = {}  # trailers are ignored
@@ -223,7 +225,7 @@ def _end_of_chunks(data: bytes, at: int) -> int:
     """
     end = data.find(_HEAD_END, at, at + FEED_BYTES)
     if end >= 0:
-        return end + len(_HEAD_END)
+        return end + _HEAD_END_BYTES
     end = min(len(data), at + FEED_BYTES)
     for part in (b"\r\n\r", b"\r\n", b"\r"):
         if data.endswith(part, at, end):

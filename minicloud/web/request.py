@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from attrs import define
+
 from minicloud.http.messages import Problem, Request
 
 KEY_TEMPLATE = "/kv/{key}"
 KEYS_TEMPLATE = "/kv"
 
 
+@define(eq=False)
 class KvRequest(Request):
     """One request. ``Site.begin`` fills in these fields."""
 

@@ -11,6 +11,8 @@ from minicloud.kv.commands import MAX_KEY_BYTES, key_problem
 MAX_REVISION = 2**63 - 1
 """Log indices fit a signed 64-bit integer everywhere."""
 
+_PLAIN_KEY = re.compile(rb"[ -$&-~]{1,%d}" % MAX_KEY_BYTES)
+"""Printable ASCII without a percent sign, like most keys. Such a key is valid as it is."""
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 
 
@@ -20,13 +22,11 @@ def decode_key(raw: bytes) -> str:
     Keys are not normalised: ``a//b`` and ``a/../b`` are separate keys, and ``%2Fa`` is the key ``/a``. Raises Problem (400
     ``invalid_key``).
     """
+    if _PLAIN_KEY.fullmatch(raw):
+        return raw.decode()
     key = percent_decode(raw)
     if key is None:
         raise _invalid_key("a percent sign in a path must be followed by two hexadecimal digits")
-    if 0 < len(key) <= MAX_KEY_BYTES and key.isascii():
-        text = key.decode("ascii")
-        if text.isprintable():
-            return text
     problem = key_problem(key)
     if problem is not None:
         raise _invalid_key(problem if key else "the key is empty; to list keys, GET /kv")
@@ -39,6 +39,4 @@ def _invalid_key(detail: str) -> Problem:
 
 def percent_decode(raw: bytes) -> bytes | None:
     """Return the decoded bytes, or None if a percent sign is not followed by two hexadecimal digits."""
-    if b"%" not in raw:
-        return raw
     return None if _BROKEN_ESCAPE.search(raw) else unquote_to_bytes(raw)
