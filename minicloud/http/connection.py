@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any, cast
 
@@ -16,9 +17,11 @@ from minicloud.http import limits
 from minicloud.http.limits import DEADLINES_S, Phase
 from minicloud.http.messages import (
     LazyResponse,
+    Pending,
     Problem,
     Request,
     Response,
+    Result,
     StreamedResponse,
     overloaded,
     request_timeout,
@@ -34,6 +37,7 @@ _IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RES
 _ENDED = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
 _IGNORING = (Phase.STREAMING, *_ENDED)
 """Phases in which data from the client is ignored."""
+_OUTCOMES = (Response, Failure)
 
 
 @implementer(IHandshakeListener)
@@ -69,7 +73,7 @@ class Connection(Protocol):
         """Whether a costly response was built for this client in this turn."""
         self._early_response: Response | None = None
         """The response to a request that was rejected or redirected before its body was complete."""
-        self._pending: Deferred[Any] | None = None
+        self._pending: Pending | None = None
         """The application's response, until it arrives."""
         self._drained_bytes = 0
         """How much was received and discarded."""
@@ -160,6 +164,7 @@ class Connection(Protocol):
         request = self._request = application.request_type(reader.method, reader.target, headers, reader.is_http_1_0)
         request.request_id = server.request_id(headers)
         request.started_at = server.now()
+        request.resume = self._run
         self._keeps_alive = reader.keeps_alive and not self.is_reserved
         try:
             self._early_response = application.begin(request)
@@ -202,7 +207,7 @@ class Connection(Protocol):
             self.output.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         if early is None and request.on_body is not None:
             request.pause_body = self._pause_body
-            self._call_application(request)
+            self._run(self._server.application.respond, request)
 
     def _receive_body(self, piece: bytes) -> None:
         request, reader = self._request, self._reader
@@ -241,43 +246,40 @@ class Connection(Protocol):
     def _respond(self, request: Request) -> None:
         self.phase = _RESPONDING
         if self._early_response is None:
-            self._call_application(request)
+            self._run(self._server.application.respond, request)
         else:
             self.send(self._early_response)
 
-    def _call_application(self, request: Request) -> None:
-        """Have the application respond, now or later."""
+    def _run(self, step: Callable[..., Result], *args: Any) -> None:
+        """Call a function of the application. Send the response that it returns, or wait for one."""
+        request, pending = self._request, self._pending
         try:
-            result = self._server.application.respond(request)
+            result = step(*args)
         except Exception:
-            result = self._server.error_response(Failure(), request)
-        if isinstance(result, Deferred):
+            result = Failure()
+        if isinstance(result, _OUTCOMES):
+            self._finish(result)
+        elif isinstance(result, Deferred):
             self._pending = result
-            result.addBoth(self._send_deferred)
-        else:
-            self._send_or_build(result)
+            result.addBoth(self._finish)
+        elif self._request is request and self._pending is pending:  # otherwise, the request was resumed already
+            self._pending = result
 
-    def _send_deferred(self, outcome: Response | Failure) -> None:
-        """Send the application's deferred response, or its error."""
+    def _finish(self, outcome: Response | Failure) -> None:
+        """Send the application's response, or its error."""
         request = self._request
         if request is None:
             return  # It was rejected while its body was being read.
         try:
-            if isinstance(outcome, Response):
-                self._send_or_build(outcome)
-            elif outcome.check(CancelledError):
-                self.send(_no_room().response())
+            if isinstance(outcome, Failure):
+                is_cancelled = outcome.check(CancelledError)
+                self.send(_no_room().response() if is_cancelled else self._server.error_response(outcome, request))
+            elif isinstance(outcome, LazyResponse) and request.method != b"HEAD":
+                self._server.turns.do_costly(partial(self._build, outcome))
             else:
-                self.send(self._server.error_response(outcome, request))
+                self.send(outcome)
         except Exception:
             self._server.log_unsent(Failure(), request)
-
-    def _send_or_build(self, response: Response) -> None:
-        assert self._request is not None
-        if isinstance(response, LazyResponse) and self._request.method != b"HEAD":
-            self._server.turns.do_costly(partial(self._build, response))
-        else:
-            self.send(response)
 
     def _build(self, lazy: LazyResponse) -> None:
         assert self._request is not None

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from types import MappingProxyType
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 import msgspec
 from attrs import define, field
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 from minicloud.http.limits import MAX_BODY_BYTES
 from minicloud.http.output import Stream, do_nothing
@@ -68,6 +69,9 @@ class Request:
     before the response, its Deferred is cancelled."""
     pause_body: Callable[[bool], object] = do_nothing
     """Pauses (True) or resumes (False) the stream of the body."""
+    resume: Callable[..., None] = do_nothing
+    """Continues a request for which the application has returned a ``Pending``. Takes a function that returns a ``Result``, and its
+    arguments. Never raises an exception: the client gets an error response instead."""
     progress: Mapping[str, int] = _NO_PROGRESS
     """Counts of what the application has done so far, such as ``written``. If the server rejects the request before its body is complete,
     the response contains them."""
@@ -166,7 +170,21 @@ class LazyResponse(Response):
         return super().body_lines(request)
 
 
-Result: TypeAlias = "Response | Deferred[Response]"
+class Pending(Protocol):
+    """Stands for a response that comes later, through ``Request.resume``. A Deferred would make a short request a tenth slower."""
+
+    def cancel(self) -> None:
+        """Stop waiting if that is possible, and resume the request with CancelledError."""
+
+
+class Uncancellable:
+    """A ``Pending`` for work that goes on when its client leaves."""
+
+    def cancel(self) -> None:
+        """Do nothing."""
+
+
+Result: TypeAlias = "Response | Failure | Deferred[Response] | Pending"
 """An application returns this for a request."""
 
 

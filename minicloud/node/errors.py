@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from attrs import define
+from twisted.internet.defer import Deferred
 
 from minicloud.raft.configuration import Member
 
@@ -118,3 +121,11 @@ class Suspended(NodeError):
     rejects requests that may have waited meanwhile."""
 
     detail: str
+
+
+def fire(deferred: Deferred[Any], result: object) -> None:
+    """Fire a Deferred with a result, or fail it if the result is an error."""
+    if isinstance(result, Exception):
+        deferred.errback(result)
+    else:
+        deferred.callback(result)

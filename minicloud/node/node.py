@@ -16,11 +16,13 @@ from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.outcomes import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
 from minicloud.kv.store import Store
 from minicloud.node.driver import Driver
-from minicloud.node.errors import NodeError, OutcomesFull, Suspended
+from minicloud.node.errors import NodeError, OutcomesFull, Suspended, fire
 from minicloud.node.expiry import Expiry
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.membership import Membership
 from minicloud.node.observations import members_of, status_of
+from minicloud.node.proposals import OnOutcome
+from minicloud.node.reads import OnReadable, Read
 from minicloud.node.restoring import UnfinishedRestore
 from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus
@@ -243,16 +245,25 @@ class Node:
         Fails with NotLeader, Overloaded, OutcomesFull, UpgradeNeeded, Suspended or NodeStopping (nothing was proposed), ProposalLost (it
         will never be applied) or ProposalUnresolved.
         """
-        if rejection := self._driver.rejection():
-            return fail(rejection)
+        proposed: Deferred[Outcome] = Deferred()
+        try:
+            self.submit(command, timeout_s, partial(fire, proposed))
+        except NodeError as error:
+            return fail(error)
+        return proposed
+
+    def submit(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
+        """Do the same as :meth:`propose`, but without the cost of a Deferred. Raises NodeError if the command is rejected at once."""
+        driver = self._driver
+        if rejection := driver.rejection():
+            raise rejection
         if type(command) is Keyed:
             if self._was_paused():
-                return fail(_too_old())
+                raise _too_old()
             if self._has_no_room(command):
-                return fail(OutcomesFull())
-        proposed = self._driver.proposals.propose(command, timeout_s)
-        self._driver.wake()
-        return proposed
+                raise OutcomesFull
+        driver.proposals.propose(command, timeout_s, on_outcome)
+        driver.wake()
 
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if a request may be old, see SHORT_PAUSE_S.
@@ -273,16 +284,17 @@ class Node:
         is_full = count >= MAX_REMEMBERED_OUTCOMES or outcomes.result_bytes >= MAX_REMEMBERED_BYTES
         return is_full and raft.role is Role.LEADER and outcomes.get(command.id) is None
 
-    def read_barrier(self, timeout_s: float) -> Deferred[None]:
-        """Fire once a read of the store is linearizable. Read it at once, in the callback.
+    def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
+        """Call ``on_readable`` once a read of the store is linearizable. Read the store at once, in that function.
 
-        Fails with ReadTimeout, NotLeader (no leader is known) or NodeStopping.
+        Its error may be ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. Raises NodeError if the read is rejected
+        at once.
         """
-        if rejection := self._driver.rejection():
-            return fail(rejection)
-        waiting = self._driver.reads.barrier(timeout_s)
-        self._driver.wake()
-        return waiting
+        driver = self._driver
+        if rejection := driver.rejection():
+            raise rejection
+        driver.wake()
+        return driver.reads.add(timeout_s, on_readable)
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
         """Fire once this node has applied that log index. Fails with ReadTimeout or NodeStopping."""

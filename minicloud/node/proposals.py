@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from typing import TypeAlias
 
 from msgspec import Struct
-from twisted.internet.defer import Deferred, fail
 
 from minicloud.kv.commands import Command, Outcome, Put
 from minicloud.node.errors import (
@@ -48,13 +48,16 @@ MAX_BATCH_BYTES = 768 * 1024
 """Limit on the commands in one batch, in bytes; a larger command is proposed alone. A batch fits into one AppendEntries, in
 base64."""
 
+OnOutcome: TypeAlias = Callable[[Outcome | NodeError], object]
+"""Called once, with the outcome of a proposal or with its error. It must not raise an exception."""
+
 
 class _Proposal(Struct, eq=False):
-    """A command, and the Deferred for its outcome. Cancelling ``deferred`` does not stop the proposal."""
+    """A command that waits for its outcome."""
 
     command: Command
     size_bytes: int
-    deferred: Deferred[Outcome]
+    on_outcome: OnOutcome
     started_s: float
     deadline_s: float
 
@@ -108,22 +111,20 @@ class Proposals:
             return False
         return self._raft.role is Role.LEADER or self._leader() is not None
 
-    def propose(self, command: Command, timeout_s: float) -> Deferred[Outcome]:
-        """Propose a command in the next drain; see Node.propose."""
+    def propose(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
+        """Propose a command in the next drain; see Node.submit."""
         check_command(command)
         if type(command) is not Put:
             check_size(command)
         size = len(command)
         if self.pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES:
-            return fail(Overloaded(self.pending))
-        if self._raft.role is not Role.LEADER and (leader := self._leader()) is not None:
-            return fail(NotLeader(leader))
+            raise Overloaded(self.pending)
+        if self._raft.lead is None and (leader := self._leader()) is not None:
+            raise NotLeader(leader)
         now = self._now()
-        proposal = _Proposal(command, size, Deferred(), now, now + timeout_s)
-        self._new.append(proposal)
+        self._new.append(_Proposal(command, size, on_outcome, now, now + timeout_s))
         self.pending += 1
         self._pending_bytes += size
-        return proposal.deferred
 
     def propose_new(self) -> None:
         """Propose the new commands, or reject them if this node does not lead."""
@@ -256,12 +257,7 @@ class Proposals:
         """Deliver the known outcomes. A callback may propose something new at once."""
         outcomes, self._outcomes = self._outcomes, []
         for proposal, outcome in outcomes:
-            if proposal.deferred.called:
-                continue  # cancelled
-            if isinstance(outcome, NodeError):
-                proposal.deferred.errback(outcome)
-            else:
-                proposal.deferred.callback(outcome)
+            proposal.on_outcome(outcome)
 
 
 def _batches(proposals: list[_Proposal]) -> Iterable[list[_Proposal]]:

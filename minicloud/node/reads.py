@@ -10,12 +10,14 @@ import heapq
 import itertools
 import math
 from collections.abc import Callable, Iterable
-from typing import Any, TypeAlias
+from functools import partial
+from typing import TypeAlias
 
 from attrs import define
-from twisted.internet.defer import Deferred, succeed
+from msgspec import Struct
+from twisted.internet.defer import CancelledError, Deferred, succeed
 
-from minicloud.node.errors import NodeError, NodeStopping, NotLeader, ReadTimeout
+from minicloud.node.errors import NodeError, NodeStopping, NotLeader, ReadTimeout, fire
 from minicloud.node.gate import Gate
 from minicloud.node.settings import LEADER_PATIENCE_S
 
@@ -23,14 +25,33 @@ MAX_COMPLETED = 300
 """Limit on the reads that are completed at once. Each responds to a client: this many take a few milliseconds."""
 
 
-class Read(Deferred[None]):
-    """Fires when the store may be read. Cancelling it changes nothing in the cluster."""
+OnReadable: TypeAlias = Callable[[Exception | None], object]
+"""Called once: with None when the store may be read, or with an error. It must not raise an exception."""
 
-    started_s = 0.0
+
+class Read(Struct, eq=False):
+    """A read that waits."""
+
+    on_readable: OnReadable | None
+    """None once the read has ended."""
+    forget: Callable[[Read], None]
+    started_s: float
     """When it began to wait, on the reactor's clock."""
-    deadline_s = 0.0
-    revision = 0
+    deadline_s: float
+    revision: int = 0
     """The revision that it waits for, if the client named one."""
+
+    def end(self, error: Exception | None) -> None:
+        """Call ``on_readable``, unless the read has ended already."""
+        on_readable, self.on_readable = self.on_readable, None
+        if on_readable is not None:
+            on_readable(error)
+
+    def cancel(self) -> None:
+        """End the read with CancelledError. That changes nothing in the cluster."""
+        if self.on_readable is not None:
+            self.forget(self)
+            self.end(CancelledError())
 
 
 _Group: TypeAlias = dict[Read, None]
@@ -75,9 +96,9 @@ class Reads:
         self._next_deadline_s = math.inf
         """No read times out before this. It stays the same when the read with this deadline completes."""
 
-    def barrier(self, timeout_s: float) -> Deferred[None]:
-        """See Node.read_barrier."""
-        read = self._begin(timeout_s)
+    def add(self, timeout_s: float, on_readable: OnReadable) -> Read:
+        """See Node.begin_read."""
+        read = self._begin(timeout_s, on_readable)
         self._new[read] = None
         return read
 
@@ -85,18 +106,18 @@ class Reads:
         """See Node.wait_applied."""
         if index <= applied_index:
             return succeed(None)
-        read = self._begin(timeout_s)
+        applied: Deferred[None] = Deferred(lambda _: read.cancel())
+        read = self._begin(timeout_s, partial(fire, applied))
         read.revision = index
         self._confirm(index, {read: None})
-        return read
+        return applied
 
-    def _begin(self, timeout_s: float) -> Read:
-        read = Read(self._forget)
-        now = read.started_s = self._now()
-        deadline_s = read.deadline_s = now + timeout_s
+    def _begin(self, timeout_s: float, on_readable: OnReadable) -> Read:
+        now = self._now()
+        deadline_s = now + timeout_s
         if deadline_s < self._next_deadline_s:
             self._next_deadline_s = deadline_s
-        return read
+        return Read(on_readable, self._forget, now, deadline_s)
 
     def request_confirmation(self) -> None:
         """Request a confirmation for the reads of this turn."""
@@ -164,8 +185,7 @@ class Reads:
             for read in list(itertools.islice(group, room)):
                 room -= 1
                 group.pop(read, None)
-                if not read.called:  # an earlier one may have cancelled it
-                    read.callback(None)
+                read.end(None)
         return False
 
     def sweep(self) -> None:
@@ -176,9 +196,9 @@ class Reads:
         reads = [read for group in self._groups() for read in group]
         self._next_deadline_s = min((read.deadline_s for read in reads if read.deadline_s > now), default=math.inf)
         for read in reads:
-            if read.deadline_s <= now and not read.called:
+            if read.deadline_s <= now and read.on_readable is not None:
                 self._forget(read)
-                read.errback(self._timeout(read))
+                read.end(self._timeout(read))
 
     def _timeout(self, read: Read) -> NodeError:
         if read.revision:
@@ -197,7 +217,7 @@ class Reads:
         requested = [request.reads for request in self._requests.values()]
         return [self._new, self._to_retry, *requested, *self._confirmed.values()]
 
-    def _forget(self, read: Any) -> None:
+    def _forget(self, read: Read) -> None:
         """Remove a read that has timed out or was cancelled."""
         for group in (self._new, self._to_retry, *(request.reads for request in self._requests.values())):
             group.pop(read, None)
@@ -213,5 +233,4 @@ class Reads:
 def _fail(groups: Iterable[_Group], why: Callable[[], NodeError]) -> None:
     for group in groups:
         for read in group:
-            if not read.called:
-                read.errback(why())
+            read.end(why())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from math import inf
 from urllib.parse import quote
@@ -69,22 +68,21 @@ class Forwarder:
 
         ``timeout_s`` is how long the leader may take after a piece of the body, in seconds. Raises Problem.
         """
-        leader = self._node.leader
-        if leader is None or leader.node_id == self._node.node_id or not leader.http_addr:
+        leader = self.other_leader()
+        if leader is None:
             return None
         if _FORWARDED_FROM in request.headers:
             raise not_leader(leader, "This request was already forwarded once, and this node does not lead.")
         return self._forward(request, leader, timeout_s, is_stream=has_body(request))
 
-    def redirect_early(self, request: KvRequest, forwards: Callable[[], bool]) -> Response | None:
-        """Return a redirect to the leader; None if this node needs the body of the request, to serve or to forward it.
-
-        ``forwards`` returns whether the request will be forwarded.
-        """
+    def other_leader(self) -> Member | None:
+        """Return the leader if it is another node, and its HTTP address is known."""
         leader = self._node.leader
-        if leader is None or leader.node_id == self._node.node_id or not leader.http_addr:
-            return None
-        return None if _FORWARDED_FROM in request.headers or forwards() else self._redirect(request, leader)
+        return None if leader is None or leader.node_id == self._node.node_id or not leader.http_addr else leader
+
+    def redirect_early(self, request: KvRequest, leader: Member) -> Response | None:
+        """Return a redirect to the leader, before the body is read. Return None if the request was forwarded to this node."""
+        return None if _FORWARDED_FROM in request.headers else self._redirect(request, leader)
 
     def _redirect(self, request: KvRequest, leader: Member) -> Response:
         """Return a 307: the client then sends the same method and body (RFC 9110, section 15.4.8)."""

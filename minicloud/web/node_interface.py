@@ -11,6 +11,8 @@ from minicloud.kv.commands import Command, Outcome, Record
 from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.views import FrozenView
+from minicloud.node.proposals import OnOutcome
+from minicloud.node.reads import OnReadable, Read
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus
 from minicloud.node.watches import Watch
 from minicloud.raft.configuration import Member
@@ -68,14 +70,17 @@ class NodeInterface(Protocol):
     def propose(self, command: Command, timeout_s: float) -> Deferred[Outcome]:
         """Replicate and apply a command."""
 
+    def submit(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
+        """Replicate and apply a command, without a Deferred. Raises NodeError."""
+
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if a request may be old, because this process was paused.
 
         Once the request has begun, only a long pause counts.
         """
 
-    def read_barrier(self, timeout_s: float) -> Deferred[None]:
-        """Fire when a read of the store is linearizable."""
+    def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
+        """Call ``on_readable`` when a read of the store is linearizable. Raises NodeError."""
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
         """Fire once this node has applied the entry with the index ``revision``."""

@@ -6,6 +6,7 @@ from minicloud.node.errors import ChangeRejected, QuorumAtRisk, UnknownMember
 from minicloud.node.status import JoinRequest
 from minicloud.raft.configuration import Suffrage
 from minicloud.raft.messages import AppendReply
+from tests.sim.clients import read_barrier
 from tests.sim.fault_kinds.disks import foreign_disk
 from tests.sim.stage import (
     Traffic,
@@ -68,7 +69,7 @@ def test_a_node_that_joins_as_a_learner_stays_a_learner():
     world.run(5.0)
     assert world.configuration.get("n2").suffrage is Suffrage.LEARNER
     assert learner.node.status().state == "Learner"
-    result(world, learner.node.read_barrier(1.0))
+    result(world, read_barrier(learner.node, 1.0))
 
 
 def test_a_follower_knows_both_the_current_and_the_committed_configuration():

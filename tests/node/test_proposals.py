@@ -7,6 +7,7 @@ from minicloud.node import proposals
 from minicloud.node.errors import NodeError, NodeStopping, NotLeader, Overloaded, ProposalLost, ProposalUnresolved
 from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.wire.limits import MAX_INT, MAX_REVISIONS
+from tests.sim.clients import read_barrier
 from tests.sim.stage import Traffic, answered, elect, isolate, others, rejoin, result, settle, world_of
 
 VALUE = b"x" * 10_000
@@ -77,7 +78,7 @@ def test_requests_wait_for_the_next_leader():
     no_candidate = Traffic(world).only_candidate()
     world.until(lambda: all(process.node.status().leader is None for process in world.up), 5.0)
     writes = {process: process.node.propose(Put(process.node_id, b"1"), 10.0) for process in world.up}
-    reads = [process.node.read_barrier(10.0) for process in world.up]
+    reads = [read_barrier(process.node, 10.0) for process in world.up]
     no_candidate.end()
     leader = elect(world)
     for read in reads:
@@ -94,7 +95,7 @@ def test_requests_fail_before_their_timeout_if_no_leader_appears():
     for other in others(world, leader.node_id):
         world.kill(other)
     world.until(lambda: leader.node.status().leader is None, 5.0)
-    for request in (leader.node.propose(Put("a", b"1"), 60.0), leader.node.read_barrier(60.0)):
+    for request in (leader.node.propose(Put("a", b"1"), 60.0), read_barrier(leader.node, 60.0)):
         with pytest.raises(NotLeader) as rejected:
             result(world, request, 3.0)
         assert rejected.value.leader is None
@@ -110,7 +111,7 @@ def test_a_stopping_leader_transfers_its_leadership_and_rejects_later_requests()
     for write in writes:
         answered(world, write)
     assert world.leader not in (None, old)
-    for request in (old.node.propose(Put("b", b"1"), 1.0), old.node.read_barrier(1.0)):
+    for request in (old.node.propose(Put("b", b"1"), 1.0), read_barrier(old.node, 1.0)):
         with pytest.raises(NodeStopping):
             result(world, request)
 

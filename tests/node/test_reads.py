@@ -100,12 +100,13 @@ class LeaderRaft:
 def test_a_confirmed_read_that_times_out_needs_no_memory(clock):
     raft = LeaderRaft()
     reads = Reads(Gate(raft, None), clock, 1.0, 1)
-    late = outcome(reads.barrier(1.0))
+    late = []
+    reads.add(1.0, late.append)
     reads.request_confirmation()
     reads.confirmed(raft.request_id, 7)
     clock.now = 1.0
     reads.sweep()
-    assert late[0].check(ReadTimeout)
+    assert isinstance(late[0], ReadTimeout)
     assert not reads._confirmed and not reads._heap
 
 
@@ -117,8 +118,8 @@ def test_waiting_reads_end_when_the_node_stops(reads):
 
 def test_a_cancelled_read_needs_no_memory(clock):
     reads = Reads(Gate(SimpleNamespace(leader_id=None), None), clock, 1.0, 1)
-    for waiting in (reads.barrier(300.0), reads.wait_applied(1_000_000, 5, 300.0)):
-        found = outcome(waiting)
-        waiting.cancel()
-        assert found[0].check(CancelledError)
+    errors = []
+    reads.add(300.0, errors.append).cancel()
+    reads.wait_applied(1_000_000, 5, 300.0).addErrback(lambda failure: errors.append(failure.value)).cancel()
+    assert [type(error) for error in errors] == [CancelledError, CancelledError]
     assert (reads._new, reads._confirmed) == ({}, {})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import define
@@ -20,7 +21,8 @@ from minicloud.kv.commands import (
     PutDone,
     Record,
 )
-from minicloud.node.errors import NodeError, NotLeader, ProposalUnresolved
+from minicloud.node.errors import NodeError, NotLeader, ProposalUnresolved, fire
+from minicloud.node.node import Node
 from tests.sim.linearizability import Kind, Operation
 
 if TYPE_CHECKING:
@@ -36,6 +38,16 @@ TIMEOUT_S = 2.0
 
 NODE_TIMEOUT_S = 1.5
 """Timeout that the client gives the node. After this time, the node responds that the outcome is unknown."""
+
+
+def read_barrier(node: Node, timeout_s: float) -> Deferred[None]:
+    """Return a Deferred that fires when a read of the node's store is linearizable."""
+    readable: Deferred[None] = Deferred()
+    try:
+        node.begin_read(timeout_s, partial(fire, readable))
+    except NodeError as error:
+        readable.errback(error)
+    return readable
 
 
 @define(eq=False)
@@ -191,7 +203,7 @@ class Clients:
         elif call.min_revision:
             self._await(node.wait_applied(call.min_revision, NODE_TIMEOUT_S), self._read, call, process)
         else:
-            self._await(node.read_barrier(NODE_TIMEOUT_S), self._read, call, process)
+            self._await(read_barrier(node, NODE_TIMEOUT_S), self._read, call, process)
 
     def _await(self, asked: Deferred[Any], answered: Any, call: Call, process: Process) -> None:
         self.world.expect_response(process, asked)

@@ -16,6 +16,7 @@ from attrs import define, field
 from minicloud.kv.commands import Change
 from minicloud.kv.history import Position, WatchedKeys
 from minicloud.node.errors import Compacted, NodeError
+from tests.sim.clients import read_barrier
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -144,7 +145,7 @@ class Watcher:
         """Wait until the node does not lag behind the watcher."""
         node = connection.process.node
         asked: Deferred[None] = (
-            node.read_barrier(NODE_TIMEOUT_S)
+            read_barrier(node, NODE_TIMEOUT_S)
             if self._starts_over
             else node.wait_applied(self.streams[-1].end.revision, NODE_TIMEOUT_S)
         )

@@ -1,5 +1,7 @@
 """Scripted nodes, for errors that a real cluster does not produce on demand."""
 
+from types import SimpleNamespace
+
 from twisted.internet.defer import Deferred, fail, succeed
 
 from minicloud.kv.commands import DeleteDone, Keyed, PreconditionNotMet, Put, PutDone, Record
@@ -140,6 +142,13 @@ class StandInNode:
 
     def propose(self, command, timeout_s):
         return self._scripted(("propose", command, timeout_s), lambda: self.cluster.apply(command))
+
+    def submit(self, command, timeout_s, on_outcome):
+        self.propose(command, timeout_s).addErrback(lambda failure: failure.value).addCallback(on_outcome)
+
+    def begin_read(self, timeout_s, on_readable):
+        read = self.read_barrier(timeout_s).addErrback(lambda failure: failure.value).addCallback(on_readable)
+        return SimpleNamespace(cancel=read.cancel)
 
     def check_age(self, has_begun=False):
         pass

@@ -22,7 +22,7 @@ from minicloud.wire.limits import MAX_VALUE_BYTES_LIMIT
 @route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE)
 def raft_backup(site: Services, request: KvRequest) -> Result:
     """Return a backup of all keys."""
-    return read(site.node, request.options, partial(stream_lines, site, partial(_Backup, site)))
+    return read(site.node, request, request.options, partial(stream_lines, site, partial(_Backup, site)))
 
 
 class _Backup:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import ClassVar
 
 from attrs import frozen
+from twisted.python.failure import Failure
 
-from minicloud.http.messages import Result
+from minicloud.http.messages import Request, Result
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.options import FLAG, REVISION, ClusterOptions, one_of, option
 from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter
@@ -40,19 +42,21 @@ class ReadOptions(ClusterOptions):
         return ReadOptions(min_revision=max(revision, self.min_revision or 0), timeout_s=self.timeout_s)
 
 
-def read(node: NodeInterface, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
+def read(node: NodeInterface, request: Request, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
     """Respond from the node's store as soon as it is consistent enough.
 
     ``respond`` is called at that moment, with the header lines that give the possible age of the state. It may read the store
-    then or later. Fails with the errors of the node's ``read_barrier`` and ``wait_applied``.
+    then or later. Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
     """
     if options.stale:
         return respond(_age_lines(node))
     if options.min_revision is not None:
-        waiting = node.wait_applied(options.min_revision, options.timeout_s)
-    else:
-        waiting = node.read_barrier(options.timeout_s)
-    return waiting.addCallback(lambda _: respond(b""))
+        return node.wait_applied(options.min_revision, options.timeout_s).addCallback(lambda _: respond(b""))
+    return node.begin_read(options.timeout_s, partial(request.resume, _finish, respond))
+
+
+def _finish(respond: Callable[[bytes], Result], error: Exception | None) -> Result:
+    return respond(b"") if error is None else Failure(error)
 
 
 def _age_lines(node: NodeInterface) -> bytes:

@@ -133,7 +133,7 @@ def list_keys(site: Services, request: KvRequest) -> Result:
         respond = partial(export, site, options.keys, options.contains, options.keys_only)
     else:
         respond = partial(_respond, site, options, options.keys)
-    return read(site.node, options, respond)
+    return read(site.node, request, options, respond)
 
 
 def _respond(site: Services, options: ListOptions, keys: KeyRange, header_lines: bytes) -> Response:

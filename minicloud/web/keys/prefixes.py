@@ -9,7 +9,7 @@ import msgspec
 from attrs import frozen
 from twisted.internet.defer import Deferred
 
-from minicloud.http.messages import Response, json_response
+from minicloud.http.messages import Response, Result, json_response
 from minicloud.kv.commands import DeletePrefix, DeletePrefixDone, Outcome
 from minicloud.node.errors import NodeError
 from minicloud.web.keys.conditions import reject_conditions
@@ -49,7 +49,7 @@ class DeletePrefixOptions(WriteOptions):
     returns=DeletePrefixDocument,
     begin=begin_write,
 )
-def delete_keys(site: Services, request: KvRequest) -> Deferred[Response]:
+def delete_keys(site: Services, request: KvRequest) -> Result:
     """Delete all keys with a prefix."""
     reject_conditions(request.headers)
     options: DeletePrefixOptions = request.options

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 from hashlib import blake2b
 from typing import ClassVar, TypeAlias, TypeVar
 
 import msgspec
 from attrs import frozen
-from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import Response, bad_request
+from minicloud.http.messages import Response, Result, Uncancellable, bad_request
 from minicloud.kv.commands import (
     Add,
     Delete,
@@ -23,6 +23,7 @@ from minicloud.kv.commands import (
     Put,
     Transaction,
 )
+from minicloud.node.errors import NodeError
 from minicloud.web.options import FLAG, KEY, REVISION, ClusterOptions, OptionKind, matching, option
 from minicloud.web.problems import CHANGE_PROBLEMS, bad_parameter
 from minicloud.web.request import KvRequest
@@ -45,6 +46,9 @@ _encode = msgspec.msgpack.Encoder().encode
 
 OnceCommand: TypeAlias = Put | Delete | Add | DeletePrefix | Transaction
 _Command = TypeVar("_Command", bound=OnceCommand)
+_Respond: TypeAlias = Callable[[Services, _Command, Outcome], Result]
+
+_PROPOSED = Uncancellable()
 
 
 def _fence(text: str) -> Fence | None:
@@ -81,7 +85,8 @@ def begin_write(site: Services, request: KvRequest) -> Response | None:
     """Redirect a write before its body is read, if another node leads."""
     if request.method == b"PUT":
         request.max_body_bytes = site.settings.max_value_bytes
-    return site.forwarder.redirect_early(request, lambda: forwards(site, request))
+    leader = site.forwarder.other_leader()
+    return None if leader is None or forwards(site, request) else site.forwarder.redirect_early(request, leader)
 
 
 def forwards(site: Services, request: KvRequest) -> bool:
@@ -95,23 +100,23 @@ def forwards(site: Services, request: KvRequest) -> bool:
     return site.settings.forward_writes or b"authorization" in request.headers
 
 
-def propose(
-    site: Services,
-    request: KvRequest,
-    command: _Command,
-    respond: Callable[[Services, _Command, Outcome], Response | Deferred[Response]],
-) -> Deferred[Response]:
+def propose(site: Services, request: KvRequest, command: _Command, respond: _Respond[_Command]) -> Result:
     """Propose a command, or send the request to the leader."""
-
-    def done(outcome: Outcome) -> Response | Deferred[Response]:
-        return respond(site, command, outcome)
-
-    def failed(failure: Failure) -> Response | Deferred[Response] | Failure:
-        return site.forwarder.try_leader(failure, request, forwards(site, request), timeout_s)
-
-    timeout_s = request.options.timeout_s
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
-    return site.node.propose(proposed, timeout_s).addCallbacks(done, failed)
+    on_outcome = partial(request.resume, _finish, site, request, command, respond)
+    try:
+        site.node.submit(proposed, request.options.timeout_s, on_outcome)
+    except NodeError as error:
+        return _finish(site, request, command, respond, error)
+    return _PROPOSED
+
+
+def _finish(
+    site: Services, request: KvRequest, command: _Command, respond: _Respond[_Command], outcome: Outcome | NodeError
+) -> Result:
+    if not isinstance(outcome, NodeError):
+        return respond(site, command, outcome)
+    return site.forwarder.try_leader(Failure(outcome), request, forwards(site, request), request.options.timeout_s)
 
 
 def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> OnceCommand | Keyed:

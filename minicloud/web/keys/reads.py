@@ -62,8 +62,8 @@ def get_key(site: Services, request: KvRequest) -> Result:
     respond = partial(_respond, site, request, options)
     if options.wait_s:
         request.route = _WAITING
-        return read_change(site, request.key, options, options.wait_s, options.after, respond)
-    return read(site.node, options, respond)
+        return read_change(site, request, options, options.wait_s, options.after, respond)
+    return read(site.node, request, options, respond)
 
 
 def _respond(site: Services, request: KvRequest, options: GetOptions, header_lines: bytes) -> Response:

@@ -8,9 +8,8 @@ from typing import Annotated, Any, TypeAlias, TypeVar
 
 import msgspec
 from attrs import evolve
-from twisted.internet.defer import Deferred
 
-from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, json_line
+from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result, json_line
 from minicloud.kv.commands import (
     MAX_OPERATIONS,
     Add,
@@ -134,7 +133,7 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     otherwise=("409 not_a_number", "409 results_too_large", "413 value_too_large"),
     begin=_begin,
 )
-def transact(site: Services, request: KvRequest) -> Deferred[Response]:
+def transact(site: Services, request: KvRequest) -> Result:
     """Carry out a transaction."""
     reject_conditions(request.headers)
     body = decode_json(request, TransactionBody)

@@ -85,8 +85,8 @@ def watch_keys(site: Services, request: KvRequest) -> Result:
     position = _last_event(request.headers) or options.position
     if position is not None:
         options_after = _options_after(site.node, options, position.revision)
-        return read(site.node, options_after, partial(_resume, site, options.keys, position))
-    return read(site.node, options, partial(_begin, site, options.keys, options.initial))
+        return read(site.node, request, options_after, partial(_resume, site, options.keys, position))
+    return read(site.node, request, options, partial(_begin, site, options.keys, options.initial))
 
 
 def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> ReadOptions:
@@ -266,7 +266,7 @@ class _CurrentKeys:
 
 def read_change(
     site: Services,
-    key: str,
+    request: KvRequest,
     options: ReadOptions,
     wait_s: float,
     after: int | None,
@@ -277,7 +277,7 @@ def read_change(
     # lack the revision ``after``.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
-    return read(site.node, options, partial(_wait_for_change, site, key, wait_s, after, respond))
+    return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
 
 
 def _wait_for_change(

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import msgspec
 from attrs import frozen
-from twisted.internet.defer import Deferred
 
-from minicloud.http.messages import JSON_TYPE, Response
+from minicloud.http.messages import JSON_TYPE, Response, Result
 from minicloud.kv.commands import Add, AddDone, Delete, DeleteDone, Outcome, Put, PutDone
 from minicloud.web.keys.conditions import CONDITIONS, reject_conditions, write_precondition
 from minicloud.web.keys.items import VALUE_TYPE
@@ -63,7 +62,7 @@ class PutOptions(WriteOptions):
     otherwise=("413 value_too_large",),
     begin=begin_write,
 )
-def put_key(site: Services, request: KvRequest) -> Deferred[Response]:
+def put_key(site: Services, request: KvRequest) -> Result:
     """Store the body under the key."""
     options: PutOptions = request.options
     precondition = write_precondition(request.headers)
@@ -80,7 +79,7 @@ def put_key(site: Services, request: KvRequest) -> Deferred[Response]:
     returns=DeleteDocument,
     begin=begin_write,
 )
-def delete_key(site: Services, request: KvRequest) -> Deferred[Response]:
+def delete_key(site: Services, request: KvRequest) -> Result:
     """Delete the key."""
     command = Delete(request.key, write_precondition(request.headers), request.options.fence)
     return propose(site, request, command, _respond)
@@ -104,7 +103,7 @@ class AddOptions(WriteOptions):
     otherwise=("409 not_a_number",),
     begin=begin_write,
 )
-def add_to_key(site: Services, request: KvRequest) -> Deferred[Response]:
+def add_to_key(site: Services, request: KvRequest) -> Result:
     """Add to the number in the key."""
     reject_conditions(request.headers)
     options: AddOptions = request.options

@@ -25,7 +25,7 @@ def late_proposals_stay_pending(patcher: Patcher) -> None:
 
 @bug("A read is remembered after its timeout, until its index is applied.")
 def late_reads_are_remembered(patcher: Patcher) -> None:
-    patcher.set(Reads, "_forget", lambda reads, index, waiter: None)
+    patcher.set(Reads, "_forget", lambda reads, read: None)
 
 
 @bug("A snapshot stays open after it was sent.")

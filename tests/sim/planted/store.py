@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from msgspec.structs import replace
+from twisted.internet.defer import Deferred
 
 from minicloud.kv import store
 from minicloud.kv.builder import StoreBuilder
@@ -159,11 +160,10 @@ def unknown_outcomes_are_proposed_again(patcher: Patcher) -> None:
 def proposed_again_after_an_election(patcher: Patcher) -> None:
     original, original_finish = Proposals.propose, Driver._follow_up
 
-    def propose(self, command, timeout_s):
-        asked = original(self, command, timeout_s)
-        if not asked.called:
-            vars(self).setdefault("waiting", []).append((asked, command, self._raft.current_term))
-        return asked
+    def propose(self, command, timeout_s, on_outcome):
+        asked = Deferred().addCallback(on_outcome)
+        original(self, command, timeout_s, asked.callback)
+        vars(self).setdefault("waiting", []).append((asked, command, self._raft.current_term))
 
     def finish(driver, ready):
         original_finish(driver, ready)

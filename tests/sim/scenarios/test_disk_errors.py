@@ -7,6 +7,7 @@ from minicloud.node.errors import Suspended
 from minicloud.node.status import JoinRequest
 from minicloud.raft.messages import AppendReply, VoteReply
 from minicloud.storage.errors import StorageFailed
+from tests.sim.clients import read_barrier
 from tests.sim.process import Process
 from tests.sim.stage import (
     ELECTION_S,
@@ -141,7 +142,7 @@ def test_40_a_leader_with_a_full_disk_hands_over_and_rejects_requests():
     assert "disk of this node is full" in status.problem
     assert (status.leader, status.state) == (None, "Follower")
     for request in (
-        lambda: old.node.read_barrier(10.0),
+        lambda: read_barrier(old.node, 10.0),
         lambda: old.node.propose(Put("k", b"v"), 10.0),
         lambda: old.node.join(JoinRequest("n9", "n9:9011", "n9:9001"), 10.0),
     ):
