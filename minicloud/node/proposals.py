@@ -189,8 +189,7 @@ class Proposals:
                 self._fail([proposal], ProposalLost(self._leader()))
                 continue
             started_s = started_s or proposal.started_s
-            self._forget(proposal)
-            self._outcomes.append((proposal, outcome))
+            self._end(proposal, outcome)
         if started_s:
             self._instruments.commit_seconds(self._now() - started_s)
 
@@ -245,11 +244,11 @@ class Proposals:
 
     def _fail(self, proposals: Iterable[_Proposal], error: NodeError) -> None:
         for proposal in proposals:
-            self._forget(proposal)
             self._instruments.proposal_failed()
-            self._outcomes.append((proposal, error))
+            self._end(proposal, error)
 
-    def _forget(self, proposal: _Proposal) -> None:
+    def _end(self, proposal: _Proposal, outcome: Outcome | NodeError) -> None:
+        self._outcomes.append((proposal, outcome))
         self.pending -= 1
         self._pending_bytes -= proposal.size_bytes
 

@@ -48,6 +48,7 @@ class AccessControl:
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()
         """Routes with this access need the token."""
+        self._unguarded = tuple(access for access in Access if access not in (*self.guarded, Access.CLOSED))
         names = ("localhost", host_of(settings.advertise_addr), *(host_of(name) for name in settings.allowed_hosts))
         self._names = frozenset(name for name in names if name)
         self.known_hosts: set[bytes] = set()
@@ -91,10 +92,10 @@ class AccessControl:
 
     def check_access(self, access: Access, headers: Headers) -> None:
         """Reject a request without the right token if the route needs one (RFC 6750, section 2.1)."""
+        if access in self._unguarded:
+            return
         if access is Access.CLOSED:
             raise Problem(403, "closed", "Closed", "Nobody may use this route, because it does not declare who may.")
-        if access not in self.guarded:
-            return
         scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
         if scheme.lower() != b"bearer" or not token.strip(b" "):
             raise _unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")

@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from minicloud.http.messages import SAFE_METHODS, Problem, Response, Result, bad_request
+from minicloud.http.messages import Problem, Response, Result, bad_request
 from minicloud.http.sending.sender import Sender
 from minicloud.http.server import Server
 from minicloud.http.shared import RequestsFinished
@@ -35,6 +35,7 @@ from minicloud.web.settings import MetricsPage, Operations, WebSettings, both, n
 from minicloud.web.targets import decode_key
 
 _MEMBER_PROOF = MEMBER_PROOF.encode("ascii")
+_SLASH, _HASH = b"/#"
 
 _ROUTE_MODULES = (
     listing,
@@ -76,23 +77,23 @@ class Site(Services):
 
     def begin(self, request: KvRequest) -> Response | None:
         """Check the header of a request. Return a response if its body is not needed, else None. Raises Problem."""
-        if not request.target.startswith(b"/"):
+        if request.target[0] != _SLASH:
             _use_origin_form(request)
-        if b"#" in request.target:
+        if _HASH in request.target:
             raise bad_request("A request target must not have a fragment (RFC 9112, section 3.2).")
         path, _, request.query = request.target.partition(b"?")
-        headers = request.headers
-        if headers.get(b"host") not in self.access_control.known_hosts:
-            self.access_control.check_host(request)
-        if request.method not in SAFE_METHODS:
-            self.access_control.check_origin(headers)
+        headers, access_control = request.headers, self.access_control
+        if headers.get(b"host") not in access_control.known_hosts:
+            access_control.check_host(request)
+        if (b"origin" in headers or b"sec-fetch-site" in headers) and not request.only_reads:
+            access_control.check_origin(headers)
         route, request.rest = self._routes.find(path)
         request.route = route.template
         request.endpoint, declared = route.endpoint(request.method)
         request.is_vital = declared.is_vital
         if _MEMBER_PROOF in headers:
-            request.is_from_member = self.access_control.is_member_proof(headers[_MEMBER_PROOF])
-        self.access_control.check_access(declared.access, headers)
+            request.is_from_member = access_control.is_member_proof(headers[_MEMBER_PROOF])
+        access_control.check_access(declared.access, headers)
         if route.template == KEY_TEMPLATE:
             request.key = decode_key(request.rest)
         if declared.options is not None:
