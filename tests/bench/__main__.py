@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 
 from minicloud import __version__
+from tests.bench import timed_node
 from tests.bench.failover import Measured, kill_leaders, silence_leaders
 from tests.bench.growth import measure_growth
 from tests.bench.load import Wrk, load_driver, measure_load
@@ -77,17 +78,18 @@ def main() -> None:
     options = parse()
     print(f"minicloud {__version__}, Python {platform.python_version()}, {platform.system()}, {os.cpu_count()} cores")
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))  # also stops the nodes
+    command = timed_node.COMMAND if options.keys else TWISTD
     # On Windows, the removal of a file that was just closed may fail. The results are still valid.
     temporary = tempfile.TemporaryDirectory(dir=options.folder, ignore_cleanup_errors=True)
     with (
         temporary as folder,
         # wrk takes a redirect for a success, so a node that leads no longer must forward writes.
-        cluster_in(Path(folder), Measured, TWISTD, follower_writes="forward") as cluster,
+        cluster_in(Path(folder), Measured, command, follower_writes="forward") as cluster,
         other_systems(options.against, Path(folder)) as others,
     ):
         systems = (Minicloud(cluster), *others)
         if options.keys:
-            measure_growth(systems, Wrk(), options.keys)
+            measure_growth(systems, cluster, Wrk(), options.keys)
             return
         measure_load(systems, load_driver(options.driver), options.connections, options.seconds)
         measure_watches(systems, options.seconds)
