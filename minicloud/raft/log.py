@@ -16,6 +16,9 @@ MAX_ENCODED_BYTES = 8 << 20
 """Limit on the encoded entries that are kept in memory, in bytes. They are the newest ones, for followers that lag a little. Older
 entries are encoded again."""
 
+MAX_BATCH_ENTRIES = 1000
+"""Limit on the entries of a batch for a follower that lags. It takes them in about 5 ms; a megabyte of small ones would take 25."""
+
 MAX_FREED_ENTRIES = 2000
 """How many compacted entries are freed in one step. That takes well below a millisecond; a million would take 100 ms."""
 
@@ -104,13 +107,13 @@ class RaftLog:
         return self._entries[self._position(low) : self._position(high) + 1]
 
     def batch(self, low: int, max_bytes: int) -> Batch:
-        """Return entries from ``low`` on, up to ``max_bytes``. If the first entry is larger, return it alone."""
+        """Return entries from ``low`` on, up to ``max_bytes`` and MAX_BATCH_ENTRIES. If the first entry is larger, return it alone."""
         known = self._encoded.get(low)
         if known is not None and (known.size_bytes <= max_bytes or len(known.entries) == 1):
             return known
         before = self._bytes_through(low - 1)
         start = self._position(low)
-        end = max(start + 1, bisect_right(self._ends, before + max_bytes, start))
+        end = min(start + MAX_BATCH_ENTRIES, max(start + 1, bisect_right(self._ends, before + max_bytes, start)))
         entries = self._entries[start:end]
         return Batch(entries, size_bytes=self._ends[start + len(entries) - 1] - before if entries else 0)
 

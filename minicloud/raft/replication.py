@@ -27,6 +27,10 @@ MAX_PROBE_BYTES = 4096
 """Limit on the entries in a probe, in bytes. A probe is repeated with each heartbeat, and a large one might not arrive before
 the next."""
 
+LARGE_BATCH_BYTES = 128 * 1024
+"""Encoding a batch of this size takes about a millisecond. After such a batch, the next one for that follower waits for the next Ready:
+encoding all that may be in flight would block the leader for 50 ms."""
+
 # The leader
 
 
@@ -54,7 +58,7 @@ def has_work(raft: State) -> bool:
 
 
 def fill(raft: State) -> None:
-    """Send each follower as many entries as its limits allow, and the commit index.
+    """Send each follower the next entries, as far as its limits allow, and the commit index.
 
     Usually, the next entries carry the commit index. Without new entries, a heartbeat carries it at once, because reads on that
     follower may wait for it.
@@ -84,7 +88,7 @@ def _can_send(raft: State, progress: Progress) -> bool:
 
 
 def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
-    """Send the next batch or a probe (with or without entries), or ask for a snapshot; return whether more may follow."""
+    """Send the next batch or a probe (with or without entries), or ask for a snapshot; return whether more may follow at once."""
     prev_index = progress.next_index - 1
     prev_term = raft.log.term_at(prev_index)
     if prev_term is None:
@@ -100,7 +104,7 @@ def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
     last_index = prev_index + len(batch.entries)
     progress.sent(last_index, batch.size_bytes, raft.tick_count)
     progress.commit_sent = max(progress.commit_sent, min(raft.commit_index, last_index))
-    return progress.mode is Mode.REPLICATE
+    return progress.mode is Mode.REPLICATE and (bool(batch.encoded) or batch.size_bytes < LARGE_BATCH_BYTES)
 
 
 def _need_snapshot(raft: State, node_id: str, progress: Progress) -> None:

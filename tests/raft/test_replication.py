@@ -8,9 +8,10 @@ import pytest
 
 from minicloud.raft.entries import Entry, HardState
 from minicloud.raft.errors import LeaderOnly, ProtocolViolation
-from minicloud.raft.log import entry_bytes
+from minicloud.raft.log import MAX_BATCH_ENTRIES, entry_bytes
 from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat
 from minicloud.raft.progress import Mode
+from minicloud.raft.settings import RaftSettings
 from tests.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Network, Packet, entries_of
 
 
@@ -342,3 +343,18 @@ def test_a_ready_cannot_be_finished_after_its_entries_were_replaced() -> None:
     raft.step("b", AppendEntries(3, last.index - 1, 2, (Entry(3, last.index),), 0))
     with pytest.raises(AssertionError, match="before the round was finished"):
         raft.advance(ready)
+
+
+def test_a_follower_that_lags_far_behind_gets_its_entries_a_few_at_a_time() -> None:
+    """Encoding megabytes of entries at once would block the leader, and decoding them would block the follower."""
+    leader = led()["a"]
+    leader.settings = RaftSettings()
+    leader.propose([b"." * 100] * (8 * MAX_BATCH_ENTRIES))
+    counts = []
+    while leader.has_ready():
+        ready = leader.ready()
+        sent = [envelope.message for envelope in ready.messages_before_sync if envelope.to == "b"]
+        assert len(sent) <= 2
+        counts += [len(message.entries) for message in sent]
+        leader.advance(ready)
+    assert counts == [MAX_BATCH_ENTRIES] * 8

@@ -12,6 +12,7 @@ from twisted.logger import globalLogPublisher
 from minicloud.kv import history, ordered, store
 from minicloud.node import driver, membership, reads, restoring, snapshot_sending, snapshots, watches
 from minicloud.peer.links import BAR_S
+from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
 from minicloud.raft.terms import MAX_TERM_JUMP
 from minicloud.service import participation
@@ -68,6 +69,8 @@ snapshots more often."""
 SMALL_TURNS = {
     (driver, "MAX_DRAIN_S"): -1.0,
     (driver, "MAX_APPLY_S"): -1.0,
+    (log, "MAX_BATCH_ENTRIES"): 3,
+    (replication, "LARGE_BATCH_BYTES"): 0,
     (reads, "MAX_COMPLETED"): 1,
     (watches, "MAX_TOLD"): 1,
 }
