@@ -66,11 +66,6 @@ class TlsSettings:
         """Whether the HTTP port uses TLS."""
         return self.cert is not None
 
-    @property
-    def protects_peers(self) -> bool:
-        """Whether the links between peers use mutual TLS."""
-        return self.peer_cert is not None
-
 
 def _default_raft_addr(settings: Settings) -> Address:
     """Return ``listen_addr`` with the port for peers. If it is a wildcard address, the host is that of ``advertise_addr``."""

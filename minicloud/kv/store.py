@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Iterator
-from itertools import chain, islice
+from itertools import islice
 from typing import TypeVar
 
 from attrs import define, field
@@ -146,22 +145,6 @@ class Store:
         """Return a view with the keys of a range, and with a few others, but without outcomes."""
         blocks = self._records.freeze_range(keys)[::-1]
         return FrozenView(self.applied_index, len(self), self.bytes_used, blocks, restored_at=self.restored_at)
-
-    def digest(self) -> str:
-        """Return a hash of the whole state and ``applied_index``. Only equal stores have the same hash. Reads every key."""
-        state = hashlib.sha256(b"%d" % self.applied_index)
-        staged = self.staged
-        if staged is not None:
-            state.update(b"%b,%d|" % (staged.restore_id.encode("ascii"), staged.records.count))
-        for key, record in chain(() if staged is None else staged.records.items(KeyRange()), self.items(KeyRange())):
-            name, value = key.encode("utf-8"), record.value
-            numbers = (record.revision, record.create_revision, record.version)
-            state.update(b"|%d,%d,%d,%d,%d:" % (len(name), len(value), *numbers) + name + value)
-            if record.ttl_ms:
-                state.update(b"+%d,%d" % (record.ttl_ms, record.ttl_revision))
-        for remembered in self.outcomes:
-            state.update(repr(remembered).encode("utf-8"))
-        return state.hexdigest()
 
     # Commands for a single key
 

@@ -91,7 +91,9 @@ def measure_growth(systems: Sequence[System], cluster: Cluster, wrk: Wrk, keys: 
     turns_ms["restart"] = take_turns_ms(cluster.folder)
     measure_catching_up(cluster, wrk, keys)
     turns_ms["catching up"] = take_turns_ms(cluster.folder)
-    print(f"\nProcessor time of reactor turns, on all nodes.\n\n{'':12}{'longest ms':>12}{f'over {LONG_TURN_MS} ms':>12}")
+    print(
+        f"\nProcessor time of reactor turns, on all nodes.\n\n{'':12}{'longest ms':>12}{f'over {LONG_TURN_MS} ms':>12}"
+    )
     for phase, turns in turns_ms.items():
         longest = f"{max(turns):.0f}" if turns else f"< {RECORDED_MS}"
         print(f"{phase:12}{longest:>12}{sum(turn > LONG_TURN_MS for turn in turns):>12}")

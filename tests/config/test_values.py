@@ -101,7 +101,6 @@ def test_every_key_can_be_set(load) -> None:
         ),
     )
     assert settings.http_base == "https://kv.example:80"
-    assert settings.tls.protects_peers
 
 
 @pytest.mark.parametrize(

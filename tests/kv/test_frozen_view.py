@@ -27,6 +27,7 @@ from minicloud.kv.store import Store
 from minicloud.kv.views import MAX_SLICE_BYTES
 from minicloud.wire.limits import MAX_LINE_BYTES
 from minicloud.wire.snapshots import encode_items
+from tests.harness.stores import state_of
 from tests.kv.stores import store_of
 
 
@@ -262,7 +263,7 @@ class StoreAgainstDict(RuleBasedStateMachine):
         while records := view.next_records():
             builder.add(records)
         restored = builder.finish(self.index)
-        assert restored.digest() == self.store.digest()
+        assert state_of(restored) == state_of(self.store)
         assert restored.bytes_used == self.store.bytes_used
 
     @rule()

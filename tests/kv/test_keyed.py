@@ -22,6 +22,7 @@ from minicloud.kv.commands import (
 )
 from minicloud.kv.store import Store
 from minicloud.kv.views import MAX_SLICE_BYTES, MAX_SLICE_OUTCOMES
+from tests.harness.stores import state_of
 from tests.kv.stores import restored, store_of
 
 
@@ -59,7 +60,7 @@ def test_an_expire_forgets_the_oldest_outcomes_in_steps(monkeypatch):
     assert store.apply(10, Keyed("4", b"", Add("n", 1))) == AddDone(4, 4, created=False)
 
 
-def test_the_digest_covers_ttls_and_outcomes():
+def test_the_state_of_a_store_includes_ttls_and_outcomes():
     commands = [
         Put("k", b"1"),
         Put("k", b"1", ttl_ms=5),
@@ -68,12 +69,12 @@ def test_the_digest_covers_ttls_and_outcomes():
         Keyed("b", b"", Put("k", b"1")),
         Keyed("b", b"1", Put("k", b"1")),
     ]
-    digests = set()
+    states = set()
     for command in commands:
         store = store_of(command)
-        assert restored(store).digest() == store.digest()
-        digests.add(store.digest())
-    assert len(digests) == len(commands)
+        assert state_of(restored(store)) == state_of(store)
+        states.add(state_of(store))
+    assert len(states) == len(commands)
 
 
 def test_a_restored_store_tells_the_node_which_keys_have_a_ttl():

@@ -30,6 +30,7 @@ from minicloud.kv.commands import (
     TransactionFailed,
 )
 from minicloud.kv.ranges import KeyRange
+from tests.harness.stores import state_of
 from tests.kv.stores import store_of
 
 
@@ -132,7 +133,7 @@ def test_a_transaction_with_a_failed_operation_changes_nothing(last, reason):
     outcome = store.apply(4, Transaction((Condition("none", exists=True),), (), (*changes, last)))
     assert outcome == TransactionFailed(6, False, reason)
     untouched.skip(4)
-    assert store.digest() == untouched.digest()
+    assert state_of(store) == state_of(untouched)
     assert store.bytes_used == untouched.bytes_used
     assert store.changes == []
 

@@ -28,6 +28,7 @@ from minicloud.kv.commands import (
     TransactionFailed,
 )
 from minicloud.kv.ranges import KeyRange
+from tests.harness.stores import state_of
 from tests.kv.stores import store_of
 
 
@@ -78,11 +79,11 @@ def test_restored_keys_can_be_changed_like_any_others():
     assert store.apply(6, Put("a", b"2", Precondition(revisions=(4,)), fence=Fence("b", 4))) == PutDone(6, False)
     assert store.apply(7, Add("a", 1)) == AddDone(7, 3, created=False)
     assert store.get("a") == Record(b"3", 7, 4, 3)
-    before = store.digest()
+    before = state_of(store)
     failing = Transaction(then=(Delete("a"), Delete("b"), Put("c", b""), Add("c", 1)))
     assert store.apply(8, failing) == TransactionFailed(3, True, NotANumber(8, overflows=False))
     store.applied_index = 7
-    assert store.digest() == before
+    assert state_of(store) == before
     assert store.apply(8, Expire((("c", 3),))) == ExpireDone(8, 0, 0)
     assert store.apply(9, Expire((("c", 4),))) == ExpireDone(9, 1, 0)
 
@@ -128,17 +129,17 @@ def test_abandoning_an_older_restore_does_not_disturb_a_newer_one():
 def test_a_snapshot_in_the_middle_of_a_restore_keeps_what_is_staged(puts):
     store = store_of(Put("k", b"old"), Stage("r", 0, puts))
     copy = loaded(store)
-    assert copy.digest() == store.digest()
+    assert state_of(copy) == state_of(store)
     for each in (store, copy):
         each.apply(3, Stage("r", len(puts), (("c", b"3", 0),)))
         assert each.apply(4, Restore("r", len(puts) + 1)) == RestoreDone(4, len(puts) + 1)
-    assert copy.digest() == store.digest() == loaded(store).digest()
+    assert state_of(copy) == state_of(store) == state_of(loaded(store))
     assert copy.ttl_changes == store.ttl_changes
 
 
-def test_the_digest_covers_staged_keys():
+def test_the_state_of_a_store_includes_staged_keys():
     one, other = store_of(Stage("r", 0, (("a", b"1", 0),))), store_of(Stage("r", 0, (("a", b"2", 0),)))
-    assert one.digest() != other.digest()
+    assert state_of(one) != state_of(other)
 
 
 def test_a_view_of_the_old_keys_outlives_the_restore(small_blocks):

@@ -6,6 +6,7 @@ from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.commands import Delete, DeleteDone, Precondition, PreconditionNotMet, Put, PutDone, Record
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
+from tests.harness.stores import state_of
 from tests.kv.stores import restored, store_of
 
 ABSENT = Precondition(exists=False)
@@ -66,7 +67,7 @@ def test_a_failed_precondition_changes_nothing_but_the_applied_index():
     store, other = store_of(Put("k", b"v")), store_of(Put("k", b"v"))
     store.apply(2, Put("k", b"w", ABSENT))
     other.skip(2)
-    assert store.digest() == other.digest()
+    assert state_of(store) == state_of(other)
 
 
 def test_an_entry_is_never_applied_twice_or_out_of_order():
@@ -102,7 +103,7 @@ def test_items_are_sorted_by_their_utf8_bytes(keys):
     assert listed == sorted(key.encode() for key in keys)
 
 
-def test_different_stores_have_different_digests():
+def test_different_stores_have_different_states():
     a, b = Put("a", b"1"), Put("b", b"1")
     stores = [
         store_of(),
@@ -115,9 +116,9 @@ def test_different_stores_have_different_digests():
         store_of(Put("a1", b"")),
         store_of(Put("a", b"1"), Delete("a")),
     ]
-    digests = [store.digest() for store in stores]
-    assert len(set(digests)) == len(stores)
-    assert digests == [store.digest() for store in stores]
+    states = [state_of(store) for store in stores]
+    assert len(set(states)) == len(stores)
+    assert states == [state_of(store) for store in stores]
 
 
 def test_a_restored_store_equals_the_original_and_stays_equal():
@@ -127,15 +128,15 @@ def test_a_restored_store_equals_the_original_and_stays_equal():
         original.apply(index, Delete(key) if index % 7 == 0 else Put(key, b"v" * index))
     original.skip(1_000_000)
     copy = restored(original)
-    assert copy.digest() == original.digest()
+    assert state_of(copy) == state_of(original)
     assert (len(copy), copy.bytes_used) == (len(original), original.bytes_used)
     for store in (original, copy):
         store.apply(1_000_001, Put("key 5", b"after"))
-    assert copy.digest() == original.digest()
+    assert state_of(copy) == state_of(original)
 
 
 def test_an_empty_store_is_restored_from_no_items():
-    assert StoreBuilder().finish(9).digest() == Store(applied_index=9).digest()
+    assert state_of(StoreBuilder().finish(9)) == state_of(Store(applied_index=9))
 
 
 @pytest.mark.parametrize("slices", [["ba"], ["b", "a"], ["a", "a"], ["ac", "b"]])

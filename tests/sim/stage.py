@@ -14,6 +14,7 @@ from minicloud.node.errors import NodeError
 from minicloud.node.status import JoinRequest
 from minicloud.raft.messages import AppendEntries, Message, PreVoteRequest
 from minicloud.raft.role import Role
+from tests.harness.stores import state_of
 from tests.sim.clients import Call
 from tests.sim.process import Process
 from tests.sim.run import CONVERGENCE_S, LIVENESS_TIMEOUTS, check_clients
@@ -330,5 +331,5 @@ def _recover(world: World) -> None:
 def _is_converged(world: World) -> bool:
     members = world.configuration.members
     found = [world.machines[member.node_id].process for member in members]
-    states = {(*_ends(process), process.node.store.digest()) for process in found if process is not None}
+    states = {(*_ends(process), state_of(process.node.store)) for process in found if process is not None}
     return None not in found and len(states) == 1

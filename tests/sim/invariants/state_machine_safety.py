@@ -6,20 +6,12 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
 
-from minicloud.kv.ranges import KeyRange
-from minicloud.kv.store import Store
 from minicloud.raft.entries import Entry
+from tests.harness.stores import state_of
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
     from tests.sim.process import Process
-
-
-def state_of(store: Store) -> object:
-    """Return everything that ``Store.digest`` covers. Comparing it is much faster than hashing it."""
-    staged = store.staged
-    restore = None if staged is None else (staged.restore_id, staged.records.count, [*staged.records.items(KeyRange())])
-    return store.applied_index, restore, [*store.items(KeyRange())], [*store.outcomes]
 
 
 class StateMachineSafety:

@@ -8,6 +8,7 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat, InstallSnapshot
+from tests.harness.stores import state_of
 from tests.sim.stage import (
     ELECTION_S,
     SentMessage,
@@ -202,7 +203,7 @@ def check_catch_up(world, traffic):
     messages = traffic.messages(AppendEntries, InstallSnapshot, target="n3")
     kinds = [type(sent.message) for sent in messages]
     first = kinds.index(InstallSnapshot)
-    assert world.store("n3").digest() == world.store(leader.node_id).digest()
+    assert state_of(world.store("n3")) == state_of(world.store(leader.node_id))
     return messages[:first], messages[first:]
 
 

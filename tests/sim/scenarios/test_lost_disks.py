@@ -10,6 +10,7 @@ from minicloud.raft.messages import AppendEntries
 from minicloud.service.recover import open_survivor, read_survivor, recover
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
+from tests.harness.stores import state_of
 from tests.sim.clients import Call
 from tests.sim.process import CLUSTER_ID, Process
 from tests.sim.scenarios.test_damaged_files import SEVERAL_SEGMENTS, counted_bytes, fill
@@ -49,7 +50,7 @@ def wait_until_rejoined(world: World, old: Process) -> Process:
     check(world)
     new = world.process(node_id)
     assert new.instance_id != old.instance_id
-    assert new.node.store.digest() == leader_of(world).node.store.digest()
+    assert state_of(new.node.store) == state_of(leader_of(world).node.store)
     return new
 
 

@@ -15,7 +15,7 @@ from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage
 from minicloud.storage.whole_files import TEMPORARY_SUFFIX
 from tests.harness.memory_files import MemoryFiles
-from tests.sim.invariants.state_machine_safety import state_of
+from tests.harness.stores import state_of
 from tests.sim.process import Process
 from tests.sim.stage import (
     SMALL,

@@ -1,0 +1,13 @@
+"""Compares stores."""
+
+from __future__ import annotations
+
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.store import Store
+
+
+def state_of(store: Store) -> object:
+    """Return the whole state of a store. Only equal stores have equal states."""
+    staged = store.staged
+    restore = None if staged is None else (staged.restore_id, staged.records.count, *staged.records.items(KeyRange()))
+    return store.applied_index, restore, (*store.items(KeyRange()),), (*store.outcomes,)
