@@ -34,7 +34,7 @@ class Precondition(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unk
     """For ``If-Match: "5", "7"``: the key must exist at one of these revisions. None for no such condition."""
 
     def __len__(self) -> int:
-        """Return the approximate size in a log, in bytes. Many revisions may be much larger than the key."""
+        """Return the approximate size in a log, in bytes. A long list of revisions can be much larger than the key."""
         return REVISION_BYTES * len(self.revisions or ())
 
 
@@ -143,7 +143,7 @@ Operation: TypeAlias = Put | Delete | Add | Get
 
 
 class Condition(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
-    """A condition of a transaction. Everything that is set must be true of the key; None stands for any."""
+    """A condition of a transaction. Each field that is not None must match the key's current state."""
 
     key: str
     exists: bool | None = None
@@ -174,7 +174,7 @@ Write: TypeAlias = Put | Delete | Add | DeletePrefix | PutMany | Transaction
 """The writes that clients request."""
 
 
-# Commands around others
+# Idempotent requests, and expiry
 
 
 class Keyed(_Command, frozen=True, tag="keyed"):
@@ -369,7 +369,7 @@ class TransactionFailed(_Outcome, frozen=True, tag="transaction_failed"):
     operation: int
     """Its position in the branch that was chosen, from 0."""
     succeeded: bool
-    """Whether the conditions held, so that it is an operation of ``then``."""
+    """Whether the conditions held. If so, the failed operation is in ``then``; if not, it is in ``otherwise``."""
     reason: PreconditionNotMet | FenceLost | NotANumber | ResultsTooLarge
 
 

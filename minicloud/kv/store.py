@@ -76,11 +76,11 @@ class Store:
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
     restored_at: int = field(default=0, init=False)
-    """Index of the newest Restore; 0 without one since this object was made. ``changes`` does not list the keys that it replaced."""
+    """Index of the newest Restore that this object applied, or 0. ``changes`` does not list the keys that a Restore replaced."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
     """Keys that were replaced or dropped all at once. The node frees them step by step, and empties this list."""
     _next_number: int = field(default=0, init=False)
-    """Number of the next change, while an entry may change several keys; otherwise 0."""
+    """The next ``Change.number`` during a command that may change several keys; 0 at other times."""
 
     def __len__(self) -> int:
         """Return the number of keys."""
@@ -179,7 +179,7 @@ class Store:
             self._records.put(key, record)
             if ttl_ms or self._next_number or (old is not None and old.ttl_ms):
                 self._report("put", key, old, record)
-            elif self.changes is not None:  # nearly always, so without a call
+            elif self.changes is not None:  # the common case: ``_report`` is inlined for speed
                 self.changes.append(Change(index, 0, key, "put", record, None if old is None else old.revision))
             return PutDone(index, old is None)
         if old is not None:

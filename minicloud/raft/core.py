@@ -75,7 +75,7 @@ class Raft(State):
     def change_configuration(self, configuration: Configuration) -> tuple[int, int]:
         """Append a configuration, which is in force at once; return its index and term (thesis, section 4.1).
 
-        Raises LeaderOnly, TransferPending, ChangePending, and InvalidChange unless at most one voter changes.
+        Raises LeaderOnly, TransferPending, ChangePending, and InvalidChange if more than one voter changes or none remains.
         """
         self._check_leads()
         membership.check_change(self, configuration)
@@ -148,7 +148,7 @@ class Raft(State):
         return True
 
     def message_lost(self, node_id: str) -> None:
-        """Record that a message to that peer could not be sent. More entries wait for its next response or the next heartbeat."""
+        """Record that a message to that peer could not be sent. Sending pauses until its next response or the next heartbeat."""
         progress = self.progress.get(node_id)
         if progress is not None and progress.mode is not Mode.SNAPSHOT:
             progress.become_probe()

@@ -32,7 +32,7 @@ def may_campaign(raft: State) -> bool:
     After a peer has said that this server was removed, it may not lead until it hears a leader.
 
     Configurations that name an earlier instance of this server do not count. A server that has lost its disk receives the log from the
-    beginning, and there, its earlier instance may be the only voter.
+    beginning, and an old configuration in that log may name the earlier instance as the only voter.
 
     A leader that removes itself may be the only server whose log holds the new configuration, and so the only one that can
     win an election. It leads, without counting itself, until that configuration is committed (thesis, section 4.2.2).

@@ -68,4 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index from which ``configuration`` is in force: that of its entry, unless the cluster began with a snapshot."""
+    """Log index from which ``configuration`` is in force. It is the index of the configuration's entry, if there was one: the first
+    configuration of a cluster that began with a snapshot has no entry."""

@@ -17,7 +17,8 @@ MAX_ENCODED_BYTES = 8 << 20
 entries are encoded again."""
 
 MAX_BATCH_ENTRIES = 1000
-"""Limit on the entries of a batch for a follower that lags. It takes them in about 5 ms; a megabyte of small ones would take 25."""
+"""Limit on the entries in a batch for a follower that lags. The follower processes that many in about 5 ms; a megabyte of small
+entries would take 25 ms."""
 
 MAX_FREED_ENTRIES = 2000
 """How many compacted entries are freed in one step. That takes well below a millisecond; a million would take 100 ms."""

@@ -66,8 +66,8 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     A round ends when the learner has the log as it was when the round began. If that took less than an election timeout, the
     learner has caught up: making it a voter then costs no availability.
 
-    A learner that has the whole log has also caught up. Without this rule, a learner with a slow first round would have to wait
-    for new writes, and the next round would include that wait.
+    A learner that has the whole log has also caught up. Without this rule, a learner whose first round was slow would need a second
+    round. That round would not end before the next write, so on an idle cluster it would be too slow as well.
     """
     if progress.match_index < progress.catch_up_target:
         return

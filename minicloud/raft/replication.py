@@ -28,8 +28,8 @@ MAX_PROBE_BYTES = 4096
 the next."""
 
 LARGE_BATCH_BYTES = 128 * 1024
-"""Encoding a batch of this size takes about a millisecond. After such a batch, the next one for that follower waits for the next Ready:
-encoding all that may be in flight would block the leader for 50 ms."""
+"""Encoding a batch of this size takes about a millisecond. After such a batch, the leader sends that follower no more entries until
+the next Ready. Encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
 
 # The leader
 
@@ -149,8 +149,8 @@ def _record_match(raft: State, sender: str, progress: Progress, match_index: int
         raise ProtocolViolation(f"{sender} acknowledges entry {match_index}, but the log ends at {raft.log.last_index}")
     progress.may_lack_entries = False
     has_advanced = progress.acknowledged(match_index, raft.tick_count)
-    # A follower can take entries if it has the snapshot, or needs no compacted entry. If more is compacted by now, it gets a
-    # newer snapshot.
+    # A follower leaves SNAPSHOT once it has the snapshot or needs no compacted entry. If the log was compacted past that snapshot
+    # in the meantime, ``_send_entries`` then requests a newer one.
     can_take_entries = match_index >= min(progress.snapshot_index, raft.log.base_index)
     if progress.mode is Mode.PROBE or (progress.mode is Mode.SNAPSHOT and can_take_entries):
         progress.become_replicate()
@@ -267,7 +267,7 @@ def _record_announcement(raft: State, index: int) -> None:
 def announced_commit_index(raft: State) -> int:
     """Return the highest commit index that a leader has announced lately, or 0.
 
-    While this log lacks entries, the leader repeats its commit index with each message that brings some. If an announcement is
+    While this log lacks entries, the leader repeats its commit index in every AppendEntries. If an announcement is
     never repeated, it was wrong, and this server must not wait for those entries for ever.
     """
     is_recent = (
