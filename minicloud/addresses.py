@@ -66,7 +66,7 @@ class Address:
 def parse_address(text: str) -> Address:
     """Parse ``host:port``; IPv6 hosts are in brackets.
 
-    Raises ValueError. Its message is what was expected, and fits after the word "expected".
+    Raises ValueError. Its message describes the valid form, so that callers can write "expected <message>".
     """
     host, colon, port = text.rpartition(":")
     if not colon or not host:

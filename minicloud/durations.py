@@ -11,7 +11,7 @@ MAX_TIMEOUT_S = 300.0
 """Longest timeout that a client may set: a waiting request occupies a connection."""
 
 MAX_TTL_S = 1_000_000_000 * 3600.0
-"""Longest time after which a key may expire. Its milliseconds fit a log entry."""
+"""Longest time after which a key may expire. In milliseconds, it still fits into the ttl field of a log entry."""
 
 PATTERN = r"([0-9]{1,13}(?:\.[0-9]{1,9})?)(ms|s|m|h)?"
 """What :func:`parse_seconds` accepts. MAX_TTL_S has 13 digits."""

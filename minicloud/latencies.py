@@ -9,7 +9,7 @@ from collections.abc import Sequence
 class Latencies:
     """The number of requests, the longest latency, and a sample of at most ``limit`` latencies, evenly spread over all requests.
 
-    When the sample exceeds the limit, every second latency is dropped, and from then on only half as many are added.
+    When the sample exceeds the limit, half of it is dropped, and the sampling rate is halved.
     """
 
     def __init__(self, limit: int) -> None:
@@ -31,7 +31,7 @@ class Latencies:
             self.longest_s = seconds
 
     def percentiles_ms(self, *ranks: float) -> Sequence[float | None]:
-        """Return for each rank (above 0, up to 1) the latency in milliseconds that this share of the requests did not exceed."""
+        """Return percentiles of the latency in milliseconds. A rank is above 0 and at most 1: 0.99 gives the 99th percentile."""
         ordered = sorted(self._selected)
         if not ordered:
             return [None] * len(ranks)

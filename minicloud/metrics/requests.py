@@ -28,7 +28,10 @@ class _Durations:
 
 @define(eq=False)
 class HttpRequests(Collector):
-    """Requests by method, route and status, and how long they took. ``route`` is a template such as ``/kv/{key}``, so there are few."""
+    """Requests by method, route and status, and how long they took.
+
+    ``route`` is a template such as ``/kv/{key}``, which keeps the number of series small.
+    """
 
     buckets_s: Sequence[float]
     _counts: defaultdict[tuple[str, str, str], int] = field(factory=lambda: defaultdict(int))

@@ -12,8 +12,8 @@ from minicloud.raft.role import Role
 class LeaderContact:
     """Measures the possible age of this node's state.
 
-    Consensus counts the ticks since the last message of the leader, for elections. But there are no ticks during a pause of this process,
-    nor while its disk is full.
+    Consensus counts the ticks since the leader's last message, but gets no ticks while this process is paused or its disk is full.
+    So this class uses the clock.
     """
 
     def __init__(self, raft: Raft, now: Callable[[], float]) -> None:
@@ -27,7 +27,7 @@ class LeaderContact:
         """Look for a new contact. Called after each tick."""
         tick = self._newest_tick()
         if tick > self._contact_tick:
-            # The message came after the last look, but may be as old as that look: it may have waited during a pause.
+            # Date the contact back to the previous call: the message may have waited in the socket while this process was paused.
             self._contact_tick, self._contact_s = tick, self._looked_s
         self._looked_s = self._now()
 

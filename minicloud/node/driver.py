@@ -355,7 +355,7 @@ class Driver:
     def peer_moved(self, peer: Member, raft_addr: str) -> None:
         """Dial a member at its new address until the configuration changes its address.
 
-        If most members have moved, they can only elect a leader, which records their addresses, after they have found each other.
+        Only a leader can record the new address. But if most members have moved, they must reach each other before they can elect one.
         """
         if raft_addr != peer.raft_addr and self._moved.get(peer.node_id) != (peer.raft_addr, raft_addr):
             self._moved[peer.node_id] = peer.raft_addr, raft_addr

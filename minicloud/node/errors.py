@@ -117,8 +117,10 @@ class NodeStarting(NodeError):
 
 @define(eq=False)
 class Suspended(NodeError):
-    """The node serves only stale reads: it is not clear which cluster it belongs to, or its disk is full. Or it was paused for long, and
-    rejects requests that may have waited meanwhile."""
+    """The node serves only stale reads: it is not clear which cluster it belongs to, or its disk is full.
+
+    Also raised just after a pause of this process, for requests that may be too old by now.
+    """
 
     detail: str
 

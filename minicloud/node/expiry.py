@@ -47,7 +47,7 @@ class _Timer(Struct, frozen=True, gc=False):
     """Measures the ttl of a key."""
 
     ttl_revision: int
-    """See Record. A renewed key has another one."""
+    """See Record. It changes when the key is renewed."""
     began_s: float
     place: str
     """Its place in the queue, see ``_place``."""
@@ -70,9 +70,9 @@ class Expiry:
         """The term in which this node leads; 0 if it does not lead."""
         self._leads_since_s = 0.0
         self._samples: deque[tuple[float, int]] = deque()
-        """On the leader: moments of the last OUTCOME_S, each with the applied index at that time."""
+        """On the leader: (time, applied index) pairs that cover the last OUTCOME_S seconds."""
         self._not_before_s = 0.0
-        """When to propose the next Expire. Infinite while there is one without an outcome."""
+        """When to propose the next Expire. Infinite while an Expire is pending."""
 
     def left_s(self, key: str, record: Record) -> float | None:
         """Return how long a key has left by this node's measurement, in seconds; None if it is permanent."""

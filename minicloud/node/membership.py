@@ -61,7 +61,7 @@ class Membership:
         """Instance id of each peer with another data folder than the configuration names."""
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
-        """Record a peer's instance id, and the newest format that it understands; return whether it was another instance before."""
+        """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
         previous = self._instances.get(node_id, instance_id)
         self._instances[node_id] = instance_id
         self._formats[node_id] = peer_format
@@ -111,7 +111,8 @@ class Membership:
     def _gets_vote(self, request: JoinRequest) -> bool:
         """Return whether the node becomes a voter once it has caught up.
 
-        Only a node that asks for itself sends an instance id. It does not know whether an operator has added it as a learner.
+        A request with an instance id comes from the node itself, which does not know whether an operator has added it as a learner.
+        So if the node is already a member, such a request does not change its ``auto_promote``.
         """
         present = self._raft.log.configuration.get(request.node_id)
         return request.voter if present is None or not request.instance_id else present.auto_promote
@@ -128,8 +129,8 @@ class Membership:
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's present instance no longer responds. Raises ChangeRejected if it still does at ``until_s``.
 
-        Then the request may be old: a paused node can forward it long after the data folder that it names was replaced. A new leader
-        waits until it knows whether the instance responds. That takes at most an election timeout.
+        If the instance responds, the join request may be stale: a paused node may have forwarded it late, after the data folder in the
+        request was replaced. A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
         """
         while self._replaces_data(member) and (responds := self._raft.is_healthy(member.node_id)) is not False:
             if responds and self._reactor.seconds() >= until_s:

@@ -41,13 +41,13 @@ HANDOVER_LIMIT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. An election would take no longer."""
 
 LONG_PAUSE_S = 5.0
-"""If this process was paused for longer than this, it rejects requests with an ``Idempotency-Key`` for a moment. They may have waited
-in its sockets until their outcome was forgotten: a retry through another node may have succeeded a minute ago. After a shorter pause,
-the outcome is still remembered: clients stop retrying 10 s before it is forgotten."""
+"""If this process was paused for longer than this, it rejects requests with an ``Idempotency-Key`` for a moment. While such a
+request waited in a socket, the client may have retried it through another node. If the cluster has since forgotten the outcome of that
+retry, the write would be applied twice. A shorter pause is safe: clients stop retrying 10 s before an outcome is forgotten."""
 
 SHORT_PAUSE_S = 1.5
-"""The same for new imports, restores and membership changes. No outcomes are remembered for them, and clients repeat a short import after
-2 s of silence."""
+"""Like LONG_PAUSE_S, but for new imports, restores and membership changes. The limit is lower because their outcomes are not remembered,
+and clients retry a short import after 2 s without a response."""
 
 READ_UP_S = 2.0
 """How long requests are rejected after a pause of this process: time to read all that arrived during it."""
@@ -93,7 +93,7 @@ class Node:
         self._paused_until_s = -math.inf
         """When the last long pause of this process ended."""
         self._short_paused_until_s = -math.inf
-        """When its last pause ended that was longer than SHORT_PAUSE_S."""
+        """When the last pause longer than SHORT_PAUSE_S ended."""
         self.is_founding = False
         """See NodeStatus."""
         self.on_claimed: Callable[[str, str], object] = lambda node_id, cluster_id: None
@@ -213,7 +213,7 @@ class Node:
 
     @property
     def may_be_member(self) -> bool:
-        """Whether this data folder is a member by the newest configuration that is known to be committed, or by a later one."""
+        """Whether this node, with this data folder, is in the last configuration known to be committed or in a later one."""
         raft = self._driver.raft
         return any(
             configuration.names_instance(self.node_id, raft.instance_id)
@@ -268,7 +268,7 @@ class Node:
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if a request may be old, see SHORT_PAUSE_S.
 
-        If it has begun, only a long pause counts: if short ones did, no import could succeed while the disk is slow.
+        Once the request has begun, only a long pause counts. Otherwise, the short pauses caused by a slow disk would abort every import.
         """
         if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + READ_UP_S:
             raise _too_old()
@@ -424,7 +424,7 @@ class Node:
         self.on_claimed(node_id, cluster_id)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. If that cluster was recovered from ours, the operator has given up ours."""
+        """See PeerEvents. If the peer's cluster was recovered from this node's cluster, the operator has abandoned this one."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id)
 

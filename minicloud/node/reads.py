@@ -75,8 +75,8 @@ class Reads:
             gate: passes the requests to consensus.
             now: the clock.
             patience_s: how long a confirmation may take until it is requested again.
-            first_id: id of the first request, drawn at random from a range so large that no earlier process has used the same ids: the
-                leader may respond late to a read of that process.
+            first_id: id of the first request. It is random, so that ids are not reused after a restart: the leader may still respond to
+                a request from before the restart.
         """
         self._raft = gate.raft
         self._tell = gate.tell
@@ -94,7 +94,7 @@ class Reads:
         self._heap: list[int] = []
         """A heap of those indexes. It may also hold some that no read waits for any longer."""
         self._next_deadline_s = math.inf
-        """No read times out before this. It stays the same when the read with this deadline completes."""
+        """No read times out before this. It is only a lower bound, because it is not updated when a read completes."""
 
     def add(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """See Node.begin_read."""

@@ -34,7 +34,7 @@ from minicloud.wire.snapshots import (
 )
 
 LOG_SHARE = 4
-"""A snapshot is due when the log since the last one is larger than the store divided by this. Replaying an entry takes about eight
+"""A snapshot is due when the log since the last one exceeds 1/LOG_SHARE of the store's size. Replaying an entry takes about eight
 times as long as loading a key, so a restart takes at most three times as long as with the snapshot alone."""
 
 MIN_LOG_BYTES = 8 * 1024 * 1024

@@ -53,8 +53,8 @@ class MemberStatus:
     member: Member
     is_leader: bool
     healthy: bool | None
-    """Whether it was heard within an election timeout. The leader knows this about a member as soon as it has responded, or
-    should have. Other nodes know it only about the leader and themselves."""
+    """Whether it was heard within an election timeout. The leader knows this once the member has responded or its time to
+    respond has passed. Other nodes know it only about the leader and themselves."""
     match_index: int | None
     lag_entries: int | None
     last_contact_ms: int | None

@@ -1,8 +1,7 @@
 """Hands the changes of the store to watchers.
 
 Watchers have no queues. A watcher that keeps up gets the changes of each drain. A slower one reads the history at its own pace, as long
-as the history reaches back far enough. The watches that a change concerns are found by its key and the key's prefixes. So other watches
-do not slow down a write.
+as the history reaches back far enough. Watches are indexed by key and by prefix, so watches of other keys do not slow down a write.
 """
 
 from __future__ import annotations
@@ -78,7 +77,7 @@ class Watch:
         self._new = new
 
     def interrupt(self, position: Position) -> None:
-        """Make the reader continue in the history: where it has stopped, or from that position if it had every change."""
+        """Make the next :meth:`take` read from the history. It starts at ``position``, unless the reader is already behind."""
         self._new = ()
         if self._next is None:
             self._next = position
@@ -112,7 +111,7 @@ class Watches:
         store.changes = []
 
     def _begin_history(self, revision: int, position: Position) -> None:
-        """Begin a new history after a revision. The watches fail, because they only have the changes up to an earlier position."""
+        """Begin a new history after a revision. Existing watches fail with Compacted: they miss the changes after ``position``."""
         self._store.discarded.append(self.history.free_in_steps())
         self.history = History(revision)
         self._interrupt(position)
