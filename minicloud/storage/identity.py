@@ -32,7 +32,7 @@ class Identity:
 
 
 def recovered_id(cluster_id: str, random_id: str) -> str:
-    """Return the id for a cluster that is recovered from another one. An id has room for three recoveries; then it is too long."""
+    """Return the id for a cluster recovered from this one. Each recovery makes the id longer; the fourth makes it too long."""
     return f"{cluster_id}.{random_id[:RECOVERY_CHARACTERS]}"
 
 

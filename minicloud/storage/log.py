@@ -26,7 +26,7 @@ from minicloud.storage.whole_files import prepare, publish, replace_whole, room_
 FIRST_SEGMENT = 1
 
 AHEAD_BYTES = 1024 * 1024
-"""How many zeros are written ahead at once. Syncing them is slow, but they have room for about 7,000 small writes."""
+"""How many zeros are written ahead at once. Syncing them is slow, but is needed only once in about 7,000 small writes."""
 
 _MARK = b""
 """Payload of a mark, see :mod:`minicloud.storage.segment`."""
@@ -66,11 +66,11 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """How much of it a restart would know to be on disk (see :mod:`minicloud.storage.segment`)."""
+        """How much of it the segment itself proves to be on disk: its highest proven offset (see :mod:`minicloud.storage.segment`)."""
         self._zeroed = 0
         """Its size, including the zeros that were written ahead."""
         self._closed_content: SegmentContent | None = None
-        """The newest segment as it was read, if the first append has to start a new one. Until then, nothing is written."""
+        """The content of the newest segment, if that segment must not be written to. The first append then starts a new one."""
 
     # At the start
 
@@ -80,7 +80,8 @@ class Log:
         if newest.torn or self._has_unproven_entries(newest):
             self._carry_over(newest)
         elif newest.end > newest.proven or content.newest_version < LOG_VERSION:
-            # Either only the mark of a clean close is unproven, and nothing depends on it, or an older version wrote the segment.
+            # The segment ends with the mark of a clean close, or an older version wrote it. All its entries are proven, so the
+            # new segment can wait until the first append.
             self._closed_content = newest
             self._synced = self._proven = self._segments[-1].size
         else:

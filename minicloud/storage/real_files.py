@@ -39,8 +39,8 @@ _RENAME_PAUSES_S = tuple(0.001 * 2**attempt for attempt in range(10))
 Windows does not let us rename it in the meantime."""
 
 RESERVED_FILES = 8
-"""File descriptors that are reserved for the data folder, so that client connections cannot take all: for two log segments, a
-snapshot that is written, one that is received, and some that are sent."""
+"""File descriptors that are reserved for the data folder, so that client connections cannot take them all. They are enough for
+two log segments and for the snapshots that are being written, received and sent."""
 
 
 class _Descriptors:

@@ -18,12 +18,15 @@ the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; em
 
 Later records decide which it is. If one of them has a proven offset above X, the record was on disk: it is damaged.
 Otherwise, everything from X on was part of one sync that may not have finished. The disk writes sectors in any order, and
-those that it did not write still hold zeros. So if a valid record follows, and no sector in between is all zeros, then all
-of them were written: the record is damaged. If no valid record follows, it counts as torn. Therefore, damage to the last
-synced record looks like a torn write. To prevent that, the log writes a *mark* after the last record when it is closed.
+those that it did not write still hold zeros. There are two cases:
 
-**Zeros.** The newest segment is written over zeros that are on disk already. A sync then writes only content, not a new
-file size, which takes half the time. If only zeros follow the last record, nothing is torn.
+- A valid record follows. If a sector between X and that record is all zeros, the record at X is torn. If not, the disk wrote
+  all of these sectors, so the record at X is damaged.
+- No valid record follows. The record at X counts as torn, although it may have been synced and damaged later. To detect such
+  damage after a clean close, the log writes a *mark* after its last record when it is closed.
+
+**Zeros.** The newest segment is written over zeros that are on disk already. A sync then takes half the time, because it
+does not have to write a new file size. If only zeros follow the last record, nothing is torn.
 
 **Replacement.** Valid records are never changed on disk. A record whose first index is not the next one replaces the entry
 at that index and all entries after it, also those in earlier segments.
@@ -91,9 +94,9 @@ class Segment:
     size: int
     """How many of its bytes are valid."""
     first_index: int
-    """First index of the log once this segment is the oldest."""
+    """The index at which the log will begin when all older segments have been removed."""
     last_index: int
-    """Last index of the log at the end of this segment. Entries in it with a larger index were replaced."""
+    """The last index that the log had after the last record of this segment. Entries in the segment with a larger index were replaced."""
 
     @property
     def path(self) -> str:
@@ -287,7 +290,7 @@ def _plausible_record(data: memoryview, position: int, number: int) -> memoryvie
 
 
 def _misses_a_sector(data: memoryview, start: int, end: int) -> bool:
-    """Return whether a sector in this range is all zeros. Of a sector that is partly outside, only the part inside counts."""
+    """Return whether a sector in this range is all zeros. Bytes outside the range are ignored."""
     while start < end:
         sector_end = min(end, (start // _SECTOR_BYTES + 1) * _SECTOR_BYTES)
         if not any(data[start:sector_end]):

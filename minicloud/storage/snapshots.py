@@ -50,7 +50,7 @@ def snapshot_paths(files: Files) -> list[str]:
 def read_newest_snapshot(files: Files, cluster_id: str) -> DurableSnapshot | None:
     """Find the newest snapshot and check every byte of it.
 
-    A snapshot of the cluster that is being recovered from this one does not count, see Storage.recover.
+    Skips a snapshot that an interrupted recovery left behind, see Storage.recover.
 
     Raises:
         Damaged: it differs from what was written, or belongs to another cluster.
@@ -220,7 +220,8 @@ class SnapshotSource:
             self._folder.note_damage(self._snapshot)
             if isinstance(error, Damaged):
                 raise
-            raise Damaged(self._name, 0, str(error)) from None  # its format is ours: we have read or written it before
+            # This process has read or written the file before, so an unknown format means damage.
+            raise Damaged(self._name, 0, str(error)) from None
 
     def records(self) -> Iterator[bytes]:
         """Read the file in slices and yield the payloads between header and end, each one checked.

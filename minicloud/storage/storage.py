@@ -152,7 +152,7 @@ class Storage:
         self.recovered = evolve(self.recovered, entries=(first,))
 
     def leave_cluster(self) -> None:
-        """Leave the cluster and empty the log. Allowed only without a snapshot, and if nothing was stored in the cluster.
+        """Leave the cluster and empty the log. Allowed only without a snapshot, and if the cluster has never stored any data.
 
         After a crash there may be entries, but no cluster id; then call this again.
         Raises DiskFull, StorageFailed: see the class.
@@ -269,7 +269,10 @@ class Storage:
             self._remove_obsolete_files()
 
     def _remove_obsolete_files(self) -> None:
-        """Remove a few of them. Not only syncs call this: a node that has no room to write, or only receives snapshots, does not sync."""
+        """Remove a few obsolete files.
+
+        Calling this from :meth:`sync` alone is not enough: a node does not sync while its disk is full or it only receives snapshots.
+        """
         self._old_segments.step()
         self._old_snapshots.step()
 
@@ -294,8 +297,9 @@ class Storage:
         """Begin a snapshot of this node's own state.
 
         Args:
-            meta: the last entry that the snapshot covers, and the configuration there. The log must hold that entry, unless the
-                newest snapshot covers it: then commit returns False. Only a damaged snapshot can be replaced by one of the same entry.
+            meta: the last entry that the snapshot covers, and the configuration there. That entry must be in the log, or be
+                covered by the newest snapshot. If it is covered, the writer's ``commit`` returns False, unless the new snapshot
+                replaces a damaged one that ends at the same entry.
 
         Raises:
             ValueError: the log does not hold that entry, or the cluster is not known yet.

@@ -16,7 +16,7 @@ TEMPORARY_SUFFIX = ".tmp"
 def room_for(files: Files, path: str) -> Iterator[None]:
     """Raise DiskFull instead of an OSError that means "disk full" or "too many open files".
 
-    Not for the syncs of a running node, because a failed sync may have lost data.
+    A running node must not use this around a sync: DiskFull means that nothing changed, but a failed sync may have lost data.
     """
     try:
         yield

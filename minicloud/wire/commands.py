@@ -69,7 +69,7 @@ def check_size(command: Command) -> None:
 
 
 def format_of(command: Command) -> int:
-    """Return the oldest format whose members understand the command, see ``minicloud.wire.handshake.FORMAT``."""
+    """Return the oldest format that supports the command, see ``minicloud.wire.handshake.FORMAT``."""
     if isinstance(command, Put) and not command.ttl_ms and command.fence is None:
         return FIRST_FORMAT
     return FIRST_FORMAT if isinstance(command, Delete) and command.fence is None else COMMANDS_FORMAT

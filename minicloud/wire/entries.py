@@ -1,8 +1,8 @@
 """Log entries as a JSON array, both in log records and in AppendEntries lines.
 
 A command entry is ``{"term":3,"index":17,"data":{"type":"put",…}}``; entries of other kinds have the field ``kind``. A leader
-encodes the commands of a reactor turn in one call. The same bytes are its log record, its lines to the followers, and their
-log records.
+encodes the commands of a reactor turn in one call. It writes these bytes to its log and sends them to the followers, which
+write them to their logs unchanged.
 """
 
 from __future__ import annotations

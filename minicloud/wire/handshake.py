@@ -37,7 +37,8 @@ FIRST_FORMAT = 1
 """The format of version 0.1, whose handshake has no ``format``."""
 
 COMMANDS_FORMAT = 3
-"""This format added ttls, fences, and all commands except Put and Delete. Format 2 added the link's own lines, see ``peer.link``."""
+"""This format added ttls, fences, and all commands except Put and Delete. Format 2 added the control lines of a link, such as
+MemberList, see ``peer.link``."""
 
 NONCE_BYTES = 16
 """128 random bits, so that no nonce occurs twice. Sent as 32 hex digits."""
@@ -68,8 +69,8 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     format: Position = FIRST_FORMAT
     """The dialler's FORMAT."""
     to_instance_id: OptionalId = ""
-    """The instance id that the dialler expects, see PeerAddress. A node that lost its disk learns from it that it was a member of
-    the dialler's cluster."""
+    """The instance id that the dialler expects the acceptor to have, see PeerAddress. If the acceptor has lost its disk, this tells
+    it that it was a member of the dialler's cluster."""
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):
@@ -103,7 +104,7 @@ class Rejection(HandshakeLine, frozen=True, tag="refused"):
     detail: Annotated[str, Meta(pattern=rf"\A[ -~]{{0,{MAX_DETAIL_CHARACTERS}}}\Z")] = ""
     """An explanation for the other side's log. It is printable ASCII, so that it stays one harmless line."""
     configuration_index: Count = 0
-    """If the dialler is not a member: the log index of the committed configuration without it."""
+    """Set if the dialler is rejected as a non-member: the log index of the committed configuration that does not include the dialler."""
 
 
 class MemberList(Struct, frozen=True, gc=False):

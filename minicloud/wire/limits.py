@@ -55,7 +55,7 @@ MAX_COMMAND_BYTES = (
 characters would take more, but are not allowed in keys."""
 
 MAX_MANY_BYTES = MAX_LINE_BYTES - 16 * 1024
-"""Longest encoded command for many keys. The rest is for the entry around it, with the id of a request."""
+"""Longest encoded command for many keys. The other 16 KiB of a line are for the fields of the entry and the request id."""
 
 _MAX_MEMBER_BYTES = 2 * MAX_ADDRESS_CHARACTERS + _FRAME_BYTES
 

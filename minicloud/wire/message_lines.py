@@ -73,7 +73,7 @@ class AppendEntriesLine(TaggedLine, frozen=True, tag="append_entries"):
     """Still encoded: they are decoded separately, and stored in this form."""
 
     def __post_init__(self) -> None:
-        """Check the log position before the entries."""
+        """Check ``prev_log_index`` and ``prev_log_term``."""
         _check_log_position(self.prev_log_index, self.prev_log_term, self.term)
 
 

@@ -3,8 +3,8 @@
 The content is the keys in order, the remembered outcomes, and the staged keys of a restore in progress. Each payload is one
 JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
-An item is ``[key, value in base64, revision, create_revision, version]``. Keys that expire are also in ``ttls``. Members of older
-versions can read a snapshot without ttls, outcomes and staged keys. A cluster with such members has none of them.
+An item is ``[key, value in base64, revision, create_revision, version]``. Keys that expire are also in ``ttls``. Older versions
+cannot read ttls, outcomes or staged keys, but a cluster has none of these while a member runs such a version.
 
 A snapshot can have millions of keys, so the work for each key is done in C where possible.
 """
