@@ -168,8 +168,8 @@ class DiallerHandshake:
             return _reject(Cause.VERSION, problem, remote)
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
-        # A member that is in another cluster has lost its disk, or has died while it joined ours. It will reject us, but our proof
-        # tells it which cluster it was in.
+        # Send the proof even if this member reports another cluster: it has lost its disk, or has crashed while joining ours.
+        # It will reject us, but it learns from the handshake that it is a member of our cluster (see PeerEvents.claimed).
         self._remote = remote
         return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
 

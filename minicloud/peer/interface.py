@@ -59,10 +59,10 @@ class PeerEvents(Protocol):
         """
 
     def claimed(self, node_id: str, cluster_id: str) -> None:
-        """React to a peer from another cluster that has this node as a member.
+        """React to a peer's claim that this node is a member of the peer's cluster, although this node belongs to another one.
 
-        This node has probably lost its disk, or has died while it joined the peer's cluster. When it came back, it founded its own
-        cluster, because it could not reach any member.
+        This node has probably lost its disk, or has crashed while joining the peer's cluster. After the restart, it could not reach
+        any member, so it founded its own cluster.
         """
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:

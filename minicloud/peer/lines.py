@@ -26,9 +26,10 @@ from minicloud.peer.window import Window
 from minicloud.wire.limits import MAX_LINE_BYTES
 
 MAX_UNSENT_BYTES = 2 * MAX_LINE_BYTES
-"""How many bytes may wait for a slow peer. With more, messages are dropped, heartbeats as well; the last line may exceed the limit.
-Consensus sends a follower no more entries once 8 MiB are in flight. The last entry may exceed that, but all of them together are smaller
-than two of the longest lines. So a working link never drops a message."""
+"""Limit of the send queue of a link. While the queue is above this limit, all new messages are dropped, even heartbeats.
+
+A working link stays below the limit. The leader stops sending entries to a follower once 8 MiB are in flight, so the queue holds at most
+those entries plus one line of MAX_LINE_BYTES."""
 
 NEWLINE = b"\n"
 PIECE = b"+"
@@ -78,7 +79,8 @@ class LineProtocol(Protocol):
         self._connection = cast(Any, self.transport)
         self._socket = _plain_socket(self.transport)
         self._is_producer = True
-        # With True, the transport calls us when its buffer is full; with False, whenever it has sent everything.
+        # The second argument is `streaming`. Without direct access to the socket, the transport pauses us when its buffer is full.
+        # With direct access, we pause ourselves, and the transport resumes us whenever its buffer is empty.
         self._connection.registerProducer(self, self._socket is None)
 
     # Receiving

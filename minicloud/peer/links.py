@@ -26,13 +26,13 @@ from minicloud.wire.messages import encode_message
 
 MAX_HANDSHAKES = 64
 """How many accepted connections may be in the handshake. With more, the oldest one is closed. Members need only milliseconds for the
-handshake, so a flood of connections closes only its own."""
+handshake, so they usually finish it before a flood of connections can push them out."""
 
 _IN_ORDER = (AppendEntries, InstallSnapshot)
 """Messages that can be large, and must arrive in order. All others overtake them."""
 
 _REJECTION_CODES = frozenset(cause.value for cause in Cause)
-"""Only these count as separate problems in the log: strangers can invent any number of others."""
+"""The log is throttled separately for each of these codes. Unknown codes share one limit, because an attacker can invent any number."""
 
 BAR_S = 2.0
 """How long a peer is barred after it has violated the protocol, so that the two sides do not connect again and again."""
@@ -200,8 +200,8 @@ class PeerLinks:
     def _tell_members(self, link: Link) -> None:
         """Send our newest configuration to a member. If its log lags behind, it may not know the leader as a member yet.
 
-        A removed node sends its configuration, too. If all members that the other side knows were removed, only they can tell it about
-        the current ones.
+        A removed node sends its configuration, too: a lagging peer may know only removed nodes, and must learn the current members
+        from them.
         """
         admission, local = self._admission, self._local
         configuration_index = local.configuration_index()
@@ -304,7 +304,7 @@ class PeerLinks:
         self._note_if_all_closed()
 
     def _accept(self, link: Link) -> None:
-        """Replace an older link from the same peer with this one. If we pause before dialling that peer, dial it now."""
+        """Replace an older link from the same peer with this one. If our dialler for that peer is waiting to retry, dial now."""
         assert link.remote is not None, "established"
         node_id = link.remote.node_id
         older = self._accepted.get(node_id)

@@ -36,7 +36,7 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link: the last one measured with nothing else in flight, or a shorter one since."""
         self._is_draining = False
-        """Whether to send nothing until all bytes have arrived, because the idle link may have become slower."""
+        """Whether sending is paused until all confirmations have arrived, to measure ``_idle_s`` again: it may have grown."""
 
     @property
     def has_room(self) -> bool:
@@ -67,7 +67,7 @@ class Window:
         took_s = self._now() - sent_s
         if others == 0 or took_s < self._idle_s:
             self._idle_s = took_s
-        was_full = 2 * self._in_flight >= self.bytes  # otherwise, nothing is known about a larger window
+        was_full = 2 * self._in_flight >= self.bytes  # the window grows only if at least half of it is in use
         self._in_flight -= size_bytes
         growth = max(-0.5, 1 - (took_s - self._idle_s) / MAX_DELAY_S)
         if was_full or growth < 0:

@@ -64,8 +64,8 @@ class OwnState:
     cluster_id: str = ""
     """Empty if the data folder is empty."""
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log. This node is left out if it is listed there with its previous data folder: it
-    has joined again, and is still receiving the log."""
+    """Node ids in the newest configuration in our log. This node is left out if the configuration names its previous instance. That
+    happens while it catches up after joining again with a new data folder."""
     has_stored: bool = False
     """Whether a key may ever have been written."""
 
@@ -92,12 +92,12 @@ def decide(
 ) -> Decision:
     """Decide which cluster this node belongs to.
 
-    ``has_announced``: whether this node's status already said that it is founding a cluster when it sent these requests. If two
-    founders ask each other, at least one of them then learns about the other.
+    ``has_announced``: whether this node's status showed ``founding`` before it asked for the ``reports``. A node must announce
+    itself before it asks. So if two nodes want to found a cluster at the same time, at least one of them sees the other.
 
-    ``claim``: a member of another cluster that treats this node as a member of that cluster. A machine that was replaced long ago may
-    do that, too. So the claim is ignored if a member responds that it is in our cluster, unless the other cluster was recovered
-    from ours.
+    ``claim``: a node of another cluster that claims this node as a member. The claim may be outdated, for example if it comes from a
+    machine that was replaced long ago. So it is ignored if any report comes from our own cluster. A claim from a cluster that was
+    recovered from ours always counts.
     """
     reports = [
         each
@@ -133,8 +133,8 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
     if claim is not None and not is_confirmed:
         claims.append(claim)
     if claims:
-        # Other members may need this node's vote, so it leaves a cluster only if it is the only member. If its log
-        # is still empty, it has joined a cluster of others, and does not leave it.
+        # Other members may need this node's vote, so it leaves a cluster only if it is the only member.
+        # A node with an empty log stays, too: it has just joined, so its cluster has other members.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
     # If a member has not responded, it may be in our cluster, and the others may have the wrong data folder.

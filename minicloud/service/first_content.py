@@ -36,13 +36,13 @@ REVISION_GAP = 10**12
 
 
 def first_revision(last: int, now_s: float) -> int:
-    """Return the revision at which a new cluster goes on with data that ends at the revision ``last``.
+    """Return the first revision of a new cluster that is created from old data. ``last`` is the last revision of that data.
 
-    No other cluster that had this data has reached it: neither the old one with later writes, nor one that was created from the same data
-    before, and was given up. Otherwise, the lock or the ETag of a lost write could be valid, and watchers would miss changes.
+    The result must be above every revision of the old cluster, and of any earlier cluster that was created from the same data. If
+    revisions were reused, the lock or the ETag of a lost write could be valid, and watchers would miss changes.
 
-    ``now_s``: the time since 1970. It gives a revision that no cluster can have reached yet. If that is not above ``last``, the clock
-    is or was wrong.
+    So the revision is calculated from ``now_s``, the Unix time, and grows faster than any cluster can write. If it is not above
+    ``last``, the clock is or was wrong, and REVISION_GAP is added to ``last`` instead.
     """
     revision = int(now_s * REVISIONS_PER_S)
     return revision if revision > last else last + REVISION_GAP

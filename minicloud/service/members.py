@@ -22,7 +22,7 @@ STATUS_LIMIT_S = 1.0
 down."""
 
 JOIN_LIMIT_S = DEFAULT_TIMEOUT_S + 5.0
-"""Timeout of a join request: that of the change, and some time to forward the request to the leader."""
+"""Timeout of a join request: the leader's timeout for the membership change, plus some time for forwarding the request."""
 
 MAX_DETAIL_CHARACTERS = 300
 """Longest reason for a rejection that is logged."""

@@ -187,8 +187,8 @@ class Participation:
     def _is_new(self) -> bool:
         """Whether this node is in no cluster, or has founded one and not led it yet.
 
-        A short log does not prove that: a node that joins a cluster starts with an empty log, and the first entry that it receives may
-        name its previous instance as the founder.
+        The founder's instance id must match, too. A founder that joins again with a new data folder also receives a first entry with
+        its own node id, but with its previous instance id.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)
@@ -196,7 +196,7 @@ class Participation:
         return not status.cluster_id or (has_founded and status.last_log_index == 1)
 
     async def _store(self, content: FirstContent, reports: Sequence[MemberReport]) -> None:
-        """Put the keys of a backup into the cluster that this node has founded. After a crash, the next start does that."""
+        """Put the keys of a backup into the cluster that this node has founded. If the node crashes, it tries again at the next start."""
         self._first_content = None
         if self._storage.identity.cluster_id != content.cluster_id or not self._is_new:
             _log.warn("bootstrap_from is ignored: {reason}", reason=_why_not_new(reports))
@@ -302,7 +302,7 @@ class Participation:
         request = join_request(self._settings, self._storage.identity)
         if not self._node.status().is_leader:
             return await self._members.request_join(request)
-        # The other members would forward the request to the leader's old address.
+        # This node is the leader, so it makes the change itself. Other members would forward the request to its old address.
         try:
             await self._node.join(request, DEFAULT_TIMEOUT_S)
         except NodeError as error:
@@ -327,7 +327,8 @@ class Participation:
         configuration = status.committed_configuration if has_asked else status.configuration
         member = configuration.get(self._settings.node_id)
         if member is None:
-            # A leader that removed itself is not "Removed" after a restart: it does not know that this is committed.
+            # A leader that removed itself must not ask to join. After a restart, its state is not "Removed", because it does not
+            # know that the removal is committed.
             return not has_asked and self._node.may_be_member
         addresses = str(self._settings.raft_addr), str(self._settings.advertise_addr)
         return (member.raft_addr, member.http_addr) == addresses
@@ -387,7 +388,7 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)
     until_s = dependencies.reactor.seconds() + REBUILD_PATIENCE_S
     while True:
-        # One more round follows after that time, because a single member that does not respond may have used it up.
+        # The last round starts after the deadline, because one unresponsive member can make a round last until the deadline.
         is_last = dependencies.reactor.seconds() >= until_s
         identity = evolve(identity, cluster_id=await _cluster_to_join(own, dependencies.members))
         if identity.cluster_id and await dependencies.members.request_join(join_request(settings, identity)):
@@ -400,9 +401,9 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
 
 
 async def _cluster_to_join(own: OwnState, members: MemberClient) -> str:
-    """Return the cluster of a member that is in ours, or in one that was recovered from ours; an empty string if there is none.
+    """Ask the members, and return the id of the cluster to join; empty if none of them reports a suitable cluster.
 
-    If we do not know our cluster, any cluster counts. Raises StartError.
+    Our own cluster is suitable, and so is one that was recovered from it. If our cluster id is unknown, any cluster is. Raises StartError.
     """
     reports = await members.ask()
     decision = decide(own, reports)

@@ -1,6 +1,6 @@
 """``cloudctl recover``: makes a node that survived the loss of a majority the only member of a new cluster.
 
-``cloudctl`` starts this module as a process of its own, because the command line knows only HTTP. The node must not run.
+``cloudctl`` starts this module as a separate process, because it does not import the storage code. The node must be stopped.
 
 Everything in the node's log is kept, as a snapshot at an index that the old cluster has never reached (see ``first_revision``). The id of
 the new cluster begins with that of the old one, so that the members of both know which one replaces the other (see ``is_recovered_from``).
@@ -169,13 +169,13 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
 
 
 def _give_to_owner(folder: Path) -> None:
-    """Make the owner of the data folder own the files that root has written: the node may run as that user, as under systemd."""
+    """If run as root, give root's files to the owner of the data folder. The node may run as that user, for example under systemd."""
     if sys.platform == "win32" or os.geteuid() != 0:
         return
     owner = folder.stat()
     for path in folder.rglob("*"):
         status = path.lstat()
-        if status.st_uid == 0 and (path.is_dir() or status.st_nlink == 1):  # never a hard link to a file of root
+        if status.st_uid == 0 and (path.is_dir() or status.st_nlink == 1):  # a hard link may lead to a file outside the folder
             os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
