@@ -113,7 +113,7 @@ def _hint_if_unavailable(error: Unavailable) -> str:
     if not any(map(_accepted_connection, error.attempts)):
         return _START_A_NODE
     if not any(attempt.reached for attempt in error.attempts):
-        # The reason for a certificate error already says what to do.
+        # A certificate error needs no hint: its message already says what to do.
         return "" if any("certificate" in attempt.reason for attempt in error.attempts) else _CHECK_ADDRESS
     problems = [attempt.problem for attempt in error.attempts if attempt.problem is not None]
     for problem in problems:

@@ -22,7 +22,7 @@ PAGE_KEYS = 1000
 """Largest page that a node returns."""
 
 FENCE_VARIABLE = "CLOUDCTL_FENCE"
-"""``lock`` gives its command a variable with this name, so that all commands with ``--fence`` fail there if the lock is lost."""
+"""Environment variable with the default for ``--fence``. ``lock`` sets it for its program, whose writes then fail if the lock is lost."""
 
 MAX_VALUE_BYTES = 8 * 1024 * 1024
 """Largest value that a node can be configured to accept."""

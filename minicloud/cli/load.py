@@ -27,7 +27,7 @@ DELETE_ROUNDS: Final = 2
 the error may only have been the loss of one connection, or of one leader."""
 
 MAX_LATENCIES: Final = 100_000
-"""Limit on the latencies that are kept for each method. Beyond it, half are dropped, and 500 still lie above the 99th percentile."""
+"""How many latencies are kept for each method. A full sample is halved, which still leaves 500 latencies above the 99th percentile."""
 
 
 @frozen
@@ -136,7 +136,7 @@ class Benchmark:
             work.cancel()
 
     async def _write_keys(self) -> None:
-        """Write all keys that will be read. Before a load of writes only, write one key to check that writes succeed."""
+        """Write all keys that will be read. For the ``put`` workload, write just one key, to check that writes succeed."""
         count = 1 if self._plan.workload == "put" else self._plan.keys
         self._queue.extend(range(count))
         with self._progress("writing keys", lambda: self._written / count, lambda: f"{self._written:,}"):

@@ -1,6 +1,6 @@
 """Runs the programs of ``watch`` and ``lock``.
 
-Twisted's own processes need a further package on Windows, so a thread waits for each program.
+A thread waits for each program, because Twisted's ``spawnProcess`` needs an extra package on Windows.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Job:
         if self._has_terminal:
             signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # Otherwise, taking the terminal back would stop cloudctl.
             os.tcsetpgrp(0, self._process.pid)
-            os.killpg(self._process.pid, signal.SIGCONT)  # It may have tried to read too early, and was stopped.
+            os.killpg(self._process.pid, signal.SIGCONT)  # The job was stopped if it read stdin before it had the terminal.
 
     def wait(self) -> int:
         """Return the exit status of the program when it has ended."""

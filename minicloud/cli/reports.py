@@ -106,7 +106,7 @@ class _LiveView(AbstractContextManager["_LiveView"]):
 
 
 class _LogView:
-    """Writes the new reports below the old ones, for files and programs. In JSON, they are one line each time."""
+    """Writes the new reports below the old ones, for files and programs. In JSON, each update is one line."""
 
     def __init__(self, chosen: str | None) -> None:
         self._chosen = chosen

@@ -26,7 +26,7 @@ PROMPT: Final = "minicloud> "
 HISTORY_LINES: Final = 1000
 
 _LASTING: Final = frozenset({"bench", "lock", "shell", "watch", "--watch"})
-"""Words of commands that run until Ctrl+C, clean up after it, or start programs. They need a process of their own."""
+"""A line with one of these words runs in its own process. These commands run until Ctrl+C, clean up after Ctrl+C, or start programs."""
 
 
 @cli.command(short_help="Enter commands at a prompt.")
@@ -61,7 +61,7 @@ def shell(ctx: click.Context) -> int:
 
 
 def _pass_on(options: SharedOptions) -> list[str]:
-    """Return the shell's options for each command, except servers and token: these become environment variables."""
+    """Put the servers and the token into the environment. Return the other options as arguments to pass to each command."""
     os.environ["MINICLOUD_SERVER"] = ",".join(options.servers)
     os.environ["AUTH_TOKEN"] = options.token
     format_option = [] if options.output is None else ["--output", options.output]

@@ -21,7 +21,7 @@ MAX_KEYS: Final = 200
 """How many keys are suggested at most."""
 
 _PLAIN_WORD = re.compile(r"[\w./][\w./%+@-]*")
-"""Words that no shell changes or carries out. A key such as ``$(reboot)`` must never get into a command line by itself."""
+"""Matches words that are safe in any shell without quotes. Tab must never insert a key such as ``$(reboot)`` into a command line."""
 
 
 def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -36,7 +36,7 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
                 break
             # A shell adds a space after the only suggestion. So look below this prefix, too.
             prefix = page.prefixes[0]
-        # Shells insert the common prefix of all suggestions. Keys on later pages may share only ``prefix``.
+        # Shells insert the common prefix of all suggestions, which may not match keys on later pages. Adding ``prefix`` prevents that.
         return [*found, prefix] if page.next_cursor else found
 
     return _ask(ctx, find)

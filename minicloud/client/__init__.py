@@ -7,9 +7,9 @@
     with Client("http://127.0.0.1:9001,http://127.0.0.1:9002") as kv:
         kv["greeting"] = b"hello"
 
-They use only the HTTP interface of a cluster. They share the code without I/O: ``keys`` has the methods, ``routing`` chooses the server for
-each request, ``watching`` follows changes, ``locks`` holds locks, ``requests`` builds requests, and ``responses`` parses responses.
-``transport`` explains how they share it.
+They use only the HTTP interface of a cluster. They share all code that does no I/O: ``keys`` has the methods, ``routing`` chooses the
+server for each request, ``watching`` follows changes, ``locks`` holds locks, ``requests`` builds requests, and ``responses`` parses
+responses. ``transport`` explains how they share it.
 
 ``blocking``, ``asynchronous`` and ``twisted_client`` have the clients. They are imported only when they are used: the first two need httpx,
 and the last one needs Twisted. ``cluster`` collects the status of all members, for ``TwistedClient``.

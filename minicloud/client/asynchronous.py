@@ -79,8 +79,8 @@ class AsyncClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use = asyncio.Lock()
-        """Held during a block: tasks that share this object take turns. Otherwise, one that has lost the lock could get the
-        ``fence`` of another."""
+        """Makes tasks that share this object enter the block one at a time. Otherwise, a task that has lost the cluster lock could
+        write with the ``fence`` of the task that acquired it next."""
         self._renewing: asyncio.Task[None] | None = None
         self._cancellations = 0
         """How often the task had been cancelled before the block."""

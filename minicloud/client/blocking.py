@@ -182,10 +182,10 @@ class ClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
-        """Held during a block: threads that share this object take turns. Otherwise, one that has lost the lock could get the
-        ``fence`` of another.
+        """Makes threads that share this object enter the block one at a time. Otherwise, a thread that has lost the cluster lock could
+        write with the ``fence`` of the thread that acquired it next.
 
-        By process id: a fork copies a lock that is held, and nobody would release the copy."""
+        Each process id has its own ``threading.Lock``: a forked child may inherit one that is held, and would never release it."""
         self._process = 0
         """Id of the process that holds the lock."""
         self._ended = threading.Event()

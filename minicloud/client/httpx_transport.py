@@ -228,7 +228,7 @@ class ConnectionsByLoop(httpx.AsyncBaseTransport):
         pool = self._pools.get(loop)
         if pool is None:
             pool = self._open_pool()
-            # Replaced, not changed: another thread may run another loop.
+            # Build a new dict: an event loop in another thread may be reading the old one.
             kept = {other: old for other, old in self._pools.items() if not other.is_closed()}
             self._pools = {**kept, loop: pool}
         return await pool.handle_async_request(request)

@@ -101,8 +101,9 @@ class Keys:
         """Return the value of ``key`` and its revision. Raises NotFound, a KeyError, if the key does not exist.
 
         ``stale``: return what the server has, without asking the cluster. ``min_revision``: wait until the server has applied that
-        revision. ``unless_revision``: raise NotModified if the key is still at that revision. ``wait_s``: how many seconds to
-        wait for a change after ``unless_revision``, or without it, for the next change; raise NotModified if there is none.
+        revision. ``unless_revision``: raise NotModified if the key is still at that revision. ``wait_s``: wait up to this many
+        seconds for the key to change, and raise NotModified if it does not. With ``unless_revision``, any change since that revision
+        counts, even one before the call.
         """
         headers: tuple[tuple[str, str], ...] = ()
         parameters = {"wait": _duration("wait_s", wait_s)}
@@ -139,8 +140,8 @@ class Keys:
     async def delete_prefix(self, prefix: str, *, fence: Fenced | str | None = None) -> DeletePrefixResult:
         """Delete all keys that begin with ``prefix``, which must not be empty.
 
-        With more than 10,000 keys, other clients can see that some are deleted before others. If the lock is lost in between, the
-        remaining keys stay.
+        More than 10,000 keys are deleted in several steps, so other clients may see a partial result. If the ``fence`` lock is lost
+        between two steps, the remaining keys stay.
         """
         if not prefix:
             raise ValueError("the prefix must not be empty")
@@ -276,8 +277,9 @@ class Keys:
         If a connection breaks, the watch continues on another node, without gaps or duplicates. It waits for as long as the whole cluster
         is down.
 
-        If the nodes no longer have all changes since the last event, a watch with ``initial`` shows which keys have a new revision (after a
-        restore, all of them) and which are gone. For this, it keeps the revision of each key that exists. Other watches raise Compacted.
+        If the nodes no longer have all changes since the last event, the watch raises Compacted. A watch with ``initial`` recovers instead:
+        it lists the keys again, and yields a ``put`` for each key with a new revision and a ``delete`` for each key that is gone. After a
+        restore, every key has a new revision. Such a watch keeps the revision of each watched key in memory.
         """
         watched = {"key": key} if key is not None else {"prefix": prefix}
         return watching.Watch(self._router, self._transport, self._timeout_s, watched, initial, after).events()

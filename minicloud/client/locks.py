@@ -57,7 +57,7 @@ class LockState:
         self.timeout_s = timeout_s
         self._create_revision = 0
         self._renewed_at = 0.0
-        """When the last successful renewal was sent. The node counts the ttl from a later time."""
+        """When the last successful renewal was sent. The node starts the ttl later, so the lock lasts at least ``ttl`` from this time."""
         self._not_held = "it was not acquired yet"
         """Why the lock is not held; empty if it is."""
 

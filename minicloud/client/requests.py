@@ -50,7 +50,7 @@ class ClientRequest:
     streams: bool = False
     """Whether the response is read piece by piece. It may take longer than the timeout."""
     overwrites: bool = False
-    """Whether the request is a write that has the same effect again, such as an import. Nodes accept no Idempotency-Key for it."""
+    """Whether the request is a write that is idempotent by itself, such as an import. Nodes accept no Idempotency-Key for it."""
 
     @property
     def can_repeat(self) -> bool:
@@ -62,7 +62,7 @@ class ClientRequest:
         return evolve(self, target=f"{self.target}{'&' if '?' in self.target else '?'}{parameter}")
 
     def without_idempotency_key(self) -> ClientRequest:
-        """Return the request for nodes that do not know the header yet."""
+        """Return a copy without the Idempotency-Key header, for older nodes that do not support it."""
         return evolve(self, headers=tuple(header for header in self.headers if header[0] != IDEMPOTENCY_KEY))
 
     def all_headers(self, token: str) -> list[tuple[str, str]]:

@@ -237,7 +237,7 @@ def succeed_or_raise(response: NodeResponse) -> None:
         # Some proxies send this while the nodes behind them restart. It does not say whether the key exists.
         raise invalid(response, "has status 404")
     found = problem(response)
-    # Unavailable says that nothing was changed. But after a failed transfer, another node may lead.
+    # Unavailable promises that nothing was changed. It does not fit a failed transfer, which may still have changed the leader.
     if response.status in (503, 504) and found.code != "transfer_failed":
         raise Unavailable((FailedAttempt(response.server, str(found), found),), timed_out=False)
     if found.code == "fence_lost":

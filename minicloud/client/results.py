@@ -112,7 +112,7 @@ class WatchEvent:
     """A change of a key."""
 
     kind: EventKind
-    """``synced`` follows the current keys of a watch with ``initial``. It has no key."""
+    """A watch with ``initial`` yields one ``synced`` event after it has listed the current keys. That event has no key."""
     key: str
     value: bytes | None
     """The new value; None if the key was deleted or has expired."""
@@ -124,8 +124,8 @@ class WatchEvent:
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object that the node sent."""
     id: str = ""
-    """A program that restarts can continue right after this event, with ``after``. Empty for current keys. The revision does not suffice:
-    a transaction or an import may have changed more keys."""
+    """Pass this as ``after`` to resume a watch right after this event. The revision is not enough for that: a transaction or an import
+    changes several keys at one revision. Empty for the keys that ``initial`` lists."""
 
 
 @frozen

@@ -1,10 +1,10 @@
 """Chooses the server for each request, retries, follows redirects, and decides which servers get the token.
 
 Nodes apply a write with an ``Idempotency-Key`` only once, and repeat its outcome. So it can be retried like a read. An import or a restore
-can be retried, too: it has the same effect again. The next step depends on the result of a request:
+can be retried, too: it is idempotent by itself. The next step depends on the result of a request:
 
 ====================================  =================  =========================  ===================
-result                                for a read         for these writes           for another write
+result                                for a read         for an idempotent write    for any other write
 ====================================  =================  =========================  ===================
 no connection                         next server        next server                next server
 sent, but no complete response        next server        next server                OutcomeUnknown
@@ -75,7 +75,7 @@ not agree on a leader."""
 
 UNREACHABLE_S = 10.0
 """How long redirects to an unreachable member are not followed, in seconds. Instead, the server that sent the redirect forwards the
-request, so that not every write waits for a connection to time out. After a restart, a member is soon used again."""
+request, so that not every write waits for a connection to time out. The time is short, so a restarted member is soon used again."""
 
 MEMBERS = ClientRequest("GET", "/cluster/members")
 
@@ -102,12 +102,12 @@ class _Call:
             self.unknown = attempt
             self.deadline = min(self.deadline, self.started_at + REPEAT_S)
         elif attempt.problem is not None and attempt.problem.code == "upgrade_needed" and self.unknown is None:
-            # During a rolling upgrade, nodes reject the header, but they still accept writes without it.
+            # During a rolling upgrade, nodes reject the Idempotency-Key header, but they still accept writes without it.
             self.request = self.request.without_idempotency_key()
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. Raise OutcomeUnknown if it only rejects a retry, and says nothing about an earlier attempt."""
-        # With an Idempotency-Key, these are the outcome of the first attempt.
+        # If a retry has an Idempotency-Key, a 409 or 412 is the outcome of the write itself.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)
@@ -147,7 +147,7 @@ class Router:
         self._members: dict[str, frozenset[str]] = {}
         """Maps each configured server to the members that it listed, as base URLs."""
         self._unreachable: tuple[str | None, float] = (None, 0.0)
-        """The last member that could not be reached, unless it is a configured server, and until when it is avoided."""
+        """The last member that could not be reached, and the time until which it is avoided. Configured servers are never avoided."""
 
     @property
     def configured(self) -> tuple[str, ...]:

@@ -15,8 +15,7 @@ PIECE_BYTES = 64 * 1024
 class FileUpload:
     """Reads a file from its beginning, as fast as the server receives it. ``body`` is for the request.
 
-    Several uploads may read one file: a server that has rejected the request can still receive the rest while the next server gets the
-    file from its beginning.
+    Each upload keeps its own position in the file, because a retry may start while the rejected upload is still being sent.
     """
 
     def __init__(self, file: BinaryIO, reactor: IReactorTime) -> None:

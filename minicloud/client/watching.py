@@ -36,7 +36,7 @@ class EventParser:
             if line:
                 self._add(line.decode("utf-8", "replace"))
                 continue
-            # An id counts only now: if the stream ends in the middle of an event, the next stream must repeat it.
+            # Record the id only when the event is complete: if the stream ends within an event, the next stream must repeat that event.
             self.last_id = self._fields.get("id", self.last_id)
             if self._data:
                 yield self._fields.get("event", ""), "\n".join(self._data)
@@ -53,7 +53,7 @@ class EventParser:
 
 @define
 class _KnownKeys:
-    """The keys that the caller of a watch with ``initial`` knows. If the watch must begin again, only the differences are shown."""
+    """The keys that a watch with ``initial`` has reported. If it must list the keys again, it reports only the differences."""
 
     _revisions: dict[str, int] = field(factory=dict)
     """Revisions by key."""
@@ -65,7 +65,7 @@ class _KnownKeys:
         self._missing = dict(self._revisions)
 
     def is_new(self, event: WatchEvent) -> bool:
-        """Record a listed key, and return whether the caller does not know it, or only an older revision."""
+        """Record a listed key, and return whether it is new or its revision has changed."""
         self._missing.pop(event.key, None)
         is_new = self._revisions.get(event.key) != event.revision
         self.record(event)
