@@ -211,8 +211,8 @@ def add(ctx: click.Context, key: str, number: int, ttl: float | None, fence: str
 def txn(ctx: click.Context, file: str, fence: str | None) -> int:
     """Carry out the transaction in FILE, or - for stdin, and print its results as JSON.
 
-    If all conditions in "if" hold, the operations in "then" are carried out, otherwise those in "else", and the exit status is 4.
-    No other write comes in between.
+    If all conditions in "if" hold, the operations in "then" are carried out. Otherwise, those in "else" are carried out, and the exit
+    status is 4. No other write comes in between.
 
     \b
     cloudctl txn move.json

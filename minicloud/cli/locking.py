@@ -30,7 +30,7 @@ CLEAN_UP_S = 5.0
     type=duration("1s", "24h"),
     default=10.0,
     metavar="TIME",
-    help="When the lock is free again if this machine dies.  [default: 10s]",
+    help="If this machine dies, the lock expires after this time.  [default: 10s]",
 )
 @click.option(
     "--wait", "wait_s", type=duration("0s", "87600h"), metavar="TIME", help="Longest wait.  [default: forever]"
@@ -40,8 +40,8 @@ CLEAN_UP_S = 5.0
 def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, program: list[str]) -> int:
     """Run CMD while holding the lock NAME. The exit status is that of CMD, or 4 if another client holds the lock for too long.
 
-    The lock is a key, and is renewed until CMD ends. If it is lost, CMD and everything that it has started are ended, and their put,
-    delete, add, txn and import commands fail.
+    The lock is a key, and is renewed until CMD ends. If the lock is lost, CMD and its child processes are ended. Any cloudctl put,
+    delete, add, txn or import that they still run fails.
 
     \b
     cloudctl lock deploy -- ./deploy.sh

@@ -39,7 +39,9 @@ class Job:
         if self._has_terminal:
             signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # Otherwise, taking the terminal back would stop cloudctl.
             os.tcsetpgrp(0, self._process.pid)
-            os.killpg(self._process.pid, signal.SIGCONT)  # The job was stopped if it read stdin before it had the terminal.
+            os.killpg(
+                self._process.pid, signal.SIGCONT
+            )  # The job was stopped if it read stdin before it had the terminal.
 
     def wait(self) -> int:
         """Return the exit status of the program when it has ended."""

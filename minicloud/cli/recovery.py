@@ -14,7 +14,7 @@ from minicloud.cli.group import cli
 @click.option("--config", required=True, type=click.Path(), metavar="FILE", help="Config file of the node.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
 def recover(config: str, yes: bool) -> int:
-    """Make a stopped node the only member of a new cluster that has its data. Run this on its machine, and in its working folder.
+    """Turn a stopped node into a new cluster with one member. The node keeps its data. Run this on its machine, in its working folder.
 
     Use this only if at least half of the voters are lost for good. Stop all other nodes, and delete their data folders. Then they
     can join again.

@@ -103,8 +103,8 @@ class Admission:
             )
         return RejectionReason(
             Cause.NOT_MEMBER,
-            f"{remote.node_id} is not a member by the configuration at index {self.committed_index}, nor by a newer one that "
-            "a member has told us of",
+            f"{remote.node_id} is not in the configuration at index {self.committed_index}, and no member has reported "
+            "a newer one that includes it",
             self.committed_index,
         )
 

@@ -339,8 +339,8 @@ def _why_not_new(reports: Sequence[MemberReport]) -> str:
     for each in reports:
         if each.cluster_id:
             return (
-                f"node {each.node_id} ({each.server}) is in cluster {each.cluster_id}, which this node joins. For a new cluster, stop "
-                "all nodes of that one, delete this node's data folder, and start this node again"
+                f"node {each.node_id} ({each.server}) is in cluster {each.cluster_id}, which this node joins. To create a new cluster "
+                "instead, stop all nodes of the existing one, delete this node's data folder, and start this node again"
             )
     return "the cluster exists already"
 

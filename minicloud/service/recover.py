@@ -175,7 +175,9 @@ def _give_to_owner(folder: Path) -> None:
     owner = folder.stat()
     for path in folder.rglob("*"):
         status = path.lstat()
-        if status.st_uid == 0 and (path.is_dir() or status.st_nlink == 1):  # a hard link may lead to a file outside the folder
+        if status.st_uid == 0 and (
+            path.is_dir() or status.st_nlink == 1
+        ):  # a hard link may lead to a file outside the folder
             os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 
 REBUILD_ADVICE = (
-    "nothing was changed; to rebuild this node from its peers, set join_url to some of them, and start it while more than "
-    "half of the voters run"
+    "nothing was changed; to rebuild this node from its peers, set join_url to the URLs of some peers, and start this "
+    "node while a majority of the voters is running"
 )
 
 _DISK_FULL_ERRNOS = frozenset({errno.ENOSPC, getattr(errno, "EDQUOT", errno.ENOSPC)})

@@ -94,9 +94,11 @@ def _line(entry: Entry) -> EntryLine:
 def _read(line: EntryLine) -> Entry:
     """Return the entry of a line. Raises WireError if a field is missing, or does not belong to this kind of entry."""
     if (line.data is not None) != (line.kind == "command"):
-        raise WireError(f"log entry {line.index}: a command has data, and nothing else has")
+        raise WireError(f"log entry {line.index}: data is required for commands, and not allowed otherwise")
     if (line.configuration is not None) != (line.kind == "configuration"):
-        raise WireError(f"log entry {line.index}: a configuration entry has a configuration, and nothing else has")
+        raise WireError(
+            f"log entry {line.index}: configuration is required for configuration entries, and not allowed otherwise"
+        )
     if line.data is not None:
         check_command(line.data)
         return CommandEntry(line.term, line.index, data=line.data)

@@ -101,7 +101,7 @@ def test_the_backup_is_ignored_if_there_is_a_cluster(backup, captured_log) -> No
     assert len(startup.node.store) == 0
     (line, *_) = captured_log("minicloud.service.participation")
     assert "bootstrap_from is ignored: node node2 (http://b:2) is in cluster theirs" in line
-    assert "stop all nodes of that one" in line
+    assert "stop all nodes of the existing one" in line
 
 
 @pytest.mark.parametrize("has_first_entry", [False, True])
