@@ -445,7 +445,7 @@ class Change(Struct, frozen=True, gc=False):
     revision: int
     """Index of the log entry."""
     number: int
-    """0 if that entry changed no other key. Otherwise the position of this change among its changes, from 1."""
+    """Position of this change among the entry's changes, from 1; 0 if the entry changed only this key."""
     key: str
     kind: ChangeKind
     record: Record | None

@@ -81,7 +81,7 @@ def transact(
 
 
 def _holds(condition: Condition, record: Record | None) -> bool:
-    """Return whether everything that the condition sets is true of the record."""
+    """Return whether the record matches each field of the condition that is not None."""
     if condition.exists is not None and condition.exists != (record is not None):
         return False
     wanted = (condition.revision, condition.create_revision, condition.value)

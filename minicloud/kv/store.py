@@ -78,7 +78,7 @@ class Store:
     restored_at: int = field(default=0, init=False)
     """Index of the newest Restore that this object applied, or 0. ``changes`` does not list the keys that a Restore replaced."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
-    """Keys that were replaced or dropped all at once. The node frees them step by step, and empties this list."""
+    """Iterators that free discarded data in steps, such as the keys that a Restore replaced. The node runs them, and empties this list."""
     _next_number: int = field(default=0, init=False)
     """The next ``Change.number`` during a command that may change several keys; 0 at other times."""
 
@@ -142,7 +142,7 @@ class Store:
         return view
 
     def freeze_range(self, keys: KeyRange) -> FrozenView:
-        """Return a view with the keys of a range, and with a few others, but without outcomes."""
+        """Return a view of a range of keys, without outcomes. It holds whole blocks, so it may also have keys outside the range."""
         blocks = self._records.freeze_range(keys)[::-1]
         return FrozenView(self.applied_index, len(self), self.bytes_used, blocks, restored_at=self.restored_at)
 

@@ -143,7 +143,7 @@ class RaftLog:
             total += entry_bytes(entry)
             self._ends.append(total)
             if entry.configuration is not None and entry.index > self.configuration_index:
-                # Entries that the snapshot covers may hold configurations older than its own: those are skipped.
+                # The log may overlap the snapshot. The index check skips configurations that the snapshot already covers.
                 self._configurations.append((entry.index, entry.configuration))
         if encoded:
             self._keep(Batch(entries, encoded, total - before))

@@ -67,7 +67,8 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     learner has caught up: making it a voter then costs no availability.
 
     A learner that has the whole log has also caught up. Without this rule, a learner whose first round was slow would need a second
-    round. That round would not end before the next write, so on an idle cluster it would be too slow as well.
+    round. The end of that round is noticed only when the learner acknowledges the next write. On an idle cluster, that takes long, so
+    the second round would count as slow, too.
     """
     if progress.match_index < progress.catch_up_target:
         return

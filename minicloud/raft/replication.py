@@ -203,7 +203,7 @@ def commit(raft: State) -> None:
 
 
 def on_heartbeat(raft: State, sender: str, message: Heartbeat) -> None:
-    """Follow the sender, and commit the entries that it knows to be in this log."""
+    """Follow the sender, and commit up to its ``commit_index``. The leader limits that index to entries that this log holds."""
     if message.commit_index > raft.log.last_index:
         raise ProtocolViolation(
             f"{sender} commits entry {message.commit_index}, but this log ends at {raft.log.last_index}"

@@ -47,9 +47,9 @@ def accept_term(raft: State, sender: str, message: Message) -> bool:
 def _check_term_jump(raft: State, sender: str, term: int) -> None:
     """Raise ProtocolViolation if the term is so far ahead that no cluster can have held that many elections.
 
-    The limit is random: a term twice as far ahead as allowed is accepted half the time, and one near 2**63 once in 8 million
-    times. With a fixed limit, a node could accept a false term just below it. All others would then reject that node's next
-    term, and it could never take part again.
+    A jump beyond MAX_TERM_JUMP is still accepted with probability MAX_TERM_JUMP / jump: half the time for twice the limit, and once in
+    8 million times for a term near 2**63. A hard limit could lock a node out. The node could accept a false term just within the
+    limit. Its next term would then be beyond the limit for all other nodes, and they would reject it for ever.
     """
     jump = term - raft.current_term
     if jump > MAX_TERM_JUMP and raft.random.randint(1, jump) > MAX_TERM_JUMP:
