@@ -24,7 +24,7 @@ FORMAT = "minicloud-backup"
 VERSION = 1
 
 MAX_REVISION = 2**62
-"""Revisions have 63 bits. Those of a cluster that is founded from a backup must have room to grow."""
+"""Limit on a backup's revision. Revisions have 63 bits, and a cluster that is founded from the backup needs room for later ones."""
 
 FIRST_KEY_LINE = 2
 """Number of the first line with a key, counted from 1."""

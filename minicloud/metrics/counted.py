@@ -32,7 +32,7 @@ REQUEST_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.
 """The range covers in-memory reads as well as requests that reach the default timeout."""
 
 COMMIT_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 0.5, 1.0, 2.0, 4.0)
-"""From one fsync and one round trip to the replacement of a leader."""
+"""The fastest commits take one fsync and one round trip; the slowest wait for a new leader."""
 
 FSYNC_BUCKETS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 1.0, 4.0)
 """From a disk whose write cache survives a power failure to one so slow that the node loses its leadership."""
@@ -72,7 +72,7 @@ class Metrics:
         self.commit_duration = self._histogram(
             "raft_commit_duration_seconds", "Time from a proposal to its outcome, on the leader.", COMMIT_BUCKETS_S
         )
-        # The samples are raft_snapshot_count and raft_snapshot_sum. A counter's name would end in _total.
+        # A Summary gives the names raft_snapshot_count and raft_snapshot_sum. A Counter would add _total to the name.
         self.snapshots = Summary(
             "raft_snapshot", "Snapshots taken, and their total size in bytes.", registry=self.registry
         )

@@ -10,7 +10,7 @@ from minicloud.raft.role import Role
 
 
 class LeaderContact:
-    """Measures the possible age of this node's state.
+    """Measures how stale this node's state may be.
 
     Consensus counts the ticks since the leader's last message, but gets no ticks while this process is paused or its disk is full.
     So this class uses the clock.

@@ -56,7 +56,7 @@ ROOM_CHECK_S = 1.0
 """How often the node tries to write again while its disk is full."""
 
 MAX_FIRST_READ = 2**62
-"""Largest id of a process's first read request. Messages carry ids of up to 63 bits, so there are enough for all later ones."""
+"""The ids of read requests count up from a random number no larger than this. Messages allow 63 bits, so the ids never run out."""
 
 _log = Logger()
 
@@ -117,7 +117,7 @@ class Driver:
         self._last_leader: str | None = None
         self._last_election_term = 0
         self._links_updated_for: tuple[Configuration, int] | None = None
-        """Configuration in force, and index of the newest committed one, when ``_update_links`` last called the network."""
+        """What ``_update_links`` last acted on: the configuration in force, and the index of the newest committed configuration."""
         self._moved: dict[str, tuple[str, str]] = {}
         """Old and new Raft address of each peer that has moved while there was no leader to record that."""
         self._room_check: IDelayedCall | None = None
@@ -353,7 +353,7 @@ class Driver:
             self.wake()
 
     def peer_moved(self, peer: Member, raft_addr: str) -> None:
-        """Dial a member at its new address until the configuration changes its address.
+        """Dial a member at ``raft_addr`` for as long as the configuration still has its old address.
 
         Only a leader can record the new address. But if most members have moved, they must reach each other before they can elect one.
         """

@@ -124,7 +124,7 @@ class Expiry:
         return now if timer is None or timer.ttl_revision != record.ttl_revision else timer.began_s
 
     def _due_s(self, record: Record, began_s: float, now: float) -> float:
-        """Return when a key expires. A follower assumes that it begins to lead now."""
+        """Return when a key expires. On a follower, return when it would expire if this node became the leader now."""
         return max(began_s, self._leads_since_s if self._term else now) + record.ttl_ms / 1000
 
     def _review(self, store: Store, key: str, now: float) -> int:

@@ -58,7 +58,7 @@ class Membership:
         self._formats: dict[str, int] = {}
         """The newest format that each of these peers understands."""
         self._wrong_instances: dict[str, str] = {}
-        """Instance id of each peer with another data folder than the configuration names."""
+        """The actual instance id of each peer whose data folder differs from the one in the configuration."""
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
         """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
@@ -83,7 +83,7 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # Perhaps our cluster was founded by mistake while that node was down. Then it must not get more members.
+            # Our cluster may have been founded by mistake while that node was down. Such a cluster must not grow.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."
@@ -129,8 +129,10 @@ class Membership:
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's present instance no longer responds. Raises ChangeRejected if it still does at ``until_s``.
 
-        If the instance responds, the join request may be stale: a paused node may have forwarded it late, after the data folder in the
-        request was replaced. A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
+        An instance that responds must not be replaced, because the join request may be stale. A paused node may have forwarded the
+        request so late that the joining node has a newer data folder by now.
+
+        A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
         """
         while self._replaces_data(member) and (responds := self._raft.is_healthy(member.node_id)) is not False:
             if responds and self._reactor.seconds() >= until_s:
@@ -148,12 +150,12 @@ class Membership:
         return self._removal(old, member.node_id, force=False)
 
     def _replaces_data(self, member: Member) -> bool:
-        """Return whether the configuration in force names another data folder of that node."""
+        """Return whether the node is already a member, but with a different data folder."""
         present = self._raft.log.configuration.get(member.node_id)
         return present is not None and self._is_new_data(present, member)
 
     def _is_new_data(self, present: Member, wanted: Member) -> bool:
-        """Return whether the node has another data folder than the configuration names."""
+        """Return whether the node's data folder differs from the one in the configuration."""
         actual = wanted.instance_id or self._wrong_instances.get(wanted.node_id, "")
         return bool(actual and present.instance_id) and actual != present.instance_id
 
@@ -221,8 +223,8 @@ class Membership:
     def _check_may_wait(self, patient_until_s: float, deadline_s: float) -> None:
         """Raise ChangeInProgress if the change cannot wait any longer.
 
-        It may wait until its deadline for a new leader's first commit or the end of a transfer, but only briefly for
-        another change.
+        While a new leader has not committed its first entry, or a transfer is under way, the change may wait until its deadline.
+        Otherwise, it waits at most CHANGE_PATIENCE_S.
         """
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None

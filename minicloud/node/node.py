@@ -180,11 +180,11 @@ class Node:
             driver.wake()
 
     def record_start(self, begun_s: float) -> None:
-        """Record when the start of this process began. If it took long to load the data, requests have waited like during a pause."""
+        """Treat the startup, which began at ``begun_s``, as a pause: requests may have waited while the data was loaded."""
         self._record_pause(begun_s)
 
     def _notice_pause(self) -> float:
-        """Record whether this process was paused until now, and return the time in seconds."""
+        """Record a pause of this process if the tick is long overdue. Return the current time."""
         if not self._driver.is_running:  # there are no ticks before the start
             return self._reactor.seconds()
         return self._record_pause(self._tick_due_s)
@@ -287,8 +287,8 @@ class Node:
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """Call ``on_readable`` once a read of the store is linearizable. Read the store at once, in that function.
 
-        Its error may be ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. Raises NodeError if the read is rejected
-        at once.
+        If the read fails, ``on_readable`` gets ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. Raises NodeError
+        if the read is rejected at once.
         """
         driver = self._driver
         if rejection := driver.rejection():

@@ -22,7 +22,7 @@ from minicloud.node.gate import Gate
 from minicloud.node.settings import LEADER_PATIENCE_S
 
 MAX_COMPLETED = 300
-"""Limit on the reads that are completed at once. Each responds to a client: this many take a few milliseconds."""
+"""Limit on the reads that are completed at once. Each sends a response, and sending this many takes a few milliseconds."""
 
 
 OnReadable: TypeAlias = Callable[[Exception | None], object]
@@ -227,7 +227,7 @@ class Reads:
             if group.pop(read, self) is None and not group:
                 del self._confirmed[index]
         if len(self._heap) > 2 * len(self._confirmed):
-            self._heap = sorted(self._confirmed)  # otherwise, a node that applies nothing would keep them for ever
+            self._heap = sorted(self._confirmed)  # drop unused indexes, or they pile up while the node applies nothing
 
 
 def _fail(groups: Iterable[_Group], why: Callable[[], NodeError]) -> None:

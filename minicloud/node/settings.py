@@ -26,8 +26,8 @@ class NodeSettings:
     heartbeat_ms: int
     """Interval between a leader's heartbeats."""
     snapshot_entries: int | None
-    """Applied entries after which a snapshot is due at the latest. None: only the size of the log counts, see
-    ``snapshots.LOG_SHARE``."""
+    """A snapshot is due after this many applied entries, or sooner if the log is large (see ``snapshots.LOG_SHARE``). If None, only
+    the size of the log counts."""
     snapshot_trailing_entries: int
     """Entries that stay in the log although a snapshot covers them, for followers that lag a little."""
 

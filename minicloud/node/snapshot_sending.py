@@ -117,7 +117,7 @@ class SnapshotSender:
         for peer in list(self._transfers):
             transfer = self._transfers.get(peer)
             if transfer is None:
-                continue  # given up in the meantime, together with another one
+                continue  # _fail_all has dropped it earlier in this loop
             if self._is_over(peer):
                 self._drop(peer)
             elif transfer.is_due:

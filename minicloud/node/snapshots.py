@@ -41,7 +41,8 @@ MIN_LOG_BYTES = 8 * 1024 * 1024
 """The log must also be larger than this, in bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""Limit on the log that is kept for followers that lag far behind: this many times the entries between the last two snapshots."""
+"""For a follower that lags far behind, the log keeps at most this many intervals. An interval is the number of entries between the last
+two snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the entries that stay in the log for followers that lag a little, in bytes."""
@@ -234,8 +235,8 @@ class SnapshotTaker:
     def _compact_through(self, index: int) -> int:
         """Return the index up to which the log can be compacted, now that a snapshot covers it up to ``index``.
 
-        A follower that lags or receives an older snapshot needs some of the covered entries. They are kept for some time while it
-        responds (see KEPT_INTERVALS), so that it can catch up even under a constant load.
+        A follower that lags or receives an older snapshot needs some of the covered entries. If that follower still responds, the log
+        keeps them (up to KEPT_INTERVALS), so that the follower can catch up even under a constant load.
         """
         raft, settings = self._raft, self._settings
         kept = min(settings.snapshot_trailing_entries, int(MAX_TRAILING_BYTES / max(1.0, self._entry_bytes())))

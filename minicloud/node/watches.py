@@ -19,7 +19,8 @@ from minicloud.kv.store import Store
 from minicloud.node.errors import Compacted, NodeStopping
 
 MAX_TOLD = 300
-"""Limit on the readers that are told of changes in one drain. A long poll responds at once: this many take a few milliseconds."""
+"""Limit on the readers that are notified in one drain. Each may send a response at once, and sending this many takes a few
+milliseconds."""
 
 _log = Logger()
 
