@@ -38,7 +38,10 @@ class FoundFolder:
 
     @property
     def is_log_superseded(self) -> bool:
-        """Whether the snapshot replaces the whole log: after a recovery, or after a crash before the log was restarted."""
+        """Whether the snapshot replaces the whole log.
+
+        This happens after a recovery, or if the node crashed between installing a snapshot and emptying the log.
+        """
         return self.snapshot is not None and not self.log.continues(self.snapshot.meta)
 
     @property

@@ -32,7 +32,7 @@ class Identity:
 
 
 def recovered_id(cluster_id: str, random_id: str) -> str:
-    """Return the id for a cluster recovered from this one. Each recovery makes the id longer; the fourth makes it too long."""
+    """Return the id for a cluster recovered from this one. Each recovery adds a suffix; a valid id has room for three of them."""
     return f"{cluster_id}.{random_id[:RECOVERY_CHARACTERS]}"
 
 

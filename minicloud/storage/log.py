@@ -66,9 +66,9 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """How much of it the segment itself proves to be on disk: its highest proven offset (see :mod:`minicloud.storage.segment`)."""
+        """The highest proven offset in the newest segment (see :mod:`minicloud.storage.segment`)."""
         self._zeroed = 0
-        """Its size, including the zeros that were written ahead."""
+        """Size of the newest segment, including the zeros that were written ahead."""
         self._closed_content: SegmentContent | None = None
         """The content of the newest segment, if that segment must not be written to. The first append then starts a new one."""
 
@@ -156,7 +156,7 @@ class Log:
         self._note(entries)
 
     def _write(self, newest: Segment, data: bytes) -> None:
-        """Write a record after the last one. If it does not fit into the zeros written ahead, add new ones, unless the disk is full."""
+        """Write a record after the last one. When the zeros written ahead run out, write more zeros if the disk has room."""
         end = newest.size + len(data)
         ahead = 0 if end <= self._zeroed else max(0, min(AHEAD_BYTES, self._segment_bytes - end))
         try:

@@ -253,7 +253,8 @@ class RealFiles:
             raise _open_to_others(self._root, self._root)
         for folder, folders, files in os.walk(self._root):
             for path in (Path(folder, name) for name in folders + files):
-                with contextlib.suppress(FileNotFoundError):  # a running node removed it; locking the folder will fail
+                # A file may disappear if another process is using the folder. The caller then fails to get the lock.
+                with contextlib.suppress(FileNotFoundError):
                     found = path.lstat()
                     if stat.S_ISLNK(found.st_mode):
                         raise UnsafeFolder(

@@ -62,7 +62,7 @@ _SECTOR_BYTES = 512
 _HEADER_READ_BYTES = 4096
 """More than the first line and the header need."""
 _ENTRY_FRAME_BYTES = 2048
-"""More than the encoding of an entry adds to its command."""
+"""Upper bound on the size of an encoded entry without its command."""
 _NAME = re.compile(r"([0-9]{16})\.log")
 _POSSIBLE_RECORD = re.compile(rb"\x00(?!\x00{11})")
 """Where a record can begin: the first byte of its length is zero, and its first twelve bytes are not all zeros."""
@@ -96,7 +96,7 @@ class Segment:
     first_index: int
     """The index at which the log will begin when all older segments have been removed."""
     last_index: int
-    """The last index that the log had after the last record of this segment. Entries in the segment with a larger index were replaced."""
+    """The log's last index at the end of this segment. Any entry in the segment with a higher index has been replaced."""
 
     @property
     def path(self) -> str:

@@ -167,10 +167,10 @@ class Storage:
         self.recovered = Recovered(HardState(), None, (), ())
 
     def recover(self, cluster_id: str, meta: SnapshotMeta, payloads: Iterable[bytes]) -> None:
-        """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster. On disk on return, or nothing changed.
+        """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster, atomically. On disk on return.
 
-        The identity is written last, and decides which content counts: the old or the new. The next start removes the other one, so
-        close the folder after this call.
+        The identity is written last: the old content counts until then, and the new content afterwards. Close the folder after this
+        call, because the obsolete content is removed only at the next start.
 
         Args:
             cluster_id: of the new cluster, see recovered_id.
@@ -271,7 +271,7 @@ class Storage:
     def _remove_obsolete_files(self) -> None:
         """Remove a few obsolete files.
 
-        Calling this from :meth:`sync` alone is not enough: a node does not sync while its disk is full or it only receives snapshots.
+        Methods other than :meth:`sync` must call this, too: there are no syncs while the disk is full, or while only snapshots arrive.
         """
         self._old_segments.step()
         self._old_snapshots.step()
