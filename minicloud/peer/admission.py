@@ -112,10 +112,9 @@ class Admission:
         return any((remote.node_id, instance_id) in self.possible_members for instance_id in ("", remote.instance_id))
 
     def _is_confirmed(self, remote: RemotePeer) -> bool:
-        """Return whether a member knows a newer configuration with that peer.
+        """Return whether a member has reported a configuration that includes that peer and is newer than our *committed* one.
 
-        That is: newer than our newest *committed* configuration. The newest one in our log may never be committed, if this node led and
-        was cut off.
+        Our uncommitted configurations do not count: if this node was cut off while it was the leader, they may never be committed.
         """
         assert self.committed_index is not None, "standing has checked it"
         return any(

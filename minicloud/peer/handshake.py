@@ -168,8 +168,8 @@ class DiallerHandshake:
             return _reject(Cause.VERSION, problem, remote)
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
-        # Send the proof even if this member reports another cluster: it has lost its disk, or has crashed while joining ours.
-        # It will reject us, but it learns from the handshake that it is a member of our cluster (see PeerEvents.claimed).
+        # Send the proof even if the acceptor reports another cluster. It may have lost its disk, or crashed while joining ours.
+        # It will reject us, but the handshake tells it that our cluster has it as a member (see PeerEvents.claimed).
         self._remote = remote
         return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
 
@@ -231,8 +231,10 @@ class AcceptorHandshake:
         if problem := _certificate_problem(self._certificate_names(), hello.from_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         problem = cluster_problem(cluster_id, hello.cluster_id)
+        # A dialler that sends to_instance_id claims this node as a member of its cluster. We act on that claim only if the dialler
+        # proves the secret, so it is rejected later, after its proof (see PeerEvents.claimed).
         if problem and not hello.to_instance_id:
-            return _reject(Cause.WRONG_CLUSTER, problem)  # otherwise wait for its proof, see PeerEvents.claimed
+            return _reject(Cause.WRONG_CLUSTER, problem)
         if problem := _format_problem(local, hello.format):
             return _reject(Cause.VERSION, problem)
         unproved = Challenge(cluster_id, local.instance_id, self._nonce, "", local.format)

@@ -5,7 +5,7 @@ pieces. So lines sent with ``send_line`` can overtake them. The link's own lines
 
     +…    a piece of a long line; the other side confirms it
     .…    its last piece
-    ?     asks for a confirmation after many short lines
+    ?     a mark: sent after many short lines, to ask for a confirmation
     !     confirms
     =…    the newest configuration in the sender's log, see ``peer.link``
 """
@@ -43,7 +43,8 @@ class LineProtocol(Protocol):
     """Splits received data into lines, and sends lines as fast as the other side reads them, with a bounded buffer.
 
     While the transport's buffer is full, lines wait here, where they are counted. If a TCP transport has nothing to send, we write
-    to its socket directly: the transport itself would write in the reactor's next turn, after the fsync.
+    to its socket directly. The transport would not write until the reactor's next turn, so the line would wait for any fsync of the
+    Raft log in this turn.
     """
 
     def __init__(self, limit_bytes: int, on_line: Callable[[bytes], None], on_oversize: Callable[[int], None]) -> None:

@@ -19,7 +19,7 @@ MAX_BYTES = 16 * 1024 * 1024
 """The largest window: 100 ms at more than 1 Gbit/s."""
 
 MAX_DELAY_S = 0.1
-"""Longest queueing delay, in addition to the round-trip time of the idle link: the default heartbeat interval."""
+"""How long bytes may queue, on top of the round-trip time of the idle link. This limit equals the default heartbeat interval."""
 
 
 class Window:

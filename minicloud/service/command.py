@@ -31,7 +31,7 @@ _TWISTD_LOGFILE = "twistd.log"
 """Where twistd logs by default in the background."""
 
 _TWIST_OBSERVER = "fileLogObserverFactory"
-"""The option of twist that makes its log observer. twistd does not have it, so it also tells the two apart."""
+"""The option of twist that makes its log observer. twistd has no such option, so we also use it to tell twist from twistd."""
 
 _log = Logger()
 

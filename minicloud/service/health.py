@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from minicloud.addresses import DEFAULT_SERVER
 
 DEFAULT_URL = f"{DEFAULT_SERVER}/livez"
-"""A node with the container configs in ``configs/``, from inside its container."""
+"""Reaches the node from inside its container, if it uses one of the container configs in ``configs/``."""
 
 TIMEOUT_S = 2.0
 """A node whose reactor is not blocked responds within milliseconds."""

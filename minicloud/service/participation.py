@@ -150,7 +150,8 @@ class Participation:
             self._storage.leave_cluster()
             self._node.load()
         if status.configuration.quorum > 1:
-            self._take_part()  # no need to ask first: without a majority, this node acknowledges nothing
+            # It is safe to start before we have asked the members: this node cannot acknowledge a write without other voters.
+            self._take_part()
         elif self._settings.bootstrap_from is not None and self._is_new:
             configuration = founding_configuration(self._settings, self._storage)
             content = FirstContent(self._settings.bootstrap_from, status.cluster_id or self._new_id(), configuration)
@@ -187,8 +188,8 @@ class Participation:
     def _is_new(self) -> bool:
         """Whether this node is in no cluster, or has founded one and not led it yet.
 
-        The founder's instance id must match, too. A founder that joins again with a new data folder also receives a first entry with
-        its own node id, but with its previous instance id.
+        The node id alone does not show that this node has just founded the cluster. If the founder loses its data folder and joins again,
+        the leader may send it the first entry, which names the same node id. So the instance id must match, too.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)
@@ -388,7 +389,8 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)
     until_s = dependencies.reactor.seconds() + REBUILD_PATIENCE_S
     while True:
-        # The last round starts after the deadline, because one unresponsive member can make a round last until the deadline.
+        # Give up only after a round that began after the deadline. Otherwise, one unresponsive member could use up all the time in a
+        # single round, and there would be no retry.
         is_last = dependencies.reactor.seconds() >= until_s
         identity = evolve(identity, cluster_id=await _cluster_to_join(own, dependencies.members))
         if identity.cluster_id and await dependencies.members.request_join(join_request(settings, identity)):

@@ -106,7 +106,8 @@ class BoundEndpoints:
     def listen(self, raft_addr: str, factory: IProtocolFactory) -> Deferred[IListeningPort]:
         """Serve the ports that are already bound; ``raft_addr`` is ignored.
 
-        Returns the first one. The others stay open until the process ends, but once the links are stopped, they close all connections.
+        Returns only the first port. Once the caller closes it, the other ports close every new connection at once, but they stay bound
+        until the process ends.
         """
         self._factory.pass_to(factory)
         return succeed(self._ports[0])
