@@ -72,8 +72,8 @@ def read_file(path: Path) -> dict[str, Sourced]:
 def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variable]) -> dict[str, Sourced]:
     """Return the settings in the environment, by key. If two variables set the same key, the later one in ``variables`` wins.
 
-    An empty variable counts as not set: container engines pass on an empty variable if it is not set in their own environment, and
-    that must not remove a token. Unknown variables that begin with ENVIRONMENT_PREFIX are returned, too, so that the caller can
+    An empty variable counts as not set. Container engines pass a variable as empty when the host does not define it, and that must not
+    override a token in the config file. Unknown variables that begin with ENVIRONMENT_PREFIX are returned, too, so that the caller can
     reject them.
     """
     found: dict[str, Sourced] = {}
@@ -86,7 +86,7 @@ def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variabl
             found[variable.key] = Sourced(_parse(origin, text.encode()) if is_yaml else text, origin)
     for name, text in environ.items():
         if text and name.startswith(ENVIRONMENT_PREFIX) and name not in variables and not _is_for_others(name, text):
-            # In capitals, because keys are in lower case: MINICLOUD_heartbeat_ms must not be accepted as a key.
+            # Without upper(), the misspelled MINICLOUD_heartbeat_ms would match the key heartbeat_ms and be accepted.
             found[name.removeprefix(ENVIRONMENT_PREFIX).upper()] = Sourced(text, f"environment: {name}")
     return found
 

@@ -42,16 +42,20 @@ _OUTCOMES = (Response, Failure)
 
 @implementer(IHandshakeListener)
 class Connection(Protocol):
-    """An HTTP/1.1 connection. A reserved one serves a member, or a single vital request. ``number`` counts up from 1."""
+    """An HTTP/1.1 connection.
+
+    ``is_reserved``: it exceeds the connection limit, so it serves only a cluster member, or one vital request such as a health check.
+    ``number``: its position in the order of accepted connections, starting at 1.
+    """
 
     def __init__(self, server: SharedState, network: str, is_reserved: bool, number: int) -> None:
-        # No attribute has its default in the class: Python 3.11 would read it more slowly.
+        # All defaults are set here: Python 3.11 reads class attributes more slowly than instance attributes.
         self._server, self.network, self.is_reserved, self.number = server, network, is_reserved, number
         self.output: Output
         self.phase = _IDLE
         self.since = 0.0
-        """When this phase began, or when the client last made progress in it: read waiting output, or sent a piece of a streamed body.
-        RESPONDING keeps the time of the phase before it."""
+        """Start time for the current deadline. It is reset when a phase other than RESPONDING begins, when the amount of waiting output
+        changes, and when a piece of a streamed body arrives."""
         self.served = 0
         """Responses sent."""
         self.stream: Stream | None = None
@@ -262,7 +266,7 @@ class Connection(Protocol):
         elif isinstance(result, Deferred):
             self._pending = result
             result.addBoth(self._finish)
-        elif self._request is request and self._pending is pending:  # otherwise, the request was resumed already
+        elif self._request is request and self._pending is pending:  # false if ``step`` itself resumed the request
             self._pending = result
 
     def _finish(self, outcome: Response | Failure) -> None:

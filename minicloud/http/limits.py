@@ -51,11 +51,11 @@ class Phase(enum.Enum):
     DRAINING = "draining"
     """The end of an unwanted body. The response has been sent."""
     ENDING = "ending"
-    """The client to read the rest of an endless stream."""
+    """The server has ended an endless stream, and waits for the client to read the rest."""
     CLOSING = "closing"
-    """The client to read the rest of any other response."""
+    """The server waits for the client to read the rest of any other response."""
     LINGERING = "lingering"
-    """The client to close the connection, while the server stops."""
+    """The server is stopping, and waits for the client to close the connection."""
 
 
 DEADLINES_S: Final = {
@@ -108,15 +108,15 @@ NEWEST_CONNECTIONS = 4 * ACCEPTED_PER_TURN
 """This many of the newest connections (at most half of all) are not closed to make room: their requests may be waiting to be read."""
 
 RESERVED_CONNECTIONS = NEWEST_CONNECTIONS
-"""Connections beyond the limit, only for health checks, metrics and members. Each serves one request, except MEMBER_CONNECTIONS of them."""
+"""Connections beyond the limit, only for health checks, metrics and members. Each closes after one request, unless a member uses it."""
 
 MEMBER_CONNECTIONS = 16
-"""This many of the reserved connections may stay open for members. Without one, a follower could not forward writes while other clients
-occupy the leader's connections. The others stay free for health checks."""
+"""How many reserved connections members may keep open, so that followers can forward writes even if the leader is at its connection limit.
+The remaining reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0
 """A client that got a response within this many seconds keeps its connection: it may be sending its next request. New clients are
-refused instead. Longer than nodes keep their own idle connections, so no forwarded write meets a closing one."""
+refused instead. Nodes close their own idle connections sooner, so they never forward a write on a connection that the leader is closing."""
 
 MAX_HANDSHAKES = 200
 """Concurrent TLS handshakes. Each holds 50 kB, and takes milliseconds unless the client is silent. One more aborts the oldest."""
@@ -127,19 +127,19 @@ SHED_SAMPLE = 64
 # The cost of one reactor turn
 
 TURN_BUDGET_S = 0.004
-"""Time for HTTP in one reactor turn, in seconds. Then peers and timers are served: the shortest heartbeat interval is 10 ms. The
-followers also get the writes then, and store them while the leader reads the next requests."""
+"""Time for HTTP in one reactor turn, in seconds. Peers and timers run afterwards, so it must be well below the shortest heartbeat
+interval (10 ms). A short turn also sends writes to the followers early: they store them while the leader reads the next requests."""
 
 TURN_MARK_S = 0.001
-"""Once HTTP has used this much time, in seconds, a timer marks the start of the next turn. For less work, the timer would cost more
-than the work."""
+"""A timer resets the time budget in the next turn, but only once HTTP has used this many seconds of it. Setting the timer after every
+short request would cost more than the request."""
 
 JOINED_BODY_BYTES = 16 * 1024
 """A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""
 
 MAX_WRITE_BYTES = 64 * 1024
-"""Largest single write to a socket; the rest follows once it is sent. So a slow client costs only this much memory: the store holds
-the value anyway."""
+"""Largest single write to a socket; the rest follows once it is sent. A slow client costs only this much extra memory, because the rest
+is a view of the stored value, not a copy."""
 
 MAX_UNSENT_BYTES = 64 * 1024 * 1024
 """Size of all responses that wait for clients to read them. Beyond it, the client that has been stalled for longest is disconnected."""

@@ -70,8 +70,8 @@ class Request:
     pause_body: Callable[[bool], object] = do_nothing
     """Pauses (True) or resumes (False) the stream of the body."""
     resume: Callable[..., None] = do_nothing
-    """Continues a request for which the application has returned a ``Pending``. Takes a function that returns a ``Result``, and its
-    arguments. Never raises an exception: the client gets an error response instead."""
+    """Continues a request for which the application has returned a ``Pending``. ``resume(step, *args)`` calls ``step(*args)``, which
+    returns a ``Result``. Never raises an exception: the client gets an error response instead."""
     progress: Mapping[str, int] = _NO_PROGRESS
     """Counts of what the application has done so far, such as ``written``. If the server rejects the request before its body is complete,
     the response contains them."""

@@ -21,7 +21,7 @@ class Output:
     accept waits here, and the transport asks for the next piece when it has sent the last one. With TLS, and in tests, all output goes
     through the transport, which says when its buffer is full.
 
-    ``on_change`` is called with the difference when the number of waiting bytes changes, ``on_room`` when the client has read them all.
+    ``on_change`` is called with each change in the number of waiting bytes. ``on_room`` is called when the client has read them all.
     """
 
     def __init__(self, transport: Any, on_change: Callable[[int], object], on_room: Callable[[], object]) -> None:
@@ -29,7 +29,7 @@ class Output:
         self._on_change = on_change
         self._on_room = on_room
         has_socket = ISystemHandle.providedBy(transport) and not ISSLTransport.providedBy(transport)
-        self._is_direct = has_socket and not transport.getHandle().getblocking()  # blocking with IOCP, on Windows
+        self._is_direct = has_socket and not transport.getHandle().getblocking()  # the IOCP reactor (Windows) has blocking sockets
         self._send: Callable[[bytes | memoryview], int] = transport.getHandle().send if self._is_direct else _not_direct
         self._waiting: deque[memoryview] = deque()
         self.waiting_bytes = 0

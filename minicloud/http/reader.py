@@ -19,7 +19,7 @@ _HEAD_END_BYTES = len(_HEAD_END)
 _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]+) HTTP/1\.([01])\r\n")
 """Three parts, separated by single spaces (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
 _COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
-"""The request lines whose headers are cached. With a cached header, they are far below MAX_HEAD_BYTES."""
+"""Only requests with such a line use the header cache. A cache hit needs no size check: line and header stay far below MAX_HEAD_BYTES."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
 """No leading zeros: some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)
@@ -33,7 +33,7 @@ _PERCENT_ENCODED = {byte: b"%%%02X" % byte for byte in range(0x80, 0x100)}
 
 
 _header_cache: dict[bytes, tuple[dict[bytes, bytes], bool, int]] = {}
-"""Maps header lines as sent to the parsed header, whether the client may send more requests, and the length of the body."""
+"""Maps the raw header lines to ``(headers, keeps_alive, body length)``."""
 
 
 class Reader:
@@ -57,10 +57,10 @@ class Reader:
         self._at = 0
         self._body: list[bytes] = []
         self._framing_bytes = 0
-        """Bytes of a chunked body received since its last data. Limited, because the parser keeps each line of a trailer in memory."""
+        """Bytes of chunk framing and trailers since the last byte of content. Limited, because the parser keeps trailer lines in memory."""
         self._parser: HttpRequestParser
-        """The parser of the last chunked body. Other requests leave none here: it refers back to this object, so only the garbage collector
-        could free the two."""
+        """The parser of the last chunked body. Parsers of other requests are not kept: a parser refers back to this object, and only the
+        garbage collector can free that cycle."""
 
     def add(self, data: bytes) -> None:
         """Add bytes from the client."""

@@ -169,9 +169,8 @@ class Server(SharedState, protocol.Factory):
         """Check all deadlines and update the date. Repeats as long as there are connections."""
         date = formatdate(self._wall_clock(), usegmt=True).encode("ascii")
         self.common_lines = b"Date: %b\r\nServer: minicloud\r\nX-Content-Type-Options: nosniff\r\n" % date
-        self._sweep_call = self._reactor.callLater(
-            limits.SWEEP_INTERVAL_S, self._sweep_again
-        )  # scheduled first, so that an error below does not end it
+        # Schedule the next sweep first, so that it runs even if the code below raises.
+        self._sweep_call = self._reactor.callLater(limits.SWEEP_INTERVAL_S, self._sweep_again)
         self.report_requests()
         now = self.now()
         for connection in [connection for connection in self.connections if connection.is_overdue(now)]:

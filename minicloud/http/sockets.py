@@ -1,6 +1,6 @@
 """Waits for all clients of a port in one epoll, which the reactor watches like a single socket.
 
-The reactor sets up a log context for each event of a socket. For a short request, that takes about as long as parsing it.
+This avoids the log context that the reactor sets up for each socket event, which costs about as much as parsing a short request.
 """
 
 from __future__ import annotations

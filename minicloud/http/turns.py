@@ -20,7 +20,7 @@ class Turns:
         self._begun_at: float | None = None
         """When the current work began."""
         self._spent_s = 0.0
-        """Time used in this turn. Less than ``TURN_MARK_S`` may be left over from earlier turns."""
+        """Time used in this turn. It may include up to ``TURN_MARK_S`` from earlier turns: smaller amounts trigger no reset."""
         self._next_turn: dict[Callable[[], object], None] = {}
         self._costly: deque[Callable[[], object]] = deque()
         self._call: IDelayedCall | None = None

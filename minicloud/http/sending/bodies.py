@@ -165,7 +165,7 @@ class _Collector(Protocol):
 
 
 def cut_connection(transport: Any) -> None:
-    """Close the connection of a body. One that arrived together with its head has no transport to close."""
+    """Close the connection of a response. If the whole body arrived together with the head, there is no transport to close."""
     close = getattr(transport, "abortConnection", None) or getattr(transport, "loseConnection", None)
     if close is not None:
         close()

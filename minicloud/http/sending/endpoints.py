@@ -87,8 +87,8 @@ class HttpEndpoints:
 class _PunctualEndpoint:
     """Closes a connection that was made too late, instead of sending a request over it.
 
-    After a pause of the process or the machine, the connection is often there before the timers run. A retried write could then arrive
-    so late that the nodes have forgotten its outcome, and apply it again.
+    When a suspended process or machine resumes, the reactor often reports the connection before it runs the expired timeout. A retried
+    write could then arrive after the nodes have forgotten its outcome, and they would apply it again.
     """
 
     reactor: Any
@@ -143,8 +143,8 @@ class _NamedHostEndpoint:
 class _FixedNameReactor:
     """A reactor that always looks up the same name.
 
-    Twisted's endpoint rejects names with ``_``, which container engines use for services. So it gets a name without, and this
-    class looks up the real one.
+    Twisted's endpoint rejects names with ``_``, which container engines use for services. So the endpoint gets a name with ``-``
+    instead, and this class looks up the real name.
     """
 
     def __init__(self, reactor: Any, host: str) -> None:
@@ -163,8 +163,8 @@ class _FixedNameReactor:
 class PromptReactor:
     """For Windows: a reactor whose connections to closed ports of this machine fail at once, as on other systems.
 
-    Windows itself would try again for two seconds, longer than a node waits for others when it starts. The node could not tell that they do
-    not run yet, and would never create a cluster.
+    Windows retries a refused connection for two seconds. A starting node would time out first, so it would never learn that the other nodes
+    are not running, and would never create a cluster.
     """
 
     def __init__(self, reactor: Any) -> None:

@@ -17,8 +17,8 @@ _MAX_LOOKUPS = 10
 """Concurrent lookups; Twisted's own limit is the same."""
 
 _MAX_WAITING = 1000
-"""Callers that may wait for one name: more than a node or ``cloudctl bench`` connects at once. Beyond this, the oldest is dropped,
-which has probably timed out."""
+"""How many callers may wait for one name. A node or ``cloudctl bench`` opens fewer connections than this at once. Beyond the limit, the
+oldest caller is dropped; it has probably timed out."""
 
 
 def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:

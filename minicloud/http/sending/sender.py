@@ -149,7 +149,7 @@ class Sender:
         ``max_bytes``: largest body that is accepted. ``silence_s``: timeout for the response's head, and then for each piece of its body,
         in seconds. Each piece of an ArrivingBody restarts it. ``needs_length``: reject a response of unknown length. This includes
         compressed ones, which treq would unpack. ``stream_silence_s``: if the status is 200, return a ResponseStream as soon as the head
-        has arrived. Each piece of it may take this time.
+        has arrived. The stream then waits this many seconds for each piece.
 
         Raises NotSent and NoResponse; CancelledError if the caller cancelled.
         """
