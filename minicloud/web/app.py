@@ -58,7 +58,7 @@ class Site(Services):
     """The application of the HTTP server (implements Application). It is passed to each route's function."""
 
     app = app
-    """Klein binds itself to the instance."""
+    """Read through an instance, the Klein app passes that instance to the routes' functions."""
     request_type = KvRequest
     events: Events
     pages: Pages
@@ -145,7 +145,7 @@ def make_site(
     - ``static_folder`` contains the dashboard's files.
     - ``metrics_page`` renders ``/metrics``.
     - ``operations`` and ``on_requests`` count requests for the metrics.
-    - ``rates`` holds the rates that ``/events`` shows. To include applied writes, pass it in, and report them to ``rates.applied``.
+    - ``rates`` holds the rates that ``/events`` shows. Applied writes are counted only if the caller reports them to ``rates.applied``.
     - ``sender`` sends requests to other members; by default it has its own connections.
     - ``request_id_prefix`` starts the ids of requests that came without one; by default it is random.
     - ``wall_clock`` returns the time shown in the Date header and in events. Nothing is measured with it.

@@ -21,7 +21,7 @@ def has_body(request: KvRequest) -> bool:
 
 
 def require_type(request: KvRequest, content_type: str) -> None:
-    """Raise Problem (415) for another content type. So no form on another site can send the request: forms cannot send JSON."""
+    """Raise Problem (415) for another content type. This blocks forms on other sites, because a form cannot declare a JSON type."""
     sent = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
     if sent != content_type.encode("ascii"):
         detail = f"This needs Content-Type: {content_type}."

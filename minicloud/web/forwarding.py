@@ -100,7 +100,7 @@ class Forwarder:
     def _forward(
         self, request: KvRequest, leader: Member, timeout_s: float, is_stream: bool = False
     ) -> Deferred[Response]:
-        # The request may have waited here during a pause, and the client may have repeated it.
+        # If this process was paused, the client may have retried the request meanwhile.
         self._node.check_age(has_begun=True)
         if self._in_flight >= self._settings.max_forwards:
             raise overloaded(f"{self._in_flight} requests are already being forwarded to the leader.")
@@ -117,7 +117,7 @@ class Forwarder:
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
-        """Send the next piece of a body to the leader. Raises Problem after a pause: the client may have repeated the request meanwhile."""
+        """Send the next piece of a body to the leader. Raises Problem if this process was paused: the client may have retried since."""
         try:
             self._node.check_age(has_begun=True)
         except NodeError as error:

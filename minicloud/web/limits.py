@@ -23,7 +23,7 @@ MAX_PAGE_ITEMS = 1000
 """Largest ``?limit=``: such a page takes a few milliseconds."""
 
 MAX_SEARCHED_KEYS = 10_000
-"""Keys that ``contains`` searches for one page, in 5 ms. The client continues with the cursor."""
+"""How many keys a listing with ``contains`` searches per page. That takes 5 ms. The client continues with the cursor."""
 
 MAX_DELIMITER_BYTES = 16
 """Longest ``delimiter`` of a listing, in bytes of UTF-8: a character or a short word between the parts of a key. It fits into the query
@@ -39,7 +39,7 @@ MAX_EXPORTS = 8
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that streams of changes may use. Unlike other clients that only wait, they are not disconnected to make room."""
+"""Share of all connections that streams of changes may use. Unlike idle connections, they are not closed to make room for others."""
 
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a stream of changes. Each brings a new id from which the client can resume, even if no watched key has

@@ -24,9 +24,9 @@ class Access(enum.Enum):
     OPEN = "open"
     """Everybody: the route shows no keys and changes nothing."""
     READER = "reader"
-    """Everybody, but only with the token if ``auth_reads`` is set."""
+    """Needs the token if ``auth_reads`` is set; otherwise open."""
     WRITER = "writer"
-    """Everybody, but only with the token if the cluster has one."""
+    """Needs the token if the cluster has one; otherwise open."""
     CLOSED = "closed"
     """Nobody: the route does not declare its access."""
 

@@ -51,11 +51,11 @@ class Operations:
     """Operations on keys that this node has served since its start. A forwarded one counts only on the leader."""
 
     puts: int = 0
-    """Applied."""
+    """Puts and adds that were applied, also in transactions and imports."""
     gets: int = 0
     """Reads of a key, found or not, also in transactions."""
     deletes: int = 0
-    """Applied."""
+    """Deletes that were applied, also in transactions. Deleting a prefix counts once for each key."""
 
 
 _Arguments = ParamSpec("_Arguments")

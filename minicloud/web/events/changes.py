@@ -47,8 +47,8 @@ class _Reachability:
     def update(self, healthy: bool | None, responds: bool | None) -> str | None:
         """Record the current state, and return the kind of change that it means, or None.
 
-        ``responds`` is None while it is uncertain whether the member responds. If the leader reports a change meanwhile, the last certain
-        result is outdated, and is discarded.
+        ``responds`` is None while it is uncertain whether the member responds. If ``healthy`` changes during that time, the stored
+        ``responds`` is outdated, and is discarded.
         """
         was_down = self.is_down
         if responds is None and healthy is not None and healthy is not self.healthy:

@@ -147,7 +147,7 @@ class Events:
     def _due_cluster_event(self) -> bytes:
         """Return a ``cluster`` event if the cluster has changed or the last event is old; otherwise nothing."""
         signature, now = self._overview.signature(), self._now()
-        # With some tolerance: if the last event was a little late, this one must not wait for another check.
+        # An event is due half a check interval early. Otherwise, timer jitter could delay it until the next check.
         if (
             signature == self._last_signature
             and now < self._last_cluster_event_at + CLUSTER_INTERVAL_S - CHECK_INTERVAL_S / 2

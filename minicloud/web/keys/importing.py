@@ -67,7 +67,7 @@ class _Import:
 
     async def _write(self, batch: list[bytes]) -> Response | None:
         """Write a batch. Return a response only if the client must send the import to another node."""
-        # The lines may have waited here during a pause, and the client may have repeated the import.
+        # If this process was paused, the client may have retried the import meanwhile.
         self._site.node.check_age(has_begun=True)
         command = PutMany(tuple(self._parse(batch)), self._options.fence)
 

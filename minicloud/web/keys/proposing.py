@@ -129,7 +129,7 @@ def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> Once
     idempotency_key = request.headers[b"idempotency-key"]
     if not _IDEMPOTENCY_KEY_PATTERN.fullmatch(idempotency_key):
         raise bad_request("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
-    # No client can send a line end in a header, so no Idempotency-Key can equal an id with a suffix.
+    # A header cannot contain a newline, so a key with this suffix never collides with a client's Idempotency-Key.
     suffix = f"\n{number}" if number else ""
     fingerprint = blake2b(_encode(command), digest_size=_FINGERPRINT_BYTES).digest()
     return Keyed(idempotency_key.decode("ascii") + suffix, fingerprint, command)

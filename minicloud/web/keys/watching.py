@@ -92,8 +92,8 @@ def watch_keys(site: Services, request: KvRequest) -> Result:
 def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> ReadOptions:
     """Return the options of a read for a client that continues after a revision.
 
-    If this node has that revision, it need not ask the leader. Otherwise it does, and then has all revisions of this cluster. If the
-    revision is still missing, it comes from another cluster, which this one has replaced.
+    If this node has that revision, it need not ask the leader. Otherwise, the read is linearizable, so the node catches up first. If the
+    revision is still missing then, the client got it from an earlier cluster that this one has replaced.
     """
     if revision <= node.store.applied_index:
         return options.at_least(revision)
@@ -101,7 +101,7 @@ def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> 
 
 
 def _last_event(headers: Headers) -> Position | None:
-    """Return where a client resumes, or None. When a browser reconnects, it repeats the query, and the header is newer."""
+    """Return the position in ``Last-Event-ID``, or None. It overrides ``from``, because a browser reconnects with its original URL."""
     text = headers.get(b"last-event-id", b"").decode("latin-1")
     return convert("Last-Event-ID", _POSITION, text) if text else None
 
@@ -273,8 +273,8 @@ def read_change(
     respond: Callable[[bytes], Response],
 ) -> Result:
     """Respond as soon as a key has changed after a revision (by default: from now on), or with a 304 when the time is up."""
-    # By default, the leader is asked: a node that is cut off must not say that nothing has changed. With other options, this node may
-    # lack the revision ``after``.
+    # By default, the leader is asked: a node that is cut off must not say that nothing has changed. ``stale`` and ``min_revision``
+    # skip the leader, so this node may not have reached the revision ``after`` yet.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
     return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
