@@ -27,7 +27,8 @@ DELETE_ROUNDS: Final = 2
 the error may only have been the loss of one connection, or of one leader."""
 
 MAX_LATENCIES: Final = 100_000
-"""How many latencies are kept for each method. A full sample is halved, which still leaves 500 latencies above the 99th percentile."""
+"""How many latencies are kept for each method. At this limit, half of them are dropped. The rest is enough for the 99th percentile:
+500 latencies lie above it."""
 
 
 @frozen

@@ -18,7 +18,7 @@ NORMAL, GOOD, BAD = "", "good", "bad"
 
 
 def printable(text: str) -> str:
-    """Return the text, with characters escaped that could control a terminal."""
+    """Escape all unprintable characters, so that the text cannot control a terminal."""
     return "".join(
         character if character.isprintable() else character.encode("unicode_escape").decode("ascii")
         for character in text

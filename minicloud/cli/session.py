@@ -144,7 +144,7 @@ def keep_running() -> None:
 
 
 def _next(queue: Queue[_Result]) -> _Result:
-    """Return the next item. On Windows, Ctrl+C takes effect only between two waits."""
+    """Return the next item. Poll for it, because Ctrl+C cannot interrupt ``queue.get`` on Windows."""
     while True:
         with suppress(Empty):
             return queue.get(timeout=MAX_WAIT_S)

@@ -43,7 +43,7 @@ def shell(ctx: click.Context) -> int:
     """
     given = _pass_on(collect(ctx))
     starting = Thread(target=_start_reactor, daemon=True)
-    starting.start()  # The prompt appears before everything is imported.
+    starting.start()  # Import Twisted in the background, so that the prompt appears at once.
     if sys.stdin.isatty():
         _edit_lines(starting)
     status = exits.OK

@@ -34,9 +34,10 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             found = [*(item.key for item in page.items), *page.prefixes]
             if len(found) != 1 or page.items:
                 break
-            # A shell adds a space after the only suggestion. So look below this prefix, too.
+            # The only match is a folder. A shell would complete it and add a space, so suggest the folder's contents instead.
             prefix = page.prefixes[0]
-        # Shells insert the common prefix of all suggestions, which may not match keys on later pages. Adding ``prefix`` prevents that.
+        # A shell inserts the longest text that all suggestions begin with. Keys on later pages may not begin with that text.
+        # So if there are more pages, also suggest ``prefix``: then the shell inserts no more than ``prefix``.
         return [*found, prefix] if page.next_cursor else found
 
     return _ask(ctx, find)

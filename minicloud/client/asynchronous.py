@@ -115,7 +115,7 @@ class AsyncClusterLock:
         assert block is not None and self._renewing is not None, "the lock was acquired"
         try:
             if self._loss is not None:
-                # As in asyncio.timeout: if somebody else cancelled the task as well, it must end.
+                # As in asyncio.timeout: replace CancelledError by LockLost only if nobody else has cancelled the task.
                 if block.uncancel() <= self._cancellations and isinstance(error, asyncio.CancelledError):
                     raise self._loss from error
                 return

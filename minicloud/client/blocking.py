@@ -215,7 +215,7 @@ class ClusterLock:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         assert self._renewing is not None, "the lock was acquired"
-        if self._process != os.getpid():  # It was forked inside the block, and its parent still holds the lock.
+        if self._process != os.getpid():  # A child forked inside the block must not release its parent's lock.
             return
         try:
             self._ended.set()

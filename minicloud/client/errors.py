@@ -101,8 +101,8 @@ class Unavailable(ClientError):
     attempts: tuple[FailedAttempt, ...]
     """The last attempt at each server."""
     timed_out: bool
-    """Whether the timeout passed. If not, no server could be reached, a node responded with an error that is not retried, or the
-    connection broke during an export or a backup."""
+    """Whether the timeout passed. False if the client gave up earlier: because no server could be reached, because a node responded with
+    an error that is not retried, or because the connection broke during an export or a backup."""
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.attempts)) or "the request timed out"

@@ -79,7 +79,7 @@ class _Stream(_Response):
     def __init__(self, server: str, response: httpx.Response) -> None:
         super().__init__(server, response, 0.0)
         self.is_complete = False
-        # httpx looks at the timeout again when it reads the body.
+        # Give the body its own read timeout. This works because httpx looks up the timeout again before it reads the body.
         response.request.extensions["timeout"]["read"] = STREAM_SILENCE_S
 
 
@@ -116,7 +116,7 @@ class _AsyncStream(_Stream):
 
 
 class BlockingTransport:
-    """Sends requests and pauses by blocking the thread. See ``transport.run``."""
+    """A transport whose ``send`` and ``pause`` block the thread. See ``transport.run``."""
 
     def __init__(self, http: httpx.Client) -> None:
         self._http = http
@@ -151,7 +151,7 @@ class BlockingTransport:
 
 
 class AsyncTransport:
-    """Sends requests and pauses on asyncio."""
+    """A transport for asyncio."""
 
     def __init__(self, http: httpx.AsyncClient) -> None:
         self._http = http

@@ -44,7 +44,7 @@ class Fenced(Protocol):
 class Keys:
     """The methods for keys.
 
-    ``fence``, in every write: a lock. If it is lost, nothing is written, and the method raises LockLost.
+    Every write accepts a lock as ``fence``. If that lock is lost, nothing is written, and the method raises LockLost.
     ``ttl``: seconds until the key expires.
     """
 

@@ -274,7 +274,7 @@ def problem(response: NodeResponse) -> ProblemDetails:
 
 
 def invalid(response: NodeResponse, fault: str) -> InvalidResponse:
-    """Return the error for a response that no node would send. ``fault`` fits after "the response"."""
+    """Return the error for a response that no node would send. ``fault`` completes the sentence "the response ..."."""
     return InvalidResponse(response.server, f"the response {fault}; is that a minicloud node?")
 
 

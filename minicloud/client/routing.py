@@ -106,7 +106,7 @@ class _Call:
             self.request = self.request.without_idempotency_key()
 
     def finish(self, response: NodeResponse) -> NodeResponse:
-        """Return the final response. Raise OutcomeUnknown if it only rejects a retry, and says nothing about an earlier attempt."""
+        """Return the final response. Raise OutcomeUnknown if a retry was rejected, but an earlier attempt may have taken effect."""
         # If a retry has an Idempotency-Key, a 409 or 412 is the outcome of the write itself.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
@@ -135,7 +135,7 @@ class Router:
     ``servers``: the configured servers as base URLs, in order of preference. ``token``: may be empty. ``random``: returns numbers
     from 0 to 1, to spread the retries of many clients.
 
-    Several threads may use it at once: what it remembers is replaced, never changed.
+    Several threads may share a router: it replaces its collections instead of changing them in place.
     """
 
     def __init__(self, servers: Sequence[str], token: str, transport: Transport, random: Callable[[], float]) -> None:
@@ -299,7 +299,7 @@ class Router:
         return server == unreachable and self._transport.now() < until
 
     def _silence_limit_s(self, target: str, request: ClientRequest) -> float:
-        """Return how long a server may be silent. If no retry is possible, or no other server can do better, wait until the timeout."""
+        """Return how long a server may be silent. There is no limit if the request cannot be retried, or if there is no other server."""
         has_others = len(self._servers) > 1 or not self.is_configured(target)
         can_go_on = has_others and (request.can_repeat or not request.writes)
         return SILENCE_S + request.delay_s if can_go_on else inf

@@ -136,7 +136,8 @@ class TwistedClient(Keys):
 
         ``fence``: only while that lock is held. If it is lost, raises LockLost, and some of the keys may be written.
 
-        If a line is invalid, raises ErrorResponse. Its problem has the number of the ``line``, and how many keys were ``written`` before.
+        If a line is invalid, raises ErrorResponse. In its ``problem.document``, ``line`` is the line number, and ``written`` is the number
+        of keys written before the error.
         """
         headers = (("Content-Type", NDJSON_TYPE),)
         upload_s = len(lines) / SLOWEST_UPLOAD

@@ -58,10 +58,10 @@ class _KnownKeys:
     _revisions: dict[str, int] = field(factory=dict)
     """Revisions by key."""
     _missing: dict[str, int] = field(factory=dict)
-    """Those that the node has not listed yet."""
+    """The known keys that have not appeared in the new listing yet."""
 
     def begin(self) -> None:
-        """Begin to compare: a node lists its current keys."""
+        """Start comparing a new listing with the known keys."""
         self._missing = dict(self._revisions)
 
     def is_new(self, event: WatchEvent) -> bool:
@@ -114,7 +114,7 @@ class Watch:
         self._watched = watched
         self._known = _KnownKeys() if initial else None
         self._is_listing = initial
-        """Whether the next event can still be one of the current keys."""
+        """Whether the node is still listing the current keys. The ``synced`` event ends the listing."""
         self._was_synced = False
         self._last_id = "" if after is None else str(after)
         self._pause_s = FIRST_PAUSE_S
