@@ -4,7 +4,7 @@ import { keyPath } from "./text.js";
 
 /** A little longer than the node's own timeout (10 s), so that its response arrives first. */
 const READ_TIMEOUT_MS = 12_000;
-/** The same for changes, which a follower may have to forward (12 s). */
+/** A little longer than the timeout of a follower that forwards a write (12 s). */
 const WRITE_TIMEOUT_MS = 15_000;
 const TOKEN_ITEM = "minicloud.token";
 
@@ -58,7 +58,10 @@ export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/** The first count of keys. The watch begins at its revision, so other reads wait for it: an earlier one could miss a change. */
+/**
+ * The first request that counts the keys. The watch begins at its revision, so all other reads wait for it. If a read came earlier, the
+ * page could miss a change between that read and the start of the watch.
+ */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */
@@ -106,7 +109,7 @@ export async function deleteKey(key, revision) {
   return write("DELETE", key, ifMatch(revision), undefined);
 }
 
-/** Not the ETag of the response: a proxy that compresses makes it weak, and writes reject weak tags. */
+/** Builds the tag from the revision. A compressing proxy makes the response's ETag weak, and the node rejects weak tags in writes. */
 function ifMatch(revision) {
   return { "If-Match": `"${revision}"` };
 }

@@ -3,7 +3,7 @@
 import { $, setText } from "./dom.js";
 import { age, timeOfDay } from "./text.js";
 
-/** The node sends data every second. So the page shows within two seconds that it has stopped. */
+/** The page is stale after this much silence. The node sends data every second, so an outage shows within two seconds. */
 const STALE_MS = 1700;
 const CHECK_MS = 100;
 const AGE_MS = 1000;

@@ -34,7 +34,7 @@ export function openStream(path, onEvent, onEnd) {
       onEvent(name, JSON.parse(data), isFirst);
     });
   }
-  // Browsers reconnect by themselves, but not after a refusal. So every error ends the stream here.
+  // Browsers reconnect by themselves after some errors, but not after a refusal. So every error ends the stream, and the caller reopens it.
   source.addEventListener("error", () => {
     if (received.size > 0) end("ended");
     else end(source.readyState === EventSource.CLOSED ? "refused" : "failed");

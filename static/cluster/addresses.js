@@ -9,8 +9,8 @@ export function addressesOf(member) {
 /**
  * Returns the URL of a member's dashboard, or null if this browser cannot open it.
  *
- * A name without a dot, such as containers have, works only in their own network. The browser is in that network if it has opened this
- * page with such a name, too.
+ * A host name without a dot, such as a container's, resolves only inside its own network. If this page was opened with such a name, the
+ * browser is inside that network.
  */
 export function dashboardOf(member, here = location.hostname) {
   if (!/^[^\s/?#@\\]+:\d{1,5}$/.test(member.http_addr ?? "")) return null;

@@ -9,7 +9,7 @@ import { age, count, DASH, shortTime } from "../text.js";
 /** Maps node ids to cards. They are kept, so that focus and selection stay. */
 const cards = new Map();
 
-/** A lag from which a member counts as behind. While there are writes, every follower lacks a few entries. */
+/** A member is behind if it lacks this many entries. While there are writes, every follower lacks a few entries. */
 const BEHIND_ENTRIES = 100;
 
 const FIELDS = [

@@ -21,7 +21,7 @@ export function startConfirm() {
     if (!isBusy) $("confirm-dialog").close();
   });
   onClick("confirm-apply", ({ detail: clickCount }) => {
-    if (clickCount <= 1) apply(); // The text of the button may have changed after the first click of a double click.
+    if (clickCount <= 1) apply(); // Ignores the second click of a double click: the button may say "Force it" by then.
   });
 }
 

@@ -4,7 +4,7 @@ export const SPAN_S = 300;
 /** Samples arrive every second. After a longer step, the line has a gap. */
 const GAP_S = 2.5;
 
-/** Adds samples, oldest first. They replace the old samples from the same time on. */
+/** Appends `received`, which is sorted oldest first. Drops the kept samples that are not older than the first received one. */
 export function merged(kept, received) {
   if (received.length === 0) return kept;
   const all = [...kept.filter(({ at }) => at < received[0].at), ...received];
@@ -32,7 +32,7 @@ export function columns(samples, fields) {
   return [rows.map(({ at }) => at), ...fields.map((field) => rows.map((row) => row[field] ?? null))];
 }
 
-/** Returns the rows with a value between two gaps. A line alone would not show them. */
+/** Returns the rows that have a value while both neighbours are empty. They are drawn as dots, because a line needs two points. */
 export function isolated(column) {
   const isEmpty = (value) => value === null || value === undefined;
   return column.flatMap((value, row) => (!isEmpty(value) && isEmpty(column[row - 1]) && isEmpty(column[row + 1]) ? [row] : []));

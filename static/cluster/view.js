@@ -18,7 +18,7 @@ export function startCluster() {
   return {
     onCluster(cluster) {
       if (current !== null && current.status.node_id !== cluster.status.node_id) {
-        // Another node has this address now. The old data is not its own.
+        // Another node has this address now. The plots and changes belong to the previous node.
         plots.clear();
         changes.clear();
       }

@@ -1,4 +1,4 @@
-// The dialog that asks before something is lost. The safe button has the focus, and Escape means the same.
+// The dialog that asks before something is lost. The safe button has the focus, and Escape also gives the safe answer.
 
 import { $, setText } from "../dom.js";
 import { showKey } from "./names.js";

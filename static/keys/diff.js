@@ -6,7 +6,8 @@ const MAX_LINES = 5000;
 const MAX_COMPARED = 5_000_000;
 
 /**
- * Returns rows of {theirs, mine, same}. A line that only one side has is beside null. {cut} is the number of rows that were not compared.
+ * Returns rows of {theirs, mine, same}. If only one side has a line, the other side is null. A row {cut} stands for that many rows that
+ * were not compared.
  */
 export function sideBySide(theirs, mine) {
   const [left, right] = [theirs.split("\n"), mine.split("\n")];

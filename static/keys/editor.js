@@ -14,8 +14,8 @@ const FIELDS = ["key", "value", "expiry", "ttl"];
 const NOT_EDITABLE = { ...AS_TYPED, note: "The stored value is kept unless you enter another one." };
 
 /**
- * {base, form, wasJson, text, start}, or null. `base`: the key as it was read, or null for a new key. `text`, `start`: the initial
- * content of the value's field, and of all fields.
+ * {base, form, wasJson, text, start}, or null. `base`: the key as it was read, or null for a new key. `text`: the initial
+ * content of the value field. `start`: the initial content of all fields, see `isDirty`.
  */
 let open = null;
 

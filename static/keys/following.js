@@ -13,7 +13,10 @@ import { startWatch } from "./watch.js";
 
 /** Changes are collected during a pause, so that many of them cost the node only one listing. */
 const PAUSE_MS = 250;
-/** Searched keys per extra ms of the pause. A million take the node half a second, so searches use at most 5 % of its time. */
+/**
+ * While a search is shown, the pause grows by 1 ms for this many searched keys. The node searches a million keys in half a second, so
+ * repeating the search takes at most 5 % of its time.
+ */
 const SEARCHED_PER_MS = 100;
 
 const TEXTS = { put: "This key has changed.", delete: "This key was deleted.", expire: "This key has expired." };
@@ -22,7 +25,7 @@ const TEXTS = { put: "This key has changed.", delete: "This key was deleted.", e
 const changes = new Map();
 /** The last change of the open key. */
 let last = null;
-/** 0 while there is nothing new. The next pause begins once the last changes are shown. */
+/** Each timer is 0 while no change is waiting. It starts again only after the previous changes are shown. */
 let [treeTimer, panelTimer] = [0, 0];
 
 export function startFollowing() {

@@ -5,7 +5,7 @@
 
 import { compareKeys } from "./names.js";
 
-/** Entries of a page: a few screens, which take the node a few milliseconds. */
+/** Entries per page. They fill a few screens, and the node lists them in a few milliseconds. */
 const PAGE_ROWS = 200;
 /** How many requests may reload a page that has grown. The remaining entries become a new page. */
 const MAX_REQUESTS = 4;

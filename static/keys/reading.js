@@ -29,7 +29,7 @@ export async function readAgain() {
   else currentItem().isOutdated = true;
 }
 
-/** Reads a key, and shows it unless the panel has moved on. `byUser`: a small screen switches from the tree to the panel. */
+/** Reads a key, and shows it unless the panel has moved on. If `byUser`, it also selects the key and brings the panel into view. */
 export async function read(key, byUser = true) {
   let isCurrent = nextStep();
   last = { key, byUser, isWaiting: () => isCurrent() };

@@ -44,7 +44,7 @@ export function showRowAt(row, rows) {
   else if (lower > top * stretch) scrollTo(lower, rows);
 }
 
-/** Calls `change`, which changes pages, without moving the visible rows. At the very top, new rows become visible. */
+/** Calls `change`, which changes pages, without moving the visible rows. At the very top, new rows may push them down. */
 export function keepPosition(root, change) {
   const { first, count, top, stretch } = viewport(root.rows);
   const anchors = [];

@@ -21,8 +21,8 @@ let root = new Folder("", "/");
 let active = null;
 let selectedKey = null;
 /**
- * A row to focus once it is loaded, {row, from, followed}, unless the focus leaves `from` first. `followed`: number of pages that were
- * loaded for it.
+ * A row to focus once it is loaded: {row, from, followed}, or null. `from`: the element that had the focus; if the focus has left it, the
+ * row is not focused. `followed`: how many pages were loaded so far to reach the row.
  */
 let pendingFocus = null;
 /** A linked key that must still be made visible, or null. */

@@ -7,7 +7,7 @@ import { changeTree } from "./tree.js";
 
 /**
  * Loads the pages and the number of keys again if they are older than these changes. A change is {key, revision, isUpdate}. `isUpdate`:
- * the key existed before, and still does, so no number of keys has changed. Resolves when the number of keys is up to date.
+ * the key existed before, and still does, so all counts stay the same. Resolves when the number of keys is up to date.
  */
 export async function refreshAfter(changes) {
   changeTree((root) => {

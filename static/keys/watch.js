@@ -8,7 +8,7 @@ const SILENCE_MS = 10_000;
 const REOPEN_MS = 1000;
 /** Time until the next attempt if no stream is possible. Before each one, the page reads everything again. */
 const RETRY_MS = 10_000;
-/** With more in a second (10,000 small changes), the page and the node would do nothing else. */
+/** Characters per second (10,000 small changes). A faster stream is closed: it would keep the page and the node fully busy. */
 const MAX_CHARACTERS = 2_000_000;
 
 /** The last id in the stream. Null: the next stream begins with the present. Undefined: nothing was read yet. */
@@ -31,7 +31,7 @@ export function startWatch(callbacks) {
   addEventListener("hashchange", update);
 }
 
-/** Begins after this revision, unless the watch has begun. */
+/** Starts watching the changes after this revision. Only the first call has an effect. */
 export function watchFrom(revision) {
   if (position !== undefined) return;
   position = String(revision);

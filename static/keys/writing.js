@@ -18,7 +18,7 @@ import { count } from "../text.js";
 /** How many writes with an unknown outcome are remembered. */
 const MAX_UNKNOWN = 20;
 
-/** The stored key in the conflict on the page, or null if it does not exist. */
+/** The stored version of the key whose conflict is shown, or null if the key does not exist. */
 let theirs = null;
 /** Maps keys to the bytes of their last write with an unknown outcome, or to null if it was a delete. */
 const unknownWrites = new Map();
@@ -131,7 +131,7 @@ async function compare() {
 async function handleConflict(mine, message) {
   const stored = await readStored(mine.key, "Not saved");
   if (stored === undefined) return;
-  // If another client has only renewed the key, it has the same value, but not the chosen expiry.
+  // An equal value is not enough: another client may have renewed the key with a different expiry than the user chose.
   const expiresAsChosen = mine.ttlMs === null ? stored?.expiresAt === null : stored?.expiresAt && mayBeOwn(mine.key, stored);
   if (stored !== null && isEqual(stored.bytes, mine.bytes) && (mine.keepsExpiry || expiresAsChosen)) {
     showStored(stored);
