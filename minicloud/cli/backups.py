@@ -111,7 +111,5 @@ def _is_confirmed(start: BackupStart, servers: tuple[str, ...]) -> bool:
     """Ask the user. Raises click.UsageError if nobody can answer."""
     if not sys.stdin.isatty():
         raise click.UsageError("this replaces all keys of the cluster; to do it without a question, give --yes")
-    question = (
-        f"Replace all keys at {','.join(servers)} by the {count_text(start.keys)} of {start.time or 'this backup'}?"
-    )
+    question = f"Replace all keys at {','.join(servers)} with the {count_text(start.keys)} in this backup{f' from {start.time}' if start.time else ''}?"
     return click.confirm(question, err=True)

@@ -94,7 +94,8 @@ def save(
 def import_keys(ctx: click.Context, file: str, fence: str | None) -> int:
     """Store the keys that 'cloudctl export' has written to FILE, or - for stdin. Other keys stay as they are.
 
-    Each line needs "key", and "value" or "value_base64". "expires_in" is optional. --timeout applies to every 2 MiB.
+    Each line needs "key", and "value" or "value_base64". "expires_in" is optional. The file is sent in requests of about 2 MiB, and
+    --timeout applies to each.
 
     \b
     cloudctl import keys.ndjson

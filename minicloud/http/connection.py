@@ -49,7 +49,7 @@ class Connection(Protocol):
     """
 
     def __init__(self, server: SharedState, network: str, is_reserved: bool, number: int) -> None:
-        # All defaults are set here: Python 3.11 reads class attributes more slowly than instance attributes.
+        # All defaults are set here: Python 3.11 reads an attribute more slowly if the class has one of the same name.
         self._server, self.network, self.is_reserved, self.number = server, network, is_reserved, number
         self.output: Output
         self.phase = _IDLE

@@ -29,7 +29,7 @@ class Output:
         self._on_change = on_change
         self._on_room = on_room
         has_socket = ISystemHandle.providedBy(transport) and not ISSLTransport.providedBy(transport)
-        self._is_direct = has_socket and not transport.getHandle().getblocking()  # the IOCP reactor (Windows) has blocking sockets
+        self._is_direct = has_socket and not transport.getHandle().getblocking()  # IOCP (Windows) has blocking sockets
         self._send: Callable[[bytes | memoryview], int] = transport.getHandle().send if self._is_direct else _not_direct
         self._waiting: deque[memoryview] = deque()
         self.waiting_bytes = 0

@@ -27,7 +27,7 @@ class Counters:
 
     accepted: int = 0
     shed: int = 0
-    """Closed because others needed the room."""
+    """Closed to make room for others."""
     refused: int = 0
 
 

@@ -98,7 +98,7 @@ class ConnectionCounters(Collector):
         yield GaugeMetricFamily("http_connections", "Open connections.", value=len(self.server.connections))
         yield CounterMetricFamily("http_connections_accepted", "Connections accepted.", value=counters.accepted)
         yield CounterMetricFamily(
-            "http_connections_shed", "Connections closed because others needed the room.", value=counters.shed
+            "http_connections_shed", "Connections closed to make room for others.", value=counters.shed
         )
         yield CounterMetricFamily(
             "http_connections_refused", "New connections closed for lack of room.", value=counters.refused

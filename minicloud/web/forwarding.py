@@ -88,7 +88,7 @@ class Forwarder:
         """Return a 307: the client then sends the same method and body (RFC 9110, section 15.4.8)."""
         location = self._origin(leader).encode("ascii") + request.target
         document = {
-            "detail": "Nothing was written. Send the request to the leader, at location, or add ?forward (curl -L follows).",
+            "detail": "Nothing was written. Follow the redirect to the leader (curl -L), or add ?forward.",
             "leader": leader.node_id,
             "location": location.decode("ascii"),
         }

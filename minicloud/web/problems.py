@@ -122,7 +122,7 @@ _NODE_ERRORS: dict[type[errors.NodeError], Callable[[Any], Problem]] = {
     ),
     errors.Overloaded: lambda error: overloaded(f"{error.pending} proposals are pending; nothing was proposed."),
     errors.OutcomesFull: lambda error: overloaded(
-        "The outcomes of too many requests with an Idempotency-Key are remembered; nothing was proposed."
+        "The store has no room for another Idempotency-Key; nothing was proposed."
     ),
     errors.UpgradeNeeded: lambda error: unavailable(
         "upgrade_needed", "Upgrade needed", "A member runs an older version that cannot do this; nothing was proposed."

@@ -222,7 +222,9 @@ def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
     for key, (ttl_ms, ttl_revision) in line.ttls.items():
         permanent = records.get(key)
         if permanent is None or not permanent.create_revision <= ttl_revision <= permanent.revision:
-            raise WireError(f"snapshot payload: entry {ttl_revision} cannot have set the ttl of this key")
+            raise WireError(
+                f"snapshot payload: a ttl from revision {ttl_revision} has no key, or does not fit the revisions of its key"
+            )
         records[key] = replace(permanent, ttl_ms=ttl_ms, ttl_revision=ttl_revision)
     return SnapshotItems(records)
 

@@ -73,8 +73,8 @@ PUT, GET = ("put", "k", "v", "--timeout", "1"), ("get", "k", "--timeout", "1")
 @pytest.mark.parametrize(
     ("command", "wrong", "status", "text", "hints"),
     [
-        (PUT, "https:// of an HTTP port", 5, "no TLS there", [ADDRESS]),
-        (GET, "https:// of an HTTP port", 5, "no TLS there", [ADDRESS]),
+        (PUT, "https:// of an HTTP port", 5, "the server does not seem to use TLS", [ADDRESS]),
+        (GET, "https:// of an HTTP port", 5, "the server does not seem to use TLS", [ADDRESS]),
         (PUT, "not trusted", 5, "SSL_CERT_FILE", []),
         (GET, "not trusted", 5, "SSL_CERT_FILE", []),
         (PUT, "http:// of an HTTPS port", 6, "not known whether", [LOOK, ADDRESS]),
@@ -106,7 +106,9 @@ def test_the_authority_in_ssl_cert_file_is_trusted(https: str, authority: Author
 
 
 REFUSED = FailedAttempt("http://a:1", "connection refused", reached=False)
-NO_TLS = FailedAttempt("https://b:1", "no TLS there (wrong version number); check …", reached=False)
+NO_TLS = FailedAttempt(
+    "https://b:1", "the server does not seem to use TLS (wrong version number); check …", reached=False
+)
 SILENT = FailedAttempt("http://c:1", "no response within 10 s")
 FROM_A_NODE = ProblemDetails(503, "disk_full", "", "no room", False, "")
 FROM_ANOTHER_SERVER = ProblemDetails(502, "", "", "", False, "")

@@ -221,7 +221,8 @@ async def test_a_server_without_tls_gets_no_request_and_the_next_one_is_tried(
     listening = reactor.listenTCP(0, Factory.forProtocol(SpeaksHttp), interface="127.0.0.1")
     plain = f"https://127.0.0.1:{listening.getHost().port}"
     with pytest.raises(
-        Unavailable, match=r"no TLS there \(wrong version number\); check https:// and the port of the address"
+        Unavailable,
+        match=r"the server does not seem to use TLS \(wrong version number\); check the port, or use http://",
     ):
         await TwistedClient([plain]).put("k", b"v")
     client = TwistedClient([plain, f"https://127.0.0.1:{serve_https(authority, 'localhost')}"])
@@ -240,7 +241,9 @@ async def test_a_server_that_closes_the_connection_during_the_handshake_gets_no_
             self.transport.loseConnection()
 
     listening = reactor.listenTCP(0, Factory.forProtocol(ClosesConnection), interface="127.0.0.1")
-    with pytest.raises(Unavailable, match=r"no TLS there \(.*\); check https:// and the port of the address"):
+    with pytest.raises(
+        Unavailable, match=r"the server does not seem to use TLS \(.*\); check the port, or use http://"
+    ):
         await TwistedClient([f"https://127.0.0.1:{listening.getHost().port}"]).put("k", b"v")
     await listening.stopListening()
 

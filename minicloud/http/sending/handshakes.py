@@ -119,7 +119,7 @@ def why_it_failed(error: BaseException | None) -> str:
 
 
 def _no_tls(words: str) -> str:
-    return f"no TLS there ({words}); check https:// and the port of the address"
+    return f"the server does not seem to use TLS ({words}); check the port, or use http://"
 
 
 def _message(error: BaseException | None) -> str:

@@ -23,7 +23,9 @@ class ReadOptions(ClusterOptions):
 
     stale: bool = option(FLAG, "Read the state of this node at once, whatever its age.", False)
     consistency: bool | None = option(
-        one_of(linearizable=False, stale=True), "`stale` is the same as the parameter `stale`.", None
+        one_of(linearizable=False, stale=True),
+        "`linearizable` is the default. `consistency=stale` is the same as `?stale`.",
+        None,
     )
     min_revision: int | None = option(
         REVISION, "Wait until this node has this revision, without asking the leader.", None

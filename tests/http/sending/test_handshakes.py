@@ -120,7 +120,7 @@ def test_a_handshake_has_a_timeout(stage: Stage) -> None:
     stage.reactor.advance(0.1)
     assert never_sent(stage.failure())
     assert reason_of(stage.failure(), CONNECT_TIMEOUT_S) == (
-        "no TLS there (nothing within 5 s); check https:// and the port of the address"
+        "the server does not seem to use TLS (nothing within 5 s); check the port, or use http://"
     )
     assert stage.is_closed()
     assert stage.protocol.events == []
@@ -157,9 +157,9 @@ ALERT = b"\x15\x03\x03\x00\x02\x02\x28"
     [
         (
             b"HTTP/1.1 400 Bad Request\r\n\r\n",
-            "no TLS there (wrong version number); check https:// and the port of the address",
+            "the server does not seem to use TLS (wrong version number); check the port, or use http://",
         ),
-        (b"", "no TLS there (Connection to the other side was lost"),
+        (b"", "the server does not seem to use TLS (Connection to the other side was lost"),
         (ALERT, "it refused the TLS handshake ("),
     ],
 )
@@ -185,10 +185,10 @@ def test_a_failed_handshake_proves_that_nothing_was_sent(stage: Stage, response:
             SSL.Error([("a", "", "b"), ("SSL routines", "", "certificate verify failed")]),
             "its TLS certificate is not trusted",
         ),
-        (SSL.Error([]), "no TLS there ([])"),
-        (SSL.Error(), "no TLS there (Error)"),
-        (SSL.SysCallError(104, "ECONNRESET"), "no TLS there ((104, 'ECONNRESET'))"),
-        (ConnectionDone(), "no TLS there (Connection was closed cleanly)"),
+        (SSL.Error([]), "the server does not seem to use TLS ([])"),
+        (SSL.Error(), "the server does not seem to use TLS (Error)"),
+        (SSL.SysCallError(104, "ECONNRESET"), "the server does not seem to use TLS ((104, 'ECONNRESET'))"),
+        (ConnectionDone(), "the server does not seem to use TLS (Connection was closed cleanly)"),
     ],
 )
 def test_the_reason_of_a_failed_handshake_is_described(error: Exception, reason: str) -> None:
