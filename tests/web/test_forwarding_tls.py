@@ -53,8 +53,9 @@ class Follower:
         ("other", "127.0.0.1", 503, False),
         ("ours", "localhost", 503, False),
         ("ours", "127.0.0.1", 504, True),
+        ("other ours", "127.0.0.1", 504, True),
     ],
-    ids=["unknown authority", "another name", "trusted"],
+    ids=["unknown authority", "another name", "trusted", "trusted by the second of two authorities"],
 )
 @pytest_twisted.inlineCallbacks
 def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, host: str, status: int, arrives: bool):
@@ -64,7 +65,7 @@ def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, ho
     Leader.received = b""
     listening = reactor.listenSSL(0, Factory.forProtocol(Leader), pem.options(), interface="127.0.0.1")
     leader = Member("node1", "127.0.0.1:1", f"{host}:{listening.getHost().port}")
-    sender = Sender(reactor, authority=authorities[authority].file.read_bytes())
+    sender = Sender(reactor, authority=b"".join(authorities[name].file.read_bytes() for name in authority.split()))
     forwarder = Forwarder(Follower(), sender, WebSettings("127.0.0.1:1", tls=True, max_forwards=1))
     try:
         with pytest.raises(Problem) as caught:

@@ -38,6 +38,8 @@ _twisted_web: Any = web_client
 """Twisted's HTTP client, most of which has no types."""
 _ZONE = re.compile(r"%[^\]]*")
 
+_PEM_START = b"-----BEGIN CERTIFICATE-----"
+
 
 class RequestFailed(Exception):
     """No complete response arrived. ``is_late``: the request timed out."""
@@ -111,8 +113,9 @@ def make_pool(reactor: Any) -> Any:
 
 
 def make_agent(reactor: Any, pool: Any, authority: bytes = b"") -> IAgent:
-    """Return the agent for treq. ``authority``: the certificate (PEM) of the authority to trust, instead of the system's."""
-    trusted = [trustRootFromCertificates([Certificate.loadPEM(authority)])] if authority else []
+    """Return the agent for treq. ``authority``: the certificates (PEM) of the authorities to trust, instead of the system's."""
+    certificates = [Certificate.loadPEM(_PEM_START + rest) for rest in authority.split(_PEM_START)[1:]]
+    trusted = [trustRootFromCertificates(certificates)] if authority else []
     connecting = PromptReactor(reactor) if sys.platform == "win32" else reactor
     endpoints = HttpEndpoints(connecting, _twisted_web.BrowserLikePolicyForHTTPS(*trusted), CONNECT_TIMEOUT_S)
     agent: IAgent = _twisted_web.Agent.usingEndpointFactory(reactor, endpoints, pool)
