@@ -63,7 +63,7 @@ def _append_line(message: raft.AppendEntries) -> lines.AppendEntriesLine:
 def _read_append(line: lines.AppendEntriesLine) -> raft.AppendEntries:
     """Return the message; reject entries that cannot follow each other in one log (paper, section 5.3)."""
     encoded = bytes(line.entries)  # a copy, because the raw slice would keep the whole line in memory
-    if len(encoded) == len(b"[]"):
+    if encoded == b"[]":
         return raft.AppendEntries(line.term, line.prev_log_index, line.prev_log_term, (), line.commit_index, line.round)
     entries = decode_entries(encoded)
     last_index, last_term = line.prev_log_index, line.prev_log_term

@@ -128,6 +128,8 @@ def test_a_probe_without_entries_is_decoded():
         line(APPEND, commit_index=True),
         line(APPEND, commit_index=2**63),
         line(APPEND, entries=None),
+        line(APPEND, entries={}),
+        line(APPEND, entries=42),
         line(APPEND, entries=[{"term": 2, "index": 8}]),
         line(APPEND, entries=[entry(2, 8) | {"data": {"type": "delete", "key": "k"}}]),
         line(APPEND, entries=[{"term": 2, "index": 8, "kind": "configuration"}]),
