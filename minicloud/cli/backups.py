@@ -79,7 +79,7 @@ def restore(ctx: click.Context, file: str, yes: bool) -> int:
             return exits.ERROR
 
         async def send(running: Session) -> RestoreResult:
-            with progress.Progress(running.reactor, lambda: display.show("restoring", stream.tell() / size, "")):
+            with progress.ProgressTimer(running.reactor, lambda: display.show("restoring", stream.tell() / size, "")):
                 return await running.new_client().restore(stream)
 
         with progress.display() as display:
@@ -111,5 +111,6 @@ def _is_confirmed(start: BackupStart, servers: tuple[str, ...]) -> bool:
     """Ask the user. Raises click.UsageError if nobody can answer."""
     if not sys.stdin.isatty():
         raise click.UsageError("this replaces all keys of the cluster; to do it without a question, give --yes")
-    question = f"Replace all keys at {','.join(servers)} with the {count_text(start.keys)} in this backup{f' from {start.time}' if start.time else ''}?"
+    made = f" from {start.time}" if start.time else ""
+    question = f"Replace all keys at {','.join(servers)} with the {count_text(start.keys)} in this backup{made}?"
     return click.confirm(question, err=True)

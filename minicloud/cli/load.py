@@ -11,7 +11,7 @@ from attrs import define, field, frozen
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, ensureDeferred
 from twisted.internet.task import deferLater
 
-from minicloud.cli.progress import Display, Progress
+from minicloud.cli.progress import Display, ProgressTimer
 from minicloud.cli.session import Session
 from minicloud.client import ClientError, TwistedClient
 from minicloud.latencies import Latencies
@@ -225,5 +225,5 @@ class Benchmark:
     def _rate(self) -> str:
         return f"{self.total.latencies.count / max(self._elapsed_s(), 1e-9):,.0f} per second"
 
-    def _progress(self, what: str, fraction: Callable[[], float], text: Callable[[], str]) -> Progress:
-        return Progress(self._session.reactor, lambda: self._display.show(what, fraction(), text()))
+    def _progress(self, what: str, fraction: Callable[[], float], text: Callable[[], str]) -> ProgressTimer:
+        return ProgressTimer(self._session.reactor, lambda: self._display.show(what, fraction(), text()))

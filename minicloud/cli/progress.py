@@ -37,7 +37,7 @@ class _NoDisplay:
         """Do nothing."""
 
 
-class Progress:
+class ProgressTimer:
     """A context in which ``show`` is called regularly, as long as the terminal exists."""
 
     def __init__(self, reactor: Any, show: Callable[[], None]) -> None:

@@ -72,7 +72,7 @@ def save(
         nonlocal written, total
         client = running.new_client()
         total = 0 if is_on_terminal else await client.count(prefix, stale=stale)
-        with progress.Progress(running.reactor, show):
+        with progress.ProgressTimer(running.reactor, show):
             async for piece in begin(client):
                 stream.write(piece)
                 written += piece.count(b"\n")
@@ -110,7 +110,7 @@ def import_keys(ctx: click.Context, file: str, fence: str | None) -> int:
     async def write(running: Session) -> None:
         nonlocal written, lines, read_bytes
         client = running.new_client()
-        with progress.Progress(running.reactor, show):
+        with progress.ProgressTimer(running.reactor, show):
             while chunk := await running.in_thread(stream.readlines, CHUNK_BYTES):
                 if lines == 0 and read_object(chunk[0]).get("format") == FORMAT:
                     raise click.ClickException("this is a backup; use 'cloudctl restore'")

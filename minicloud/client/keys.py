@@ -282,7 +282,7 @@ class Keys:
         restore, every key has a new revision. Such a watch keeps the revision of each watched key in memory.
         """
         watched = {"key": key} if key is not None else {"prefix": prefix}
-        return watching.Watch(self._router, self._transport, self._timeout_s, watched, initial, after).events()
+        return watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after).events()
 
     async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
         return await self._router.call(request, self._timeout_s + wait_s)

@@ -87,7 +87,7 @@ class _KnownKeys:
         self._missing = {}
 
 
-class Watch:
+class ResumingWatch:
     """One watch, which may need several connections.
 
     ``watched``: the query parameter ``key`` or ``prefix``. ``initial`` and ``after`` are as in :meth:`Keys.watch`.

@@ -63,7 +63,7 @@ class ReadTimeout(NodeError):
 
 
 @define(eq=False)
-class Compacted(NodeError):
+class HistoryCompacted(NodeError):
     """This node does not know all changes that the watcher has missed."""
 
     revision: int

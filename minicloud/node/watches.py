@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from minicloud.kv.commands import Change
 from minicloud.kv.history import History, Position, WatchedKeys, byte_size_of, fits_part
 from minicloud.kv.store import Store
-from minicloud.node.errors import Compacted, NodeStopping
+from minicloud.node.errors import HistoryCompacted, NodeStopping
 
 MAX_TOLD = 300
 """Limit on the readers that are notified in one drain. Each may send a response at once, and sending this many takes a few
@@ -54,7 +54,7 @@ class Watch:
         """Return the next changes: not more than can be encoded in a few milliseconds, and sometimes none.
 
         Raises:
-            Compacted: the history does not reach back so far.
+            HistoryCompacted: the history does not reach back so far.
             NodeStopping: this node has stopped.
         """
         if self._next is None:
@@ -112,7 +112,7 @@ class Watches:
         store.changes = []
 
     def _begin_history(self, revision: int, position: Position) -> None:
-        """Begin a new history after a revision. Existing watches fail with Compacted: they miss the changes after ``position``."""
+        """Begin a new history after a revision. Existing watches fail with HistoryCompacted: they miss the changes after ``position``."""
         self._store.discarded.append(self.history.free_in_steps())
         self.history = History(revision)
         self._interrupt(position)
@@ -170,7 +170,7 @@ class Watches:
         if self._is_stopped:
             raise NodeStopping
         if not self.history.covers(position):
-            raise Compacted(self.history.start.revision)
+            raise HistoryCompacted(self.history.start.revision)
         return self.history.after(position, keys)
 
     # Called by the driver

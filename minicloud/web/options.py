@@ -1,4 +1,4 @@
-"""Options: the parameters of a query string. A route declares them as the fields of a subclass of :class:`Options`, see :func:`option`.
+"""The parameters of a query string. A route declares them as the fields of a subclass of :class:`QueryOptions`, see :func:`option`.
 
 The declaration parses them and describes them in ``/openapi.json``. An unknown parameter is an error: otherwise, a guarantee that a client
 asks for could be silently ignored.
@@ -44,13 +44,13 @@ def option(kind: OptionKind, description: str, default: Any = NOTHING, *, name: 
     return field(default=default, kw_only=True, metadata={"kind": kind, "description": description, "name": name})
 
 
-def options_of(declared: type[Options]) -> dict[str, Attribute[Any]]:
+def options_of(declared: type[QueryOptions]) -> dict[str, Attribute[Any]]:
     """Return the fields of a class by the names of their parameters."""
     return {each.metadata["name"] or each.name: each for each in fields(declared)}
 
 
 @lru_cache(KEPT_QUERIES)
-def parse_options(declared: type[Options], query: bytes) -> Any:
+def parse_options(declared: type[QueryOptions], query: bytes) -> Any:
     """Return the options in a query string. ``?flag`` without ``=`` is the same as an empty value.
 
     Raises Problem (400) for unknown, repeated, missing and invalid parameters, for broken escapes and for bytes that are not UTF-8.
@@ -151,7 +151,7 @@ TTL = OptionKind("a duration such as 500ms, 30s or 5m", parse_ttl_ms, _DURATION)
 
 
 @frozen
-class Options:
+class QueryOptions:
     """Base class for the options of a route."""
 
     problems: ClassVar[tuple[str, ...]] = ()
@@ -159,7 +159,7 @@ class Options:
 
 
 @frozen
-class ClusterOptions(Options):
+class ClusterOptions(QueryOptions):
     """The options of every request that needs the cluster."""
 
     problems: ClassVar = CLUSTER_PROBLEMS

@@ -128,7 +128,7 @@ _NODE_ERRORS: dict[type[errors.NodeError], Callable[[Any], Problem]] = {
         "upgrade_needed", "Upgrade needed", "A member runs an older version that cannot do this; nothing was proposed."
     ),
     errors.ReadTimeout: lambda error: Problem(504, "read_timeout", "Read timed out", error.detail, retryable=True),
-    errors.Compacted: lambda error: Problem(
+    errors.HistoryCompacted: lambda error: Problem(
         410,
         "compacted",
         "Changes are gone",

@@ -14,7 +14,7 @@ from attrs import NOTHING, field, frozen
 from klein import Klein
 
 from minicloud.http.messages import Problem, Response, Result
-from minicloud.web.options import Options, options_of
+from minicloud.web.options import QueryOptions, options_of
 from minicloud.web.request import KvRequest
 
 
@@ -62,7 +62,7 @@ class Declaration:
     template: str
     """A template that ends in ``/{name}`` matches the rest of the path, including slashes."""
     access: Access = Access.CLOSED
-    options: type[Options] | None = None
+    options: type[QueryOptions] | None = None
     """Declares the parameters of the query string. Without it, the route ignores them."""
     headers: tuple[Header, ...] = ()
     body: Any = None

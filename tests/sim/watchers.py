@@ -15,7 +15,7 @@ from attrs import define, field
 
 from minicloud.kv.commands import Change
 from minicloud.kv.history import Position, WatchedKeys
-from minicloud.node.errors import Compacted, NodeError
+from minicloud.node.errors import HistoryCompacted, NodeError
 from tests.sim.clients import read_barrier
 from tests.sim.violation import Violation
 
@@ -163,7 +163,7 @@ class Watcher:
         if not self._starts_over or self._random.random() < 0.5:  # the watch begins at the same place in both cases
             after = self.streams[-1].end
             if not node.history.covers(after):
-                raise Compacted(node.history.start.revision)
+                raise HistoryCompacted(node.history.start.revision)
         self._starts_over = False
         connection.watch = node.watch(self._keys, lambda: self._on_changes(connection), after)
         self.streams[-1].beat(connection.watch.position)
@@ -183,7 +183,7 @@ class Watcher:
         """Connect to another node soon. Start over there if this node no longer had the next changes."""
         connection, self._connection = self._connection, None
         if connection is not None:
-            if isinstance(error, Compacted):
+            if isinstance(error, HistoryCompacted):
                 self._starts_over = True
                 snapshot, store = connection.process.raft.snapshot, connection.process.node.store
                 self.streams[-1].compacted = 0 if snapshot is None else snapshot.index, store.applied_index

@@ -28,7 +28,7 @@ from minicloud.web.limits import (
     MAX_STREAMS,
     SAMPLE_INTERVAL_S,
 )
-from minicloud.web.options import Options, integer, one_of, option
+from minicloud.web.options import QueryOptions, integer, one_of, option
 from minicloud.web.problems import bad_parameter
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
@@ -189,7 +189,7 @@ class HasEvents(Protocol):
 
 
 @frozen
-class EventsOptions(Options):
+class EventsOptions(QueryOptions):
     """The options of GET /events."""
 
     as_json: bool = option(one_of(json=True), "`json`: one JSON document instead of a stream.", False, name="format")

@@ -21,7 +21,7 @@ from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.views import FrozenView
-from minicloud.node.errors import Compacted, NodeError, NodeStopping
+from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.keys.change_events import ID_PATTERN, encode_changes, encode_current, event_id, position_of
 from minicloud.web.keys.consistency import ReadOptions, read
@@ -109,7 +109,7 @@ def _last_event(headers: Headers) -> Position | None:
 def _resume(site: Services, keys: WatchedKeys, position: Position, header_lines: bytes) -> Response:
     history = site.node.history
     if position.revision > site.node.store.applied_index or not history.covers(position):
-        raise Compacted(history.start.revision)
+        raise HistoryCompacted(history.start.revision)
     _check_room(site)
     return event_stream(partial(_send_changes, site, keys, position), header_lines)
 

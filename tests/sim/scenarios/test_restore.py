@@ -8,7 +8,7 @@ from minicloud.kv.commands import Abandon, Put, Restore, RestoreDone, RestoreLos
 from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.ranges import KeyRange
 from minicloud.node import restoring
-from minicloud.node.errors import Compacted
+from minicloud.node.errors import HistoryCompacted
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -118,7 +118,7 @@ def test_watchers_on_all_nodes_must_start_over_after_a_restore():
     propose(world, Put("k", b""))
     settle(world)
     for process, watch in zip(world.up, watches, strict=True):
-        with pytest.raises(Compacted):
+        with pytest.raises(HistoryCompacted):
             watch.take()
         resumed = process.node.watch(keys, lambda: None, Position(revision))
         assert [change.key for change in resumed.take()] == ["k"]
