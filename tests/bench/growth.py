@@ -1,4 +1,4 @@
-"""How rate and latency of a cluster change while it is filled. Then: its memory, the restart of a node, and a follower that catches up."""
+"""How a cluster behaves while it is filled with keys, and when it is full."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from collections.abc import Sequence
 
 from attrs import define, field
 
-from tests.bench.load import Load, Wrk
-from tests.bench.systems import PATIENCE_S, System, ask, wait_until
-from tests.bench.timed_node import RECORDED_MS, take_turns_ms
-from tests.process.cluster import Cluster, Node
+from tests.bench.load import HEADER, KEYS, ROUNDS, Load, Wrk, compare
+from tests.bench.numbers import median
+from tests.bench.systems import PATIENCE_S, Minicloud, System, ask, wait_until
+from tests.bench.timed_node import RECORDED_MS, long_turns_ms
+from tests.process.cluster import Cluster, Node, cluster_in
 
 CONNECTIONS = 64
 TURN_S = 10
@@ -20,10 +21,13 @@ TURN_S = 10
 ALWAYS_NEW = 10**9
 """More keys than can be written in a turn, so that each write creates a key."""
 
+SMALLER_STORE_KEYS = 400_000
+"""On the way to a larger store, restarts are also measured at this size."""
+
 LONG_TURN_MS = 20
 """No turn of a reactor should need more processor time."""
 
-_LAYOUT = "{:12}{:>10}{:>10}{:>11}{:>11}{:>12}{:>12}{:>11}{:>11}"
+_LAYOUT = "{:12}{:>10}{:>10}{:>11}{:>11}{:>12}{:>12}{:>11}"
 
 
 @define
@@ -34,8 +38,6 @@ class Growth:
     keys: int = 0
     turns: list[Load] = field(factory=list)
     empty_bytes: float = 0.0
-    bytes_per_key: float = 0.0
-    restart_s: float = 0.0
 
     def fill(self, wrk: Wrk) -> None:
         """Write new keys for a turn."""
@@ -48,21 +50,11 @@ class Growth:
         self.turns.append(turn)
         self.keys += turn.requests
 
-    def finish(self) -> None:
-        """Measure the memory of the leader, and how long it takes to restart."""
-        port = self.system.leader()
-        self.bytes_per_key = (memory(port) - self.empty_bytes) / self.keys
-        self.system.restart(port)
-        began = time.monotonic()
-        wait_until(lambda: self.system.is_ready(port))
-        self.restart_s = time.monotonic() - began
-
-    @property
     def figures(self) -> tuple[float, ...]:
-        """The columns of the table."""
+        """Return the columns of the table."""
         first, last = self.turns[0], self.turns[-1]
-        latencies = (first.p99_ms, last.p99_ms, first.worst_ms, last.worst_ms)
-        return (first.rate, last.rate, *latencies, self.bytes_per_key, self.restart_s)
+        bytes_per_key = (memory(self.system.leader()) - self.empty_bytes) / self.keys
+        return (first.rate, last.rate, first.p99_ms, last.p99_ms, first.worst_ms, last.worst_ms, bytes_per_key)
 
 
 def memory(port: int) -> float:
@@ -72,31 +64,64 @@ def memory(port: int) -> float:
 
 
 def measure_growth(systems: Sequence[System], cluster: Cluster, wrk: Wrk, keys: int) -> None:
-    """Fill the systems in turns, and print a table. With two systems, it has their ratios. The first system is ``cluster``."""
+    """Fill the systems in turns, and print the tables. The first system is ``cluster``, which runs timed nodes."""
     print(f"\nFilled with {keys:,} keys of 100 bytes over {CONNECTIONS} connections, {TURN_S} s at a time.\n")
-    print(_LAYOUT.format("", "writes/s", "at end", "p99 ms", "at end", "worst ms", "at end", "bytes/key", "restart s"))
     growths = [Growth(system) for system in systems]
-    while any(growth.keys < keys for growth in growths):
-        for growth in growths:
-            if growth.keys < keys:
+    for size in sorted({min(keys, SMALLER_STORE_KEYS), keys}):
+        while behind := [growth for growth in growths if growth.keys < size]:
+            for growth in behind:
                 growth.fill(wrk)
-    turns_ms = {"filling": take_turns_ms(cluster.folder)}
-    for growth in growths:
-        growth.finish()
-        print(row(growth.system.name, growth.figures), flush=True)
-    if len(growths) > 1:
-        ours, theirs = (growth.figures for growth in growths)
-        ratios = [f"{our / their:.2f}x" if their else "" for our, their in zip(ours, theirs, strict=True)]
-        print(_LAYOUT.format("ratio", *ratios))
-    turns_ms["restart"] = take_turns_ms(cluster.folder)
+        measure_restarts(systems, size)
+    print_growths(growths)
+    compare_with_empty(cluster, wrk, keys)
     measure_catching_up(cluster, wrk, keys)
-    turns_ms["catching up"] = take_turns_ms(cluster.folder)
-    print(
-        f"\nProcessor time of reactor turns, on all nodes.\n\n{'':12}{'longest ms':>12}{f'over {LONG_TURN_MS} ms':>12}"
-    )
-    for phase, turns in turns_ms.items():
-        longest = f"{max(turns):.0f}" if turns else f"< {RECORDED_MS}"
-        print(f"{phase:12}{longest:>12}{sum(turn > LONG_TURN_MS for turn in turns):>12}")
+    turns_ms = long_turns_ms(cluster.folder)
+    longest = f"{max(turns_ms):.0f}" if turns_ms else f"at most {RECORDED_MS}"
+    print(f"\nThe longest reactor turn of any node took {longest} ms of processor time;", end=" ")
+    print(f"{sum(turn > LONG_TURN_MS for turn in turns_ms)} took more than {LONG_TURN_MS} ms.")
+
+
+def print_growths(growths: Sequence[Growth]) -> None:
+    """Print a row for each system. With two systems, print their ratios, too."""
+    print("\n" + _LAYOUT.format("", "writes/s", "at end", "p99 ms", "at end", "worst ms", "at end", "bytes/key"))
+    rows = [growth.figures() for growth in growths]
+    for growth, figures in zip(growths, rows, strict=True):
+        print(_LAYOUT.format(growth.system.name, *(f"{figure:,.0f}" for figure in figures)))
+    if len(rows) > 1:
+        print(
+            _LAYOUT.format("ratio", *(f"{our / their:.2f}x" if their else "" for our, their in zip(*rows, strict=True)))
+        )
+
+
+def measure_restarts(systems: Sequence[System], keys: int) -> None:
+    """Kill and start a follower of each system, in turns. Print how long it takes until it is ready."""
+    rounds = [[_restart_s(system) for system in systems] for _ in range(ROUNDS)]
+    medians = [f"{system.name} {median(times):.2f} s" for system, *times in zip(systems, *rounds, strict=True)]
+    print(f"Restart with {keys:,} keys, median of {ROUNDS}: {', '.join(medians)}.", flush=True)
+
+
+def _restart_s(system: System) -> float:
+    leader = system.leader()
+    port = next(port for port in system.ports() if port != leader)
+    system.restart(port)
+    began = time.monotonic()
+    wait_until(lambda: system.is_ready(port))
+    return time.monotonic() - began
+
+
+def compare_with_empty(cluster: Cluster, wrk: Wrk, keys: int) -> None:
+    """Write to the full cluster and to a nearly empty one, in turns. The speed of the machine may have changed since the first keys."""
+    folder = cluster.folder / "empty"
+    folder.mkdir()
+    with cluster_in(folder, command=cluster.command) as other:
+        full, empty = Minicloud(cluster, "full"), Minicloud(other, "empty")
+
+        def write(system: System) -> Load:
+            count = keys if system is full else KEYS
+            return wrk.measure("PUT", "minicloud", [system.leader()], CONNECTIONS, TURN_S // 2, keys=count)
+
+        print("\n" + HEADER)
+        compare("PUT, leader", CONNECTIONS, (full, empty), write)
 
 
 def measure_catching_up(cluster: Cluster, wrk: Wrk, keys: int) -> None:
@@ -109,9 +134,9 @@ def measure_catching_up(cluster: Cluster, wrk: Wrk, keys: int) -> None:
 
     before = write(TURN_S)
     cluster.freeze(follower.name)
-    write(TURN_S)  # until the leader no longer counts on the follower
-    paused_at = leader.status()["commit_index"]
-    while leader.status()["snapshot_index"] <= paused_at:
+    write(TURN_S)  # until the leader keeps no more entries for this follower
+    index = leader.status()["commit_index"]
+    while leader.status()["snapshot_index"] <= index:
         write(1)
     cluster.thaw(follower.name)
     loads = [write(1)]
@@ -126,7 +151,3 @@ def measure_catching_up(cluster: Cluster, wrk: Wrk, keys: int) -> None:
 
 def _lag(leader: Node, follower: Node) -> int:
     return leader.status()["commit_index"] - follower.status()["applied_index"]
-
-
-def row(name: str, figures: tuple[float, ...]) -> str:
-    return _LAYOUT.format(name, *(f"{figure:,.0f}" for figure in figures[:-1]), f"{figures[-1]:.2f}")

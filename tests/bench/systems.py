@@ -52,9 +52,8 @@ class System(Protocol):
 
 
 class Minicloud:
-    name = "minicloud"
-
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, name: str = "minicloud") -> None:
+        self.name = name
         self._cluster = cluster
 
     def leader(self) -> int:

@@ -17,12 +17,9 @@ FILE = "turns.txt"
 """In the working folder, for all its nodes. Each line has the milliseconds of one turn."""
 
 
-def take_turns_ms(folder: Path) -> list[float]:
-    """Return the turns that were recorded since the last call."""
-    file = folder / FILE
-    turns_ms = [float(line) for line in file.read_text(encoding="ascii").split()]
-    file.write_bytes(b"")
-    return turns_ms
+def long_turns_ms(folder: Path) -> list[float]:
+    """Return the turns that the nodes in that folder have recorded."""
+    return [float(line) for line in (folder / FILE).read_text(encoding="ascii").split()]
 
 
 def _time_turns(reactor: Any, file: Any) -> None:
