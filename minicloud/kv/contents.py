@@ -51,8 +51,8 @@ class Contents:
 class Staged(Contents):
     """The keys of a restore in progress. They cannot be read before its Restore is applied.
 
-    Their revision is not known yet, so it is 0. The Restore leaves it at 0, because it must not write a million records again: reads
-    fill it in, see :func:`restored`.
+    Staged records have revision 0, because the real one is not known yet. Updating a million records would take too long, so they
+    keep revision 0 after the Restore. Reads fill in the real revision, see :func:`restored`.
     """
 
     restore_id: str

@@ -1,4 +1,4 @@
-"""The newest changes of the store, so that watchers can catch up, and resume where they were on any node."""
+"""The newest changes of the store, so that watchers can catch up. A watcher can resume from its position on any node."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Position(NamedTuple):
 
     @property
     def ends_revision(self) -> bool:
-        """Whether this is certainly the end of that revision."""
+        """Whether this position is known to follow all changes of its revision. False means that more of them may follow."""
         return self.number in (0, _ALL)
 
 

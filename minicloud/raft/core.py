@@ -213,8 +213,8 @@ class Raft(State):
     def ready(self) -> Ready:
         """Return the next effects. ``advance`` or ``retract`` must follow before any other input.
 
-        A leader alternates between effects that do not need the disk and effects that do. It begins with the former: then responses
-        to clients do not wait until newer entries are on disk, and followers write to their disks while the leader writes to its own.
+        A leader alternates between two kinds of Ready: first it sends and applies, then it saves. In this order, responses to clients
+        do not wait until newer entries are on disk, and followers write to their disks while the leader writes to its own.
         A follower saves first, because the leader waits for it.
         """
         if self.lead is not None:

@@ -68,5 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index from which ``configuration`` is in force. It is the index of the configuration's entry, if there was one: the first
-    configuration of a cluster that began with a snapshot has no entry."""
+    """Log index from which ``configuration`` is in force. Usually, the entry at this index holds the configuration. If a cluster
+    began with a snapshot, its first configuration has no such entry."""

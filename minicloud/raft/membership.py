@@ -13,8 +13,8 @@ from minicloud.raft.state import Leadership, State
 def change_is_pending(raft: State) -> bool:
     """Return whether a leader must wait before it changes the configuration.
 
-    It waits until the last change is committed (thesis, section 4.1), and until an entry of its own term is. Otherwise, two
-    leaders could build on different configurations (Ongaro's correction of July 2015).
+    It waits until the last change is committed (thesis, section 4.1). It must also have committed an entry of its own term.
+    Otherwise, two leaders could build on different configurations (Ongaro's correction of July 2015).
     """
     return raft.configuration_index > raft.commit_index or raft.commit_index < raft.leading.term_start_index
 

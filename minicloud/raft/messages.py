@@ -70,7 +70,7 @@ class AppendEntries(Struct, frozen=True, gc=False):
 
 
 class AppendReply(Struct, frozen=True, gc=False):
-    """Response to AppendEntries. A follower also sends it when it has installed a snapshot, or does not need it."""
+    """Response to AppendEntries. It also tells the leader that a snapshot was installed or is not needed."""
 
     term: int
     success: bool

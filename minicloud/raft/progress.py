@@ -31,8 +31,8 @@ class Progress:
     match_index: int = 0
     """Highest entry known to be on the follower's disk. Decreases only if the follower may have lost entries."""
     may_lack_entries: bool = False
-    """Whether the follower must first show that it still has the entries up to ``match_index``. When its link is new, it may have
-    restarted, and some disks lose synced data when the power fails."""
+    """Whether the follower must first show that it still has the entries up to ``match_index``. Set when its link closes or is new:
+    the follower may have lost power, and some disks then lose synced data."""
     mode: Mode = Mode.PROBE
     paused: bool = False
     """In PROBE: a probe was sent. The next one waits for a response or the next heartbeat."""

@@ -48,8 +48,10 @@ def _check_term_jump(raft: State, sender: str, term: int) -> None:
     """Raise ProtocolViolation if the term is so far ahead that no cluster can have held that many elections.
 
     A jump beyond MAX_TERM_JUMP is still accepted with probability MAX_TERM_JUMP / jump: half the time for twice the limit, and once in
-    8 million times for a term near 2**63. A hard limit could lock a node out. The node could accept a false term just within the
-    limit. Its next term would then be beyond the limit for all other nodes, and they would reject it for ever.
+    8 million times for a term near 2**63.
+
+    A hard limit could lock a node out. Suppose that the node accepts a false term just within the limit, and then starts an election.
+    Its new term is beyond the limit for all other nodes, so they would reject its messages for ever.
     """
     jump = term - raft.current_term
     if jump > MAX_TERM_JUMP and raft.random.randint(1, jump) > MAX_TERM_JUMP:
