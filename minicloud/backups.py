@@ -1,4 +1,4 @@
-"""The format of backups, for the nodes that write and read them and for ``cloudctl``, which checks them before it sends them.
+"""The format of backups. Nodes write and read backups; ``cloudctl`` checks a backup before it sends it.
 
 A backup consists of lines of JSON. The first one describes it. Then each key has a line, as in an export, in key order. The last line has
 the number of keys and the SHA-256 of all lines before it::
@@ -73,7 +73,7 @@ class BackupReader:
         self.start: BackupStart | None = None
         """The first line, once it has arrived."""
         self.keys = 0
-        """Number of lines with keys that were returned."""
+        """How many key lines :meth:`add` has returned so far."""
         self._last: list[bytes] = []
         """The newest line, which may be the end."""
         self._partial = bytearray()

@@ -35,7 +35,7 @@ COMMIT_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.1
 """The fastest commits take one fsync and one round trip; the slowest wait for a new leader."""
 
 FSYNC_BUCKETS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 1.0, 4.0)
-"""From a disk whose write cache survives a power failure to one so slow that the node loses its leadership."""
+"""The fastest fsyncs only reach a battery-backed write cache; the slowest cost the node its leadership."""
 
 SNAPSHOT_BUCKETS_S = (0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0, 300.0)
 """Snapshots are written in slices between other work, so large ones take long."""

@@ -47,7 +47,7 @@ class Overloaded(NodeError):
 
 @define(eq=False)
 class OutcomesFull(NodeError):
-    """Too many outcomes of requests with an ``Idempotency-Key`` are remembered. There is room within a minute; nothing was proposed."""
+    """The store cannot remember another ``Idempotency-Key`` until old ones expire, in about a minute at most. Nothing was proposed."""
 
 
 @define(eq=False)

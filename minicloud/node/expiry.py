@@ -65,7 +65,7 @@ class Expiry:
         self._timers: OrderedRecords[_Timer] = OrderedRecords()
         """By key."""
         self._queue: OrderedRecords[str] = OrderedRecords()
-        """The same keys by their place: the one to look at next comes first."""
+        """The same keys, sorted by the time at which they are due, see ``_place``."""
         self._term = 0
         """The term in which this node leads; 0 if it does not lead."""
         self._leads_since_s = 0.0

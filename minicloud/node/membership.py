@@ -83,7 +83,7 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # Our cluster may have been founded by mistake while that node was down. Such a cluster must not grow.
+            # That node may belong to the real cluster, and ours may have been founded by mistake while that node was down.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."
@@ -129,8 +129,8 @@ class Membership:
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's present instance no longer responds. Raises ChangeRejected if it still does at ``until_s``.
 
-        An instance that responds must not be replaced, because the join request may be stale. A paused node may have forwarded the
-        request so late that the joining node has a newer data folder by now.
+        An instance that responds must not be replaced, because the join request may be stale. For example, a paused node forwards an old
+        request, and the joining node has meanwhile joined again with a newer data folder.
 
         A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
         """

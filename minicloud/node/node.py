@@ -57,7 +57,7 @@ class Node:
     """One node (implements PeerEvents). Cancelling a Deferred that it returns never cancels a proposal.
 
     Requests fail with NodeStarting before the node has started, with Suspended while it is suspended or its disk is full, and with
-    NodeStopping once it stops or its disk has failed. Then pending proposals fail with ProposalUnresolved.
+    NodeStopping once it stops or its disk has failed. When it stops, proposals already in the log fail with ProposalUnresolved.
     """
 
     _log = Logger()
@@ -97,7 +97,8 @@ class Node:
         self.is_founding = False
         """See NodeStatus."""
         self.on_claimed: Callable[[str, str], object] = lambda node_id, cluster_id: None
-        """Called with the id of a member of another cluster, and that cluster's id, see PeerEvents.claimed and in_other_cluster."""
+        """Called when this node may be in the wrong cluster, see :meth:`claimed` and :meth:`in_other_cluster`. Its arguments are the
+        peer's node id and cluster id."""
         self.load()
 
     # Starting and stopping
@@ -268,7 +269,7 @@ class Node:
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if a request may be old, see SHORT_PAUSE_S.
 
-        Once the request has begun, only a long pause counts. Otherwise, the short pauses caused by a slow disk would abort every import.
+        Once the request has begun, only a long pause counts: a slow disk causes short pauses, and they must not abort every import.
         """
         if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + READ_UP_S:
             raise _too_old()
@@ -424,7 +425,7 @@ class Node:
         self.on_claimed(node_id, cluster_id)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. If the peer's cluster was recovered from this node's cluster, the operator has abandoned this one."""
+        """See PeerEvents. If the operator has recovered the peer's cluster from ours, then ours is obsolete."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id)
 

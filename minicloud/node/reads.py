@@ -90,7 +90,7 @@ class Reads:
         """Reads that request a new confirmation at the next tick. Doing so at once would be a busy loop while no leader is known."""
         self._requests: dict[int, _Confirmation] = {}
         self._confirmed: dict[int, _Group] = {}
-        """The reads that complete once the store has applied an index, by that index."""
+        """For each log index, the reads that complete once the store has applied it."""
         self._heap: list[int] = []
         """A heap of those indexes. It may also hold some that no read waits for any longer."""
         self._next_deadline_s = math.inf

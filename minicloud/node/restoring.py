@@ -52,5 +52,5 @@ class UnfinishedRestore:
 
 
 def _is_expected(failure: Failure) -> None:
-    """Accept a rejection: the next attempt follows after SILENCE_S."""
+    """Ignore a NodeError: ``tick`` proposes the Abandon again after SILENCE_S."""
     failure.trap(NodeError)

@@ -82,7 +82,7 @@ class SnapshotSender:
         transfer.offset = min(reply.next_offset, total)
 
     def still_arriving(self, peer: str) -> None:
-        """Record that the last chunk is still arriving and need not be sent again yet."""
+        """Record that the chunk in flight is still arriving, so it need not be sent again yet."""
         transfer = self._transfers.get(peer)
         if transfer is not None:
             transfer.heard_s = transfer.sent_s = self._now()
