@@ -18,7 +18,7 @@ Because of four rules, a crash at any moment does no harm:
   synced. After that, only the newest segment of the log is written to, and only at its end.
 - Every record has a checksum over its bytes *and its position*, so a record that the disk wrote to the wrong place is
   detected.
-- Each log record says how much of the segment was on disk when it was written. This tells a torn write, which was never
-  acknowledged, from damage: see :mod:`minicloud.storage.segment`.
+- Each log record says how much of the segment was on disk when it was written. This distinguishes damage from a torn
+  write, which was never acknowledged: see :mod:`minicloud.storage.segment`.
 - Old files go once their replacement is durable. Segments of the log go in order, the oldest first.
 """

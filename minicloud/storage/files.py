@@ -11,8 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 KEPT_DAMAGED = 3
-"""How many folders of damaged data are kept, so that a bad disk does not fill up with them. The oldest one is removed first: the
-cluster has rebuilt this node several times since then."""
+"""How many folders of damaged data are kept, so that a bad disk does not fill up with them. The oldest one is removed first."""
 
 _ASIDE = re.compile(r"damaged-([0-9]{1,9})")
 
@@ -63,7 +62,7 @@ class Files(Protocol):
     """One data folder."""
 
     def describe(self, path: str) -> str:
-        """Return the path for messages, including that of the data folder."""
+        """Return the path as messages show it, with the data folder in front."""
 
     def make_dir(self, path: str) -> None:
         """Create a folder, readable by its owner only; with ``""`` also create missing parents. It may exist already.

@@ -88,7 +88,7 @@ class BadFrame:
 
 
 def parse_frame(data: Buffer, position: int, salt: int, offset: int) -> memoryview | BadFrame:
-    """Return the payload of the record at ``position`` of ``data``, which is at ``offset`` of the file."""
+    """Return the payload of the record that begins at ``data[position]``. ``offset`` is where that record begins in its file."""
     if len(data) - position < HEADER_BYTES:
         return BadFrame("a record's header is cut short", is_short=True)
     length, crc = _HEADER.unpack_from(data, position)

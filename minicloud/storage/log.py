@@ -200,7 +200,7 @@ class Log:
         self._file.sync()
         self._synced = newest.size
         if newest.size >= self._segment_bytes:
-            with contextlib.suppress(DiskFull):  # this one then grows until there is room
+            with contextlib.suppress(DiskFull):  # keep using this segment until a new one fits on the disk
                 self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
 
     def compact(self, through_index: int) -> None:

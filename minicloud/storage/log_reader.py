@@ -57,7 +57,7 @@ class LogContent:
         return self.first_index == snapshot.index + 1 or self.holds(snapshot.index, snapshot.term)
 
     def put(self, entries: Sequence[Entry]) -> bool:
-        """Add entries, replacing all existing ones from the first index on. Returns False if that would leave a gap."""
+        """Add entries, replacing all existing ones from ``entries[0].index`` on. Returns False if that would leave a gap."""
         index = entries[0].index
         if index > self.next_index or entries[-1].index != index + len(entries) - 1:
             return False

@@ -146,7 +146,7 @@ class _RealReadFile:
 
 
 class _RealLock:
-    """The lock of an open file. The same process cannot lock the file a second time either."""
+    """The lock of an open file. While it is held, even this process cannot lock the file again."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor

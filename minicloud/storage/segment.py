@@ -28,8 +28,8 @@ those that it did not write still hold zeros. There are two cases:
 **Zeros.** The newest segment is written over zeros that are on disk already. A sync then takes half the time, because it
 does not have to write a new file size. If only zeros follow the last record, nothing is torn.
 
-**Replacement.** Valid records are never changed on disk. A record whose first index is not the next one replaces the entry
-at that index and all entries after it, also those in earlier segments.
+**Replacement.** Valid records are never changed on disk. A record may begin at an index that the log already has. It then
+replaces the entry at that index and all entries after it, including those in earlier segments.
 
 **Restart.** Records after the newest proven offset can be read, but may be only in the system's cache: after a failed sync,
 the system treats lost pages as written, and the next sync succeeds. So a restart copies these records to a new segment,
@@ -75,7 +75,7 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """Index of the first entry that was copied to this segment; if there is none, the next index when the segment was created."""
+    """The log's next index when the segment was created. If entries were copied to the segment, the index of the first one instead."""
     previous_bytes: int = 0
     """How much of the previous segment is valid; the records after that were copied to this segment, or were torn."""
     carried_bytes: int = 0
@@ -96,7 +96,7 @@ class Segment:
     first_index: int
     """The index at which the log will begin when all older segments have been removed."""
     last_index: int
-    """The log's last index at the end of this segment. Any entry in the segment with a higher index has been replaced."""
+    """The log's last index after this segment's last record was written. Any entry in the segment with a higher index has been replaced."""
 
     @property
     def path(self) -> str:
@@ -284,7 +284,7 @@ def _later_records(data: memoryview, number: int, bad: int) -> Iterator[tuple[in
 def _plausible_record(data: memoryview, position: int, number: int) -> memoryview | None:
     proven_at = position + HEADER_BYTES
     if int.from_bytes(data[proven_at : proven_at + _PROVEN_BYTES], "big") > position:
-        return None  # saves the checksum for most random bytes
+        return None  # rejects most random bytes without computing a checksum
     payload = parse_frame(data, position, number, position)
     return None if isinstance(payload, BadFrame) or len(payload) < _PROVEN_BYTES else payload
 

@@ -108,7 +108,7 @@ class SnapshotFolder:
         return self._newest
 
     def is_newer(self, meta: SnapshotMeta) -> bool:
-        """Return whether that snapshot is newer than the newest one on disk, or can replace it because that one is damaged."""
+        """Return whether that snapshot may replace the one on disk: it has a higher index, or is the same snapshot as a damaged one."""
         if self._newest is None or meta.index > self._newest.meta.index:
             return True
         # The damaged file cannot be replaced while it is being read: Windows does not let us rename over an open file.

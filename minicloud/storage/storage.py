@@ -297,9 +297,9 @@ class Storage:
         """Begin a snapshot of this node's own state.
 
         Args:
-            meta: the last entry that the snapshot covers, and the configuration there. That entry must be in the log, or be
-                covered by the newest snapshot. If it is covered, the writer's ``commit`` returns False, unless the new snapshot
-                replaces a damaged one that ends at the same entry.
+            meta: the last entry that the snapshot covers, and the configuration there. That entry must be in the log, unless the
+                snapshot on disk already covers it. In that case the writer's ``commit`` returns False. The exception is a damaged
+                snapshot, which can be replaced by one that ends at the same entry.
 
         Raises:
             ValueError: the log does not hold that entry, or the cluster is not known yet.

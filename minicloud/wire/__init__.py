@@ -4,7 +4,7 @@ Each line is parsed once, directly into a typed struct that mirrors a class of `
 WireError. The leader encodes its entries once: the same bytes are stored in its log, sent to the followers, and stored in
 their logs.
 
-Parsing is strict. It rejects NaN, floats or booleans instead of integers, unknown fields in messages and log entries, invalid
-UTF-8, lone surrogates, and anything after the value. If a key occurs twice, the last one counts, as RFC 8259 (section 4)
+Parsing is strict. It rejects NaN, invalid UTF-8, lone surrogates, unknown fields in messages and log entries, and anything after
+the value. A float or a boolean is not accepted as an integer. If a key occurs twice, the last one counts, as RFC 8259 (section 4)
 allows. Every member uses this code, so all of them read a line in the same way.
 """

@@ -72,7 +72,7 @@ def decode_entries(encoded: bytes) -> Sequence[Entry]:
 
 
 def decode_record(record: bytes) -> Sequence[Entry]:
-    """Return the entries of a log record: those of encode_entries, or a single one as version 0.1 wrote it.
+    """Return the entries of a log record. A record holds a JSON array of entries; version 0.1 wrote a single entry without an array.
 
     Raises:
         WireError: as decode_entries.

@@ -51,7 +51,7 @@ _FRAME_BYTES = 1024
 MAX_COMMAND_BYTES = (
     base64_bytes(MAX_VALUE_BYTES_LIMIT) + 4 * MAX_KEY_BYTES + MAX_REVISIONS * REVISION_BYTES + _FRAME_BYTES
 )
-"""Longest encoded command for a single key, with the key of a fence. Quotes and backslashes in a key take two bytes each. Control
+"""Longest encoded single-key command. Its fence may name a second key. Quotes and backslashes in a key take two bytes each. Control
 characters would take more, but are not allowed in keys."""
 
 MAX_MANY_BYTES = MAX_LINE_BYTES - 16 * 1024
