@@ -67,7 +67,7 @@ class Dialler:
         self._service.startService()
 
     def set_address(self, address: PeerAddress) -> bool:
-        """Use that address from now on. Return False if only a new dialler can do that."""
+        """Use that address from now on. Return False if this dialler cannot switch to it: then the caller must replace the dialler."""
         if address.raft_addr != self.address.raft_addr:
             return False
         remote = self.link.remote if self.link is not None else None

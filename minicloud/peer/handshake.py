@@ -231,8 +231,8 @@ class AcceptorHandshake:
         if problem := _certificate_problem(self._certificate_names(), hello.from_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         problem = cluster_problem(cluster_id, hello.cluster_id)
-        # A dialler that sends to_instance_id claims this node as a member of its cluster. We act on that claim only if the dialler
-        # proves the secret, so it is rejected later, after its proof (see PeerEvents.claimed).
+        # A dialler that sends to_instance_id claims this node as a member of its cluster. We need its proof before we can act on
+        # that claim (see PeerEvents.claimed). So we continue the handshake, and reject the dialler after its proof.
         if problem and not hello.to_instance_id:
             return _reject(Cause.WRONG_CLUSTER, problem)
         if problem := _format_problem(local, hello.format):

@@ -1,12 +1,14 @@
 """Sends and receives lines over a byte stream, with limits in both directions.
 
 Lines that must arrive in order are sent with ``send_in_order``. On a slow link, they wait here, and long ones are cut into
-pieces. So lines sent with ``send_line`` can overtake them. The link's own lines begin with one of these characters::
+pieces. So lines sent with ``send_line`` can overtake them.
+
+Besides whole messages, a link sends lines of its own. They begin with one of these characters::
 
     +…    a piece of a long line; the other side confirms it
     .…    its last piece
     ?     a mark: sent after many short lines, to ask for a confirmation
-    !     confirms
+    !     the confirmation of a piece or a mark
     =…    the newest configuration in the sender's log, see ``peer.link``
 """
 

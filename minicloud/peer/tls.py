@@ -71,8 +71,8 @@ class PeerConnections:
     def clientConnectionForTLS(self, protocol: TLSMemoryBIOProtocol) -> SSL.Connection:
         """Return the TLS side of a connection that this node dialled.
 
-        This reads the files again, because they may have been renewed. Accepted connections use what was read last: strangers could
-        open so many that the node would do nothing but read files.
+        This reads the files again, because they may have been renewed. Incoming connections do not trigger a reload: otherwise, an
+        attacker could keep the node busy reading files by opening many connections.
         """
         with suppress(PeerTlsError):  # perhaps only some of the files are replaced yet
             self._context = self._files.load()

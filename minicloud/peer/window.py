@@ -34,7 +34,7 @@ class Window:
         self._expected: deque[tuple[float, int, int]] = deque()
         """For each expected confirmation: when its bytes were sent, how many they are, and how many others were in flight then."""
         self._idle_s = float("inf")
-        """The round-trip time of the idle link: the last one measured with nothing else in flight, or a shorter one since."""
+        """The round-trip time of the idle link. A measurement replaces it if it is shorter, or if nothing else was in flight."""
         self._is_draining = False
         """Whether sending is paused until all confirmations have arrived, to measure ``_idle_s`` again: it may have grown."""
 

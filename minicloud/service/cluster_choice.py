@@ -137,7 +137,8 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
         # A node with an empty log stays, too: it has just joined, so its cluster has other members.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
-    # If a member has not responded, it may be in our cluster, and the others may have the wrong data folder.
+    # Do not reject our data folder while a member has not responded. That member may be in our cluster, and then the wrong
+    # data folders may be those of the other nodes.
     is_silent = any(each.silence and not each.is_absent for each in reports)
     if others and not is_confirmed and not is_silent and all(each.node_id not in own.members for each in others):
         return Decision(Action.REJECT, _wrong_folder(own, others[0]))

@@ -39,7 +39,7 @@ def first_revision(last: int, now_s: float) -> int:
     """Return the first revision of a new cluster that is created from old data. ``last`` is the last revision of that data.
 
     The result must be above every revision of the old cluster, and of any earlier cluster that was created from the same data. If
-    revisions were reused, the lock or the ETag of a lost write could be valid, and watchers would miss changes.
+    revisions were reused, a client's lock or ETag from a lost write could match a different write, and watchers would miss changes.
 
     So the revision is calculated from ``now_s``, the Unix time, and grows faster than any cluster can write. If it is not above
     ``last``, the clock is or was wrong, and REVISION_GAP is added to ``last`` instead.

@@ -1,4 +1,4 @@
-"""``cloudctl recover``: makes a node that survived the loss of a majority the only member of a new cluster.
+"""``cloudctl recover``: after a majority is lost, creates a new cluster with one surviving node as its only member.
 
 ``cloudctl`` starts this module as a separate process, because it does not import the storage code. The node must be stopped.
 

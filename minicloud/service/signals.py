@@ -60,7 +60,7 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers. Call this in the main thread once the reactor runs, because it installs its own when it starts."""
+        """Install the handlers. Call this in the main thread, after the reactor has started: its start would overwrite them."""
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 
