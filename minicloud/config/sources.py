@@ -132,7 +132,7 @@ def _read(path: Path) -> bytes:
 
 
 def _parse(origin: Path | str, content: bytes) -> Any:
-    """Parse YAML. PyYAML decodes the bytes, because it recognizes the byte order marks that PowerShell writes (UTF-8 or UTF-16)."""
+    """Parse YAML. Decoding is left to PyYAML, which recognizes the byte order marks that PowerShell writes (UTF-8 or UTF-16)."""
     try:
         return yaml.load(content, Loader=_Loader)
     except yaml.MarkedYAMLError as error:

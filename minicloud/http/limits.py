@@ -51,7 +51,7 @@ class Phase(enum.Enum):
     DRAINING = "draining"
     """The end of an unwanted body. The response has been sent."""
     ENDING = "ending"
-    """The server has ended an endless stream, and waits for the client to read the rest."""
+    """The server has stopped an open-ended stream, such as a watch, and waits for the client to read the rest."""
     CLOSING = "closing"
     """The server waits for the client to read the rest of any other response."""
     LINGERING = "lingering"
@@ -131,8 +131,8 @@ TURN_BUDGET_S = 0.004
 interval (10 ms). A short turn also sends writes to the followers early: they store them while the leader reads the next requests."""
 
 TURN_MARK_S = 0.001
-"""A timer resets the time budget in the next turn, but only once HTTP has used this many seconds of it. Setting the timer after every
-short request would cost more than the request."""
+"""Once HTTP has used this many seconds of its time budget, a timer is set to reset the budget in the next turn. Setting that timer after
+every short request would cost more than the request."""
 
 JOINED_BODY_BYTES = 16 * 1024
 """A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""

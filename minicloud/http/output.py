@@ -38,7 +38,7 @@ class Output:
         self._end: Callable[[], object] | None = None
         """Closes the connection. Set once nothing more will be written."""
         self.is_blocked = False
-        """Whether more can be sent only after the client has read."""
+        """Whether further output must wait until the client reads."""
         if not self._is_direct:
             transport.registerProducer(self, True)
 
@@ -151,7 +151,7 @@ class Stream:
         self.turns = turns
         """For work that takes milliseconds."""
         self.has_end = False
-        """Whether the body has an end, which the client must see. A stopping server waits for it."""
+        """Whether the body is finite, unlike a watch. The client needs all of a finite body, so a stopping server lets it finish."""
         self.on_room: Callable[[], object] = do_nothing
         """Called when the client reads again."""
         self.on_end: Callable[[], object] = do_nothing

@@ -220,8 +220,8 @@ def _in_ascii(head: bytes) -> bytes:
 def _end_of_chunks(data: bytes, at: int) -> int:
     """Return where to stop reading in a chunked body.
 
-    The body ends with an empty line, and the parser must get nothing beyond it. Bytes that may begin that line are left for
-    later: otherwise the line would not be found, and the parser would get the next request as well.
+    The body ends with CRLF CRLF, and the parser must get nothing beyond that. If the data ends partway through this sequence, those bytes
+    are left for the next call. Otherwise the search would miss the split sequence, and the parser would get the next request as well.
     """
     end = data.find(_HEAD_END, at, at + FEED_BYTES)
     if end >= 0:

@@ -102,7 +102,7 @@ class Server(SharedState, protocol.Factory):
     def _make_room(self, connections: dict[Connection, None]) -> bool:
         """Close the idlest of these connections, but none of the newest. Connections that never got a response go first.
 
-        Returns whether the new connection is reserved: it replaces a reserved one, or none could be closed.
+        Returns True if the new connection must be a reserved one. That is the case if the closed one was reserved, or if none was closed.
         """
         sample = list(itertools.islice(connections, limits.SHED_SAMPLE))
         for connection in sample:  # moved to the end, so that the next call compares others

@@ -18,7 +18,7 @@ from zope.interface import implementer
 
 _log = Logger()
 
-select: Any = _select  # without its types, because it has no epoll on Windows
+select: Any = _select  # typed Any, because the type checker finds no select.epoll on Windows
 
 
 def listen(reactor: Any, port: int, factory: IProtocolFactory, backlog: int, interface: str) -> IListeningPort:

@@ -20,7 +20,7 @@ class Turns:
         self._begun_at: float | None = None
         """When the current work began."""
         self._spent_s = 0.0
-        """Time used in this turn. It may include up to ``TURN_MARK_S`` from earlier turns: smaller amounts trigger no reset."""
+        """Time used in this turn. An amount below ``TURN_MARK_S`` may carry over into the next turn."""
         self._next_turn: dict[Callable[[], object], None] = {}
         self._costly: deque[Callable[[], object]] = deque()
         self._call: IDelayedCall | None = None
@@ -79,7 +79,7 @@ class Turns:
                 del self._next_turn[work]
                 self.run(work)
             if self._costly:
-                self._spent_s = 0.0  # at least one a turn, however much quick work there is
+                self._spent_s = 0.0  # costly work gets its own budget, so that quick work cannot starve it
             while self._costly and self._spent_s < TURN_BUDGET_S:
                 self.run(self._costly.popleft())
         finally:

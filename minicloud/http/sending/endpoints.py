@@ -55,7 +55,8 @@ class HttpEndpoints:
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         """Return the endpoint for a URI.
 
-        Raises SchemeNotSupported, and ValueError if the host is not ASCII, or if certificates cannot contain its name.
+        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError if the host is not ASCII or, with HTTPS, is not
+        a valid name for a certificate.
         """
         # In a URL, the % before the zone of an IPv6 address may be escaped (RFC 6874) or not.
         plain = self._plain(uri.host.decode("ascii").replace("%25", "%"), uri.port)
