@@ -58,7 +58,7 @@ class Site(Services):
     """The application of the HTTP server (implements Application). It is passed to each route's function."""
 
     app = app
-    """Read through an instance, the Klein app passes that instance to the routes' functions."""
+    """Klein is a descriptor: ``self.app`` passes ``self`` to each route's function."""
     request_type = KvRequest
     events: Events
     pages: Pages

@@ -59,10 +59,10 @@ MAX_IMPORTS = 8
 """Concurrent imports of a node. Each may hold a line with the largest value in memory, and several batches."""
 
 MAX_IMPORTED_KEYS = 1000
-"""How many keys one batch of an import may have. Reading, replicating and applying them takes a few milliseconds each."""
+"""How many keys one batch of an import may have. Such a batch takes a few milliseconds per step: read, replicate, apply."""
 
 MAX_IMPORTED_BYTES = 256 * 1024
-"""Bytes of lines after which a batch ends. The last line may be longer."""
+"""A batch ends once its lines reach this many bytes, so its last line may take it over the limit."""
 
 LONGEST_ESCAPE = 6
 """Characters that JSON may need for one byte of a value, such as ``\\u0000``."""

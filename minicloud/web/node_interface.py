@@ -74,9 +74,9 @@ class NodeInterface(Protocol):
         """Replicate and apply a command, without a Deferred. Raises NodeError."""
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if a request may be old, because this process was paused.
+        """Raise Suspended if this process was paused just now: the request may have waited so long that its client has given up.
 
-        Once the request has begun, only a long pause counts.
+        Set ``has_begun`` for a request that is already in progress. Short pauses are then ignored.
         """
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:

@@ -170,7 +170,7 @@ class Description:
         return content
 
     def _schema(self, described: Any) -> dict[str, Any]:
-        """Return the schema of a type, and keep those of the structs in it."""
+        """Return the schema of a type. Add the schemas of the structs that it uses to ``self._schemas``."""
         (schema,), structs = msgspec.json.schema_components((described,), ref_template=_SCHEMAS + "{name}")
         self._schemas |= structs
         return schema

@@ -68,10 +68,10 @@ class Declaration:
     body: Any = None
     """Type of the JSON in the request's body, or the content type of another body. ``X | None`` means that it may be empty."""
     returns: Any = None
-    """Type of the JSON in a successful response, or the content type of another one; a tuple if there are several. None means a 204."""
+    """The body of a successful response: a Python type for JSON, otherwise a content type. A tuple lists alternatives; None means a 204."""
     otherwise: tuple[str, ...] = ()
-    """The other responses: the status, and the code of a problem, such as ``304`` or ``404 key_not_found``. Those that follow from the rest
-    of the declaration, such as ``401 unauthorized``, are added to them."""
+    """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Responses that the rest of
+    the declaration implies, such as ``401 unauthorized``, need not be listed."""
     is_vital: bool = False
     """Whether the route is served even if all connections are in use: for health checks, metrics and members."""
     begin: Callable[[Any, KvRequest], Response | None] | None = None

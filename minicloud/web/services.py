@@ -35,7 +35,7 @@ class Services:
         self.now: Callable[[], float] = reactor.seconds
         self.wall_clock = wall_clock
         self.started_at = self.now()
-        """When this node had loaded its data. The process began earlier."""
+        """When this node finished loading its data. The process began earlier."""
         self.exports = 0
         """Number of exports in progress."""
         self.imports = 0

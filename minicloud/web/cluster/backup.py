@@ -73,7 +73,10 @@ class BackupKeys:
         return 0 if self._backup.start is None else self._backup.start.revision
 
     def add(self, lines: Iterable[bytes]) -> list[tuple[str, bytes, int]]:
-        """Add the next lines, and return key, value and ``ttl_ms`` of each key that is complete. Raises BadBackup."""
+        """Add the next lines, and return the key, value and ``ttl_ms`` of each. Raises BadBackup.
+
+        The newest line is held back until the next call, because it may be the line with the checksum.
+        """
         first = self._backup.keys + FIRST_KEY_LINE
         puts = []
         for number, text in enumerate(self._backup.add(lines), start=first):

@@ -112,7 +112,7 @@ def raft_transfer(site: Services, request: KvRequest) -> Deferred[Response]:
 
 def _on_leader(site: Services, request: KvRequest, act: Callable[[float], Deferred[None]]) -> Deferred[Response]:
     """Carry out a request on the leader: here, or by forwarding it."""
-    site.node.check_age()  # an old request would undo what operators have changed since
+    site.node.check_age()  # a request delayed by a pause of this process could undo newer changes
     timeout_s = request.options.timeout_s
 
     def failed(failure: Failure) -> Response | Deferred[Response] | Failure:

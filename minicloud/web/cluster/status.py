@@ -37,7 +37,7 @@ class RaftStatusDocument(msgspec.Struct):
     snapshot_index: int
     last_contact_ms: int | None
     uptime_seconds: float
-    """Time since this node had loaded its data."""
+    """Time since this node finished loading its data."""
     version: str
     problem: str | None
 

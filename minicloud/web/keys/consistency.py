@@ -47,8 +47,10 @@ class ReadOptions(ClusterOptions):
 def read(node: NodeInterface, request: Request, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
     """Respond from the node's store as soon as it is consistent enough.
 
-    ``respond`` is called at that moment, with the header lines that give the possible age of the state. It may read the store
-    then or later. Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
+    ``respond`` is called at that moment, and may read the store then or later. Its argument is the header line
+    ``Minicloud-Last-Contact-Ms`` for a stale read, if that time is known; otherwise it is empty.
+
+    Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
     """
     if options.stale:
         return respond(_age_lines(node))

@@ -21,7 +21,7 @@ from minicloud.web.request import KvRequest
 
 
 class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """A key with its value. It gets a new revision, so the old ones are ignored."""
+    """A key with its value. The line's revisions and version are ignored: the store assigns new ones."""
 
     key: str
     value: str | None = None
@@ -61,7 +61,7 @@ class KeyLines:
 
 
 class BodyLines:
-    """The lines of a body, which is received only as fast as they are taken."""
+    """Splits a request's body into batches of lines. Pauses the upload if the caller falls behind."""
 
     def __init__(self, request: KvRequest, max_line_bytes: int) -> None:
         self._request = request
