@@ -31,7 +31,7 @@ class Job:
         if sys.platform == "win32":
             self._process = subprocess.Popen(program, env=environment)
             return
-        # The job inherits this: Ctrl+Z must not stop a program that holds a lock.
+        # Ctrl+Z must not stop a program that holds a lock. So ignore its signal here; the job inherits that setting.
         signal.signal(signal.SIGTSTP, signal.SIG_IGN)
         self._process = subprocess.Popen(program, env=environment, process_group=0)
         with suppress(OSError):  # stdin is not a terminal.

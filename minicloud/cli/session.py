@@ -75,7 +75,7 @@ def _run_once(new_client: Callable[[Any], TwistedClient], work: Callable[[Sessio
         make_monotonic(reactor)
 
         def note_interruption() -> None:
-            # This runs before the connections are closed. Otherwise, it would look as if the server had closed them.
+            # Record the interruption before the shutdown closes the connections. Otherwise, the user would see a connection error.
             if not outcome:
                 outcome.append(Interrupted())
             _handle_next_signal(reactor, interrupted_twice)

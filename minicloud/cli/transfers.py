@@ -60,8 +60,8 @@ def save(
 ) -> None:
     """Write an export or a backup to a file, or to stdout for ``-``.
 
-    ``what``: the text beside the progress bar. ``prefix`` and ``stale``: for counting the keys. ``other_lines``: number of lines without
-    a key.
+    ``what``: the text beside the progress bar. ``prefix`` and ``stale``: passed to ``client.count``, which gives the total for the bar.
+    ``other_lines``: how many lines of the file are not keys.
     """
     from minicloud.cli import progress, session
 

@@ -69,7 +69,7 @@ class NotFound(ErrorResponse, KeyError):
 
 
 class Conflict(ErrorResponse):
-    """409: the request does not fit the data, or the cluster cannot change its members now."""
+    """409: the current state does not allow the request. Examples: ``add`` on a value that is not a number, an unsafe membership change."""
 
 
 class PreconditionFailed(Conflict):

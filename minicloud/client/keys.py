@@ -271,7 +271,7 @@ class Keys:
     ) -> AsyncGenerator[WatchEvent, None]:
         """Iterate over all changes of the keys that begin with ``prefix``, or of one ``key``, as they happen.
 
-        ``initial``: begin with the current keys, as events of the kind ``put``, and one of the kind ``synced`` after them. ``after``: begin
+        ``initial``: first yield a ``put`` event for each current key, then one ``synced`` event, then the changes. ``after``: begin
         with the first change after that revision, or after the event with that ``id``; by default, with the next change.
 
         If a connection breaks, the watch continues on another node, without gaps or duplicates. It waits for as long as the whole cluster

@@ -118,7 +118,7 @@ class WatchEvent:
     """The new value; None if the key was deleted or has expired."""
     revision: int
     previous_revision: int | None = None
-    """Revision of the key before the change; None if the key did not exist, or if the event lists a current key."""
+    """Revision of the key before the change; None if the key did not exist. Also None for the keys that ``initial`` lists."""
     expires_in_s: float | None = None
     """Seconds until the key expires; None if it does not expire."""
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)

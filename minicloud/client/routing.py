@@ -20,7 +20,8 @@ another 5xx with ``retryable``        next server        return it              
 any other response                    return it          return it                  return it
 ====================================  =================  =========================  ===================
 
-The response to a HEAD has no body, so it cannot contain ``retryable``. Nodes set it in each 408 and 503, and in each 504 to a read.
+The response to a HEAD has no body, so it cannot contain ``retryable``. The client goes by the status instead: for a read, a node's 408, 503
+and 504 are always retryable.
 
 After the last server, the client pauses, and starts again with the first. It gives up at once if it could not connect to any server, or if
 a response was too long: a retry would get the same response. If the outcome of a write is still unknown in the end, it raises
@@ -107,7 +108,7 @@ class _Call:
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. Raise OutcomeUnknown if a retry was rejected, but an earlier attempt may have taken effect."""
-        # If a retry has an Idempotency-Key, a 409 or 412 is the outcome of the write itself.
+        # With an Idempotency-Key, a retry gets the outcome of the first attempt that was applied. So a 409 or 412 means the write failed.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)

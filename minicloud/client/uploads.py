@@ -13,7 +13,7 @@ PIECE_BYTES = 64 * 1024
 
 
 class FileUpload:
-    """Reads a file from its beginning, as fast as the server receives it. ``body`` is for the request.
+    """Reads a file from its beginning, as fast as the server receives it. Pass ``body`` as the body of the request.
 
     Each upload keeps its own position in the file, because a retry may start while the rejected upload is still being sent.
     """

@@ -140,7 +140,7 @@ class ResumingWatch:
             await self._pause()
 
     def _shown(self, event: WatchEvent | None) -> Iterator[WatchEvent]:
-        """Yield what the caller gets for an event that arrived. None, for an unknown kind, yields nothing."""
+        """Turn a received event into zero or more events for the caller. ``event`` is None if its kind is unknown."""
         if event is None:
             return
         if self._known is None:
