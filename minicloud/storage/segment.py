@@ -266,7 +266,11 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
         if _proven(payload) > bad:
             return False
         first_later = first_later or position
-    return not first_later or _misses_a_sector(data, bad, first_later)
+    if not first_later:
+        return True
+    # The record ends before the next one, so its 4-byte length begins with zeros. These do not show that a sector is missing.
+    leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
+    return _misses_a_sector(data, bad + leading_zeros, first_later)
 
 
 def _later_records(data: memoryview, number: int, bad: int) -> Iterator[tuple[int, memoryview]]:
