@@ -260,7 +260,8 @@ class Connection(Protocol):
         try:
             result = step(*args)
         except Exception:
-            result = Failure()
+            self._finish(Failure())  # In a variable of this frame, the Failure would form a cycle with its traceback.
+            return
         if isinstance(result, _OUTCOMES):
             self._finish(result)
         elif isinstance(result, Deferred):
@@ -284,6 +285,7 @@ class Connection(Protocol):
                 self.send(outcome)
         except Exception:
             self._server.log_unsent(Failure(), request)
+            self.abort()
 
     def _build(self, lazy: LazyResponse) -> None:
         assert self._request is not None

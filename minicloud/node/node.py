@@ -247,24 +247,23 @@ class Node:
         will never be applied) or ProposalUnresolved.
         """
         proposed: Deferred[Outcome] = Deferred()
-        try:
-            self.submit(command, timeout_s, partial(fire, proposed))
-        except NodeError as error:
-            return fail(error)
+        self.submit(command, timeout_s, partial(fire, proposed))
         return proposed
 
     def submit(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
-        """Do the same as :meth:`propose`, but without the cost of a Deferred. Raises NodeError if the command is rejected at once."""
+        """Do the same as :meth:`propose`, but call ``on_outcome`` instead of firing a Deferred. That may happen before this returns."""
         driver = self._driver
-        if rejection := driver.rejection():
-            raise rejection
-        if type(command) is Keyed:
+        rejection = driver.rejection()
+        if rejection is None and type(command) is Keyed:
             if self._was_paused():
-                raise _too_old()
-            if self._has_no_room(command):
-                raise OutcomesFull
-        driver.proposals.propose(command, timeout_s, on_outcome)
-        driver.wake()
+                rejection = _too_old()
+            elif self._has_no_room(command):
+                rejection = OutcomesFull()
+        if rejection is None:
+            driver.proposals.propose(command, timeout_s, on_outcome)
+            driver.wake()
+        else:
+            on_outcome(rejection)
 
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if a request may be old, see SHORT_PAUSE_S.
@@ -288,14 +287,16 @@ class Node:
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """Call ``on_readable`` once a read of the store is linearizable. Read the store at once, in that function.
 
-        If the read fails, ``on_readable`` gets ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. Raises NodeError
-        if the read is rejected at once.
+        If the read fails, ``on_readable`` gets ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. That may happen
+        before this returns.
         """
         driver = self._driver
+        read = driver.reads.add(timeout_s, on_readable)
         if rejection := driver.rejection():
-            raise rejection
-        driver.wake()
-        return driver.reads.add(timeout_s, on_readable)
+            read.fail(rejection)
+        else:
+            driver.wake()
+        return read
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
         """Fire once this node has applied that log index. Fails with ReadTimeout or NodeStopping."""

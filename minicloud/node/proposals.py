@@ -118,13 +118,14 @@ class Proposals:
             check_size(command)
         size = len(command)
         if self.pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES:
-            raise Overloaded(self.pending)
-        if self._raft.lead is None and (leader := self._leader()) is not None:
-            raise NotLeader(leader)
-        now = self._now()
-        self._new.append(_Proposal(command, size, on_outcome, now, now + timeout_s))
-        self.pending += 1
-        self._pending_bytes += size
+            on_outcome(Overloaded(self.pending))
+        elif self._raft.lead is None and (leader := self._leader()) is not None:
+            on_outcome(NotLeader(leader))
+        else:
+            now = self._now()
+            self._new.append(_Proposal(command, size, on_outcome, now, now + timeout_s))
+            self.pending += 1
+            self._pending_bytes += size
 
     def propose_new(self) -> None:
         """Propose the new commands, or reject them if this node does not lead."""

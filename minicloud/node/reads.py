@@ -47,11 +47,15 @@ class Read(Struct, eq=False):
         if on_readable is not None:
             on_readable(error)
 
-    def cancel(self) -> None:
-        """End the read with CancelledError. That changes nothing in the cluster."""
+    def fail(self, error: Exception) -> None:
+        """Stop waiting, and end the read with that error."""
         if self.on_readable is not None:
             self.forget(self)
-            self.end(CancelledError())
+            self.end(error)
+
+    def cancel(self) -> None:
+        """Fail with CancelledError. That changes nothing in the cluster."""
+        self.fail(CancelledError())
 
 
 _Group: TypeAlias = dict[Read, None]
@@ -196,9 +200,8 @@ class Reads:
         reads = [read for group in self._groups() for read in group]
         self._next_deadline_s = min((read.deadline_s for read in reads if read.deadline_s > now), default=math.inf)
         for read in reads:
-            if read.deadline_s <= now and read.on_readable is not None:
-                self._forget(read)
-                read.end(self._timeout(read))
+            if read.deadline_s <= now:
+                read.fail(self._timeout(read))
 
     def _timeout(self, read: Read) -> NodeError:
         if read.revision:

@@ -71,7 +71,7 @@ class NodeInterface(Protocol):
         """Replicate and apply a command."""
 
     def submit(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
-        """Replicate and apply a command, without a Deferred. Raises NodeError."""
+        """Replicate and apply a command, without a Deferred."""
 
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if this process was paused just now: the request may have waited so long that its client has given up.
@@ -80,7 +80,7 @@ class NodeInterface(Protocol):
         """
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
-        """Call ``on_readable`` when a read of the store is linearizable. Raises NodeError."""
+        """Call ``on_readable`` when a read of the store is linearizable."""
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
         """Fire once this node has applied the entry with the index ``revision``."""

@@ -43,10 +43,7 @@ NODE_TIMEOUT_S = 1.5
 def read_barrier(node: Node, timeout_s: float) -> Deferred[None]:
     """Return a Deferred that fires when a read of the node's store is linearizable."""
     readable: Deferred[None] = Deferred()
-    try:
-        node.begin_read(timeout_s, partial(fire, readable))
-    except NodeError as error:
-        readable.errback(error)
+    node.begin_read(timeout_s, partial(fire, readable))
     return readable
 
 

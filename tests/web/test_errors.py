@@ -1,3 +1,5 @@
+import gc
+
 import pytest
 from twisted.internet.defer import Deferred
 
@@ -5,6 +7,7 @@ from minicloud.kv.commands import PutDone
 from minicloud.node import errors
 from minicloud.node.errors import NodeStopping, Overloaded, ProposalUnresolved
 from minicloud.web.problems import explain
+from minicloud.web.request import KvRequest
 from minicloud.web.settings import Operations
 
 
@@ -116,3 +119,24 @@ def test_a_response_that_cannot_be_sent_is_logged(scripted, logged):
     connection.transport.write = write
     done.callback(PutDone(9, True))
     assert [type(event["log_failure"].value) for event in logged] == [OSError]
+
+
+@pytest.mark.parametrize(
+    ("method", "headers", "problem", "code"),
+    [
+        ("GET", {}, "", 404),
+        ("PUT", {"If-Match": "x"}, "", 400),
+        ("PUT", {"If-Match": '"1"'}, "", 412),
+        ("PUT", {}, "suspended", 503),
+        ("GET", {}, "suspended", 503),
+    ],
+)
+def test_a_failed_request_is_freed_without_the_garbage_collector(world, monkeypatch, method, headers, problem, code):
+    """Hundreds of requests can fail between two collections, and each may have a body of megabytes."""
+    monkeypatch.setattr(world.node()._driver, "suspension", problem)
+    gc.disable()
+    try:
+        assert world.ask(method, "/kv/freed", headers).code == code
+        assert not [each for each in gc.get_objects() if type(each) is KvRequest and each.key == "freed"]
+    finally:
+        gc.enable()

@@ -104,10 +104,7 @@ def propose(site: Services, request: KvRequest, command: _Command, respond: _Res
     """Propose a command, or send the request to the leader."""
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
     on_outcome = partial(request.resume, _finish, site, request, command, respond)
-    try:
-        site.node.submit(proposed, request.options.timeout_s, on_outcome)
-    except NodeError as error:
-        return _finish(site, request, command, respond, error)
+    site.node.submit(proposed, request.options.timeout_s, on_outcome)
     return _PROPOSED
 
 
