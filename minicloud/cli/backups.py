@@ -60,7 +60,8 @@ def backup(ctx: click.Context, file: str, stale: bool) -> int:
 def restore(ctx: click.Context, file: str, yes: bool) -> int:
     """Replace all keys of the cluster by those in FILE, which 'cloudctl backup' has written.
 
-    If FILE is cut or damaged, nothing is sent. Locks are lost. --timeout is extended by the time to send FILE at 1 Mbit/s.
+    All clients lose their locks. FILE is checked first: if it is incomplete or damaged, nothing is sent.
+    --timeout is extended by the time to send FILE at 1 Mbit/s.
 
     \b
     cloudctl restore backup.ndjson

@@ -40,8 +40,8 @@ CLEAN_UP_S = 5.0
 def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, program: list[str]) -> int:
     """Run CMD while holding the lock NAME. The exit status is that of CMD, or 4 if another client holds the lock for too long.
 
-    The lock is a key, and is renewed until CMD ends. If the lock is lost, CMD and its child processes are ended. From then on,
-    their writes with cloudctl (put, delete, add, txn, import) fail.
+    The lock is a key, and is renewed until CMD ends. If the lock is lost, CMD and its child processes are ended. If they still try
+    to write with cloudctl (put, delete, add, txn, import), that write fails.
 
     \b
     cloudctl lock deploy -- ./deploy.sh

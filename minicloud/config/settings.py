@@ -150,7 +150,9 @@ def _check_addresses(section: Section, settings: Settings) -> None:
             f"an address that other nodes can connect to, not {settings.raft_addr.host}; use this node's IP or name",
         )
     if settings.raft_addr.port > MAX_PORT:
-        raise section.error("raft_addr", f"host:port, because the HTTP port + {RAFT_PORT_OFFSET} is above {MAX_PORT}")
+        raise section.error(
+            "raft_addr", f"host:port, because the default (the HTTP port + {RAFT_PORT_OFFSET}) is above {MAX_PORT}"
+        )
     same_host = settings.raft_addr.host == settings.listen_addr.host or settings.listen_addr.is_wildcard
     if same_host and settings.raft_addr.port == settings.listen_addr.port:
         raise section.error("raft_addr", f"another port than listen_addr ({settings.listen_addr})")

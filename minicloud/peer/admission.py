@@ -99,12 +99,13 @@ class Admission:
         if known is not None:
             return RejectionReason(
                 Cause.WRONG_INSTANCE,
-                f"it is instance {remote.instance_id} (another data folder), the configuration names {known.instance_id}",
+                f"{remote.node_id} uses another data folder: its instance is {remote.instance_id}, but the configuration "
+                f"names {known.instance_id}",
             )
         return RejectionReason(
             Cause.NOT_MEMBER,
-            f"{remote.node_id} is not in the configuration at index {self.committed_index}, and no member has reported "
-            "a newer one that includes it",
+            f"{remote.node_id} is not a member: it is not in the configuration at index {self.committed_index}, and no "
+            "member has reported a newer one that includes it",
             self.committed_index,
         )
 

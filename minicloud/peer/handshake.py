@@ -288,7 +288,7 @@ def _secret_problem(claimed: str, secret: bytes) -> str:
 
 
 def _instance_problem(expected: str, actual: str) -> str:
-    return f"it is instance {actual} (another data folder), the configuration names {expected}"
+    return f"another data folder is in use: its instance is {actual}, but the configuration names {expected}"
 
 
 def _reject(cause: Cause, detail: str, remote: RemotePeer | None = None, configuration_index: int = 0) -> Failed:

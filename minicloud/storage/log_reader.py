@@ -116,7 +116,11 @@ def _read_segment(
     header, start = headers[number]
     path = segment_path(number)
     if header.next_index > content.next_index:
-        raise Damaged(files.describe(path), 0, f"the entries from {content.next_index} on are missing before it")
+        raise Damaged(
+            files.describe(path),
+            0,
+            f"it begins at entry {header.next_index}, but the entries from {content.next_index} on are missing",
+        )
     successor = headers.get(number + 1)
     if successor is not None:
         found = read_older_segment(files, number, start, successor[0].previous_bytes)

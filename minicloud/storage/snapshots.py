@@ -70,7 +70,9 @@ def _read_snapshot(files: Files, path: str, cluster_id: str) -> DurableSnapshot 
     try:
         header = read_snapshot_header(file, name)
         if snapshot_path(header.meta) != path:
-            raise Damaged(name, 0, f"it is the snapshot at index {header.meta.index}, term {header.meta.term}")
+            raise Damaged(
+                name, 0, f"its name does not match its header (index {header.meta.index}, term {header.meta.term})"
+            )
         if is_recovered_from(header.cluster_id, cluster_id):
             return None
         if header.cluster_id != cluster_id:

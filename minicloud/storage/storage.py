@@ -246,9 +246,13 @@ class Storage:
         first = entries[0].index
         floor = self._snapshots.newest.meta.index if self._snapshots.newest is not None else 0
         if not floor < first <= self._log.next_index:
-            raise ValueError(f"entry {first} cannot follow snapshot {floor} and entry {self._log.next_index - 1}")
+            raise ValueError(
+                f"cannot append entry {first}: the snapshot ends at {floor}, and the log at {self._log.next_index - 1}"
+            )
         if entries[-1].index != first + len(entries) - 1:
-            raise ValueError(f"{len(entries)} entries from {first} to {entries[-1].index}")
+            raise ValueError(
+                f"the {len(entries)} entries are not consecutive: they go from {first} to {entries[-1].index}"
+            )
 
     def sync(self) -> None:
         """Return when all appended entries are on disk. Also removes a few obsolete files. Raises StorageFailed."""

@@ -33,7 +33,7 @@ _ALWAYS = (
 
 
 class ProblemDocument(msgspec.Struct):
-    """An error (RFC 9457). Some have more members."""
+    """An error (RFC 9457). Some errors have additional fields."""
 
     type: str
     title: str

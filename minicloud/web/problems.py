@@ -88,7 +88,7 @@ def rejected(outcome: Outcome | ResultsTooLarge) -> Problem:
             extra = {"revision": outcome.revision}
             return Problem(422, "idempotency_key_reused", "Idempotency-Key reused", detail, extra=extra)
         case RestoreLost():
-            detail = "Another restore has begun since, or this one was silent for too long; nothing was changed."
+            detail = "A newer restore replaced this one, or no data arrived for too long; nothing was changed."
             return Problem(409, "restore_lost", "Restore was dropped", detail)
     raise AssertionError(f"this command cannot have the outcome {outcome}")
 

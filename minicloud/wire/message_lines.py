@@ -115,7 +115,9 @@ class InstallSnapshotLine(TaggedLine, frozen=True, tag="install_snapshot"):
     def __post_init__(self) -> None:
         """Reject a chunk beyond the end of its snapshot, and a snapshot with a higher term than the leader."""
         if self.offset + len(self.data) > self.total_bytes:
-            raise ValueError(f"a chunk up to {self.offset + len(self.data)} of {self.total_bytes} bytes")
+            raise ValueError(
+                f"a chunk ends at byte {self.offset + len(self.data)}, but the snapshot has {self.total_bytes}"
+            )
         if self.snapshot.term > self.term:
             raise ValueError(f"a snapshot of term {self.snapshot.term} in a message of term {self.term}")
 

@@ -100,7 +100,7 @@ def test_the_error_names_the_key_and_what_was_expected(complaint, text: str, lin
         ("node_id: n\nlisten_addr: :9001\n", "listen_addr: expected host:port, such as 127.0.0.1:9001, got ':9001'"),
         (
             "node_id: n\nlisten_addr: 127.0.0.1:65530\n",
-            "raft_addr: expected host:port, because the HTTP port + 10 is above 65535",
+            "raft_addr: expected host:port, because the default (the HTTP port + 10) is above 65535",
         ),
         (WILDCARD, "advertise_addr: expected host:port that others use for this node, because listen_addr"),
         (WILDCARD + "advertise_addr: a:1\nraft_addr: a:9001\n", "raft_addr: expected another port than listen_addr"),

@@ -21,7 +21,7 @@ def test_a_write_on_a_follower_is_redirected_to_the_leader(world, method):
     response, leader = world.ask(method, "/kv/a", body=b"x", node="follower"), world.member()
     assert response.code == 307
     assert response["Location"] == f"http://{leader.http_addr}/kv/a"
-    assert response.json["detail"].startswith("Nothing was written. Send the request to the leader")
+    assert response.json["detail"].startswith("Nothing was written. Follow the redirect to the leader")
     assert (response.json["leader"], response.json["location"]) == (leader.node_id, response["Location"])
     assert response["Minicloud-Leader"] == leader.node_id
     assert world.value("a") is None

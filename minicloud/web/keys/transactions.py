@@ -113,7 +113,9 @@ class TransactionDocument(msgspec.Struct):
     revision: int
     results: Annotated[
         list[Any],
-        msgspec.Meta(description="What the single requests would return; null for a `get` of a missing key."),
+        msgspec.Meta(
+            description="One result per operation, as for a separate request; null for a `get` of a missing key."
+        ),
     ]
 
 
