@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import re
 import time
 from collections.abc import Sequence
@@ -12,14 +13,12 @@ from tests.bench.load import HEADER, KEYS, ROUNDS, Load, Wrk, compare
 from tests.bench.numbers import median
 from tests.bench.systems import PATIENCE_S, Minicloud, System, ask, wait_until
 from tests.bench.timed_node import RECORDED_MS, long_turns_ms
+from tests.harness.processes import TOP
 from tests.process.cluster import Cluster, Node, cluster_in
 
 CONNECTIONS = 64
 TURN_S = 10
 """How long a system is loaded before it is the other's turn. Both systems share the disturbances of the machine."""
-
-ALWAYS_NEW = 10**9
-"""More keys than can be written in a turn, so that each write creates a key."""
 
 SMALLER_STORE_KEYS = 400_000
 """On the way to a larger store, restarts are also measured at this size."""
@@ -39,16 +38,16 @@ class Growth:
     turns: list[Load] = field(factory=list)
     empty_bytes: float = 0.0
 
-    def fill(self, wrk: Wrk) -> None:
-        """Write new keys for a turn."""
+    def fill(self, wrk: Wrk, size: int) -> None:
+        """Write new keys for a turn. Once the store has ``size`` keys, write the keys of this turn again."""
         port = self.system.leader()
         if not self.turns:
             self.empty_bytes = memory(port)
-        turn = wrk.measure("PUT", self.system.name, [port], CONNECTIONS, TURN_S, self.keys, ALWAYS_NEW)
+        turn = wrk.measure("PUT", self.system.name, [port], CONNECTIONS, TURN_S, self.keys, size - self.keys)
         if turn.errors:
             raise SystemExit(f"{self.system.name}: {turn.errors} of {turn.requests} writes failed")
         self.turns.append(turn)
-        self.keys += turn.requests
+        self.keys = min(size, self.keys + turn.requests)
 
     def figures(self) -> tuple[float, ...]:
         """Return the columns of the table."""
@@ -66,11 +65,12 @@ def memory(port: int) -> float:
 def measure_growth(systems: Sequence[System], cluster: Cluster, wrk: Wrk, keys: int) -> None:
     """Fill the systems in turns, and print the tables. The first system is ``cluster``, which runs timed nodes."""
     print(f"\nFilled with {keys:,} keys of 100 bytes over {CONNECTIONS} connections, {TURN_S} s at a time.\n")
+    compileall.compile_dir(TOP / "minicloud", quiet=1)  # as pip does; otherwise each restart may compile the sources
     growths = [Growth(system) for system in systems]
     for size in sorted({min(keys, SMALLER_STORE_KEYS), keys}):
         while behind := [growth for growth in growths if growth.keys < size]:
             for growth in behind:
-                growth.fill(wrk)
+                growth.fill(wrk, size)
         measure_restarts(systems, size)
     print_growths(growths)
     compare_with_empty(cluster, wrk, keys)
