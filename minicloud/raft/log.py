@@ -49,6 +49,8 @@ class RaftLog:
         self._encoded: dict[int, Batch] = {}
         """The newest batches with their encodings, by first index."""
         self._encoded_bytes = 0
+        self._unfreed_batches: list[Batch] = []
+        """Batches that were dropped from ``_encoded`` all at once, and are not freed yet."""
         self._configurations: list[tuple[int, Configuration]] = [
             (snapshot.configuration_index, snapshot.configuration) if snapshot else (0, Configuration())
         ]
@@ -157,6 +159,7 @@ class RaftLog:
             self._encoded_bytes -= len(self._encoded.pop(next(iter(self._encoded))).encoded)
 
     def _forget_encoded(self) -> None:
+        self._unfreed_batches += self._encoded.values()
         self._encoded.clear()
         self._encoded_bytes = 0
 
@@ -184,7 +187,10 @@ class RaftLog:
             self._configurations.pop(0)
 
     def free(self) -> None:
-        """Free the memory of some compacted entries."""
+        """Free the memory of some entries that were compacted or replaced."""
+        freed = 0
+        while self._unfreed_batches and freed < MAX_FREED_ENTRIES:
+            freed += len(self._unfreed_batches.pop().entries)
         if self._unfreed:
             count = min(self._unfreed, MAX_FREED_ENTRIES)
             del self._entries[:count]

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import weakref
+
 import pytest
 
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Batch, Entry, EntryKind, SnapshotMeta
-from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog, entry_bytes
+from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, MAX_FREED_ENTRIES, RaftLog, entry_bytes
 from minicloud.raft.progress import Mode, Progress
 from minicloud.raft.settings import RaftSettings
 from tests.raft.network import learner, voters
@@ -306,3 +308,18 @@ def test_the_quorum_value_is_the_highest_that_a_majority_has_reached(values: str
 def test_settings_out_of_bounds_are_rejected(wrong: dict[str, object]) -> None:
     with pytest.raises(ValueError):
         RaftSettings(**wrong)
+
+
+def test_a_log_that_a_snapshot_replaces_frees_its_encoded_batches_step_by_step() -> None:
+    """They may be the last references to 50,000 compacted entries."""
+    commands = weakref.WeakValueDictionary()
+    log = RaftLog(None, [])
+    for index in range(1, 3 * MAX_FREED_ENTRIES + 1):
+        log.append([Entry(1, index, commands.setdefault(index, set()))], b"encoded")
+    log.compact(log.last_index)
+    for _ in range(3):
+        log.free()
+    log.reset_to(SnapshotMeta(10**6, 1, Configuration(), 1))
+    for steps_left in (3, 2, 1, 0):
+        assert len(commands) == steps_left * MAX_FREED_ENTRIES
+        log.free()
