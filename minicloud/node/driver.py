@@ -46,10 +46,10 @@ MIN_ROUNDS = 2
 """A drain has at least so many rounds, however long they take. A follower saves in the first and applies in the second: with a slow disk
 and a constant load, it would otherwise only save."""
 
-MAX_DRAIN_S = 0.01
+MAX_DRAIN_S = 0.005
 """After this time, a drain begins no further round. This keeps a node responsive while it replays its log."""
 
-MAX_APPLY_S = 0.005
+MAX_APPLY_S = 0.003
 """After this time, a round applies no further entry. Most take a microsecond, but one can delete or import thousands of keys."""
 
 ROOM_CHECK_S = 1.0

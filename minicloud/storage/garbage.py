@@ -7,8 +7,8 @@ from collections import deque
 from minicloud.storage.files import Files
 from minicloud.storage.whole_files import parent_of
 
-SLICE_BYTES = 16 * 1024 * 1024
-"""How much of a file is removed in one step; this takes about 4 ms."""
+SLICE_BYTES = 4 * 1024 * 1024
+"""How much of a file is removed in one step; this takes about a millisecond."""
 
 RETRY_STEPS = 100
 """How many steps to wait before the next attempt to remove a file: each attempt costs a system call."""
