@@ -123,9 +123,10 @@ class History:
         return position >= self.start
 
     def after(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
-        """Return the next changes of some keys after a position, and the position at which to read on; None at the end.
+        """Return the next changes of ``keys`` after ``position``, and the position for the next call.
 
-        The list may be empty before the end: each call looks at one part of the history.
+        The returned position is None at the end of the history. Each call searches only one part, so an empty list does not mean
+        that the end is reached.
         """
         assert self.covers(position), f"{position} is before {self.start}"
         parts = self._parts

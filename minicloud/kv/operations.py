@@ -92,7 +92,7 @@ def _holds(condition: Condition, record: Record | None) -> bool:
 
 
 def merged(changes: list[Change]) -> list[Change]:
-    """Return the changes of one log entry, merged into one for each key. A key that ends as it began has none."""
+    """Merge the changes of one log entry into one change per key. Omit a key if its changes cancel out."""
     first, last = {change.key: change for change in reversed(changes)}, {change.key: change for change in changes}
     kept = [change for key, change in last.items() if _revision(change.record) != first[key].previous_revision]
     return [

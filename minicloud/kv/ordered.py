@@ -5,7 +5,7 @@ the blocks' first keys (in C, 0.3 µs at a million keys) and one lookup in a dic
 
 - **No step takes long.** A single dict would block the reactor for 100 ms when it grows past 1,398,101 keys.
 - **Writes seldom sort.** The keys of a block are sorted only when a range of them is read, or when the block is split.
-- **A frozen copy is a list of blocks.** The first write to each block after that copies the block and changes the copy.
+- **A frozen copy is a list of blocks.** The blocks are copy-on-write: after a freeze, the first write to a block copies it.
 - **The garbage collector skips the blocks.** Up to Python 3.13, it does not track a dict of strings and records. Going
   through a million of them would take it 50 ms.
 """
@@ -42,7 +42,7 @@ class OrderedRecords(Generic[R]):
         self._orders: list[tuple[str, ...] | None] = [None]
         """The sorted keys of each block. None if they must be sorted again."""
         self._copied_at = [0]
-        """For each block: the value of ``_freezes`` when the block was made. If that has grown since, a frozen copy may share the block."""
+        """For each block: the value of ``_freezes`` when it was made. If ``_freezes`` is higher now, a frozen copy may share the block."""
         self._freezes = 0
         """How many frozen copies were made."""
         self._sought: str | None = None

@@ -131,7 +131,7 @@ class Store:
     def freeze(self) -> FrozenView:
         """Return a view of the store as it is now.
 
-        This takes a microsecond for each hundred thousand keys, and for each hundred remembered outcomes.
+        This takes 1 µs per 100,000 keys, plus 1 µs per 100 remembered outcomes.
         """
         outcomes = list(self.outcomes)[::-1]
         blocks, staged = self._records.freeze()[::-1], self.staged

@@ -81,7 +81,7 @@ class Raft(State):
         membership.check_change(self, configuration)
         index = self.append(EntryKind.CONFIGURATION, configuration)
         membership.follow_configuration(self, self.leading)
-        reads.confirm(self)  # after a voter has left, the responses so far may be a majority
+        reads.confirm(self)  # with one voter fewer, the responses to the current ReadIndex round may already be a majority
         return index, self.current_term
 
     def read_index(self, request_id: int) -> bool:
@@ -113,7 +113,7 @@ class Raft(State):
     def link_up(self, node_id: str, has_new_data: bool = False) -> None:
         """Record a new link to that peer. Messages sent over the old one may be lost.
 
-        ``has_new_data``: whether the peer has another data folder than before. Then it lacks the entries that it has acknowledged.
+        ``has_new_data``: whether the peer came back with a different data folder. If so, its earlier acknowledgements no longer count.
         """
         if has_new_data and self.lead is not None:
             self.lead.progress.pop(node_id, None)

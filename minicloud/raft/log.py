@@ -32,8 +32,9 @@ def entry_bytes(entry: Entry) -> int:
 class RaftLog:
     """Entries ``first_index`` to ``last_index``, without gaps, with terms that never decrease.
 
-    Invariants: the term at ``base_index``, just before the first entry, is known, because an AppendEntries with the first entry
-    must contain it; everything up to ``stable_index`` is on disk, and ``stable_index`` is at most ``last_index``.
+    ``base_index`` is the index just before the first entry. Its term is kept: AppendEntries needs it as ``prev_log_term``.
+
+    Invariants: everything up to ``stable_index`` is on disk; ``stable_index <= last_index``.
     """
 
     def __init__(self, snapshot: SnapshotMeta | None, entries: Sequence[Entry]) -> None:

@@ -43,8 +43,8 @@ class Progress:
     """Tick of the follower's last response. Before the first one: when this server became leader, or the follower was added."""
     has_responded: bool = False
     last_ack_tick: int = 0
-    """Tick at which the wait for an acknowledgement began. It begins again after each one, and when the link reports that entries
-    are still arriving."""
+    """Tick at which the leader began to wait for an acknowledgement. Reset by each acknowledgement, and when the link reports that
+    entries are still arriving."""
     round_acked: int = 0
     """Newest ReadIndex round that it has echoed."""
     commit_sent: int = 0

@@ -110,7 +110,8 @@ def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
 def _need_snapshot(raft: State, node_id: str, progress: Progress) -> None:
     """Request the newest snapshot for a follower whose next entries are compacted, if that follower responds."""
     if raft.snapshot is None or not raft.is_active(node_id):
-        progress.become_probe()  # in this mode, the pause lasts until the next heartbeat
+        # Try again at the next heartbeat, which resumes a paused probe.
+        progress.become_probe()
         progress.paused = True
         return
     progress.become_snapshot(raft.snapshot.index)
