@@ -12,8 +12,10 @@ from typing import Any
 def _find_clock() -> Callable[[], float]:
     """Return the clock of this system that also counts the time in which the machine was suspended.
 
-    On Linux and macOS, ``time.monotonic`` stands still then. A client would believe that it still holds its lock, or repeat a request
-    whose outcome was forgotten. On Windows, it advances in steps of 16 ms before Python 3.13, and a key could expire one step too early.
+    ``time.monotonic`` is not good enough. On Linux and macOS, it stops while the machine is suspended. A client would then believe that
+    it still holds its lock, or repeat a request whose outcome was forgotten.
+
+    On Windows before Python 3.13, ``time.monotonic`` advances in steps of 16 ms, so a key could expire one step too early.
     """
     if sys.platform == "win32":
         return time.perf_counter

@@ -48,7 +48,7 @@ class Metrics:
     """All metrics of one node. Each node has its own registry, so that several nodes can run in one process."""
 
     def __init__(self) -> None:
-        disable_created_metrics()  # for the whole library; otherwise each counter has a second series
+        disable_created_metrics()  # a global setting; without it, each counter gets an extra _created series
         self.registry = CollectorRegistry()
         self.operations = Operations()
         self.requests = HttpRequests(REQUEST_BUCKETS_S)

@@ -237,7 +237,7 @@ class Driver:
             self.wake()
 
     def _carry_out(self, ready: Ready) -> None:
-        """Carry out the effects of a Ready, in this order. Raises DiskFull before any message that must wait for the disk is sent."""
+        """Carry out the effects of a Ready, in this order. If the disk is full, raises DiskFull before sending ``messages_after_sync``."""
         self.gate.ready = ready
         self._send(ready.messages_before_sync)
         if ready.hard_state is not None:
@@ -305,7 +305,7 @@ class Driver:
         self._instruments.fsync(self._reactor.seconds() - started_s)
 
     def _apply(self, entries: Sequence[Entry]) -> Sequence[Entry]:
-        """Apply entries until MAX_APPLY_S have passed, and return those. The next round continues with the others."""
+        """Apply entries for up to MAX_APPLY_S, and return the applied entries. The rest wait for the next round."""
         store, now = self.store, self._reactor.seconds
         assert entries[0].index == store.applied_index + 1, f"entry {entries[0].index} after {store.applied_index}"
         outcomes: list[Outcome | None] = []

@@ -83,7 +83,7 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # That node may belong to the real cluster, and ours may have been founded by mistake while that node was down.
+            # Our cluster may have been founded by mistake while the real one was down. It must not take over the real one's members.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."

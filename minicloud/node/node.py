@@ -214,7 +214,7 @@ class Node:
 
     @property
     def may_be_member(self) -> bool:
-        """Whether this node, with this data folder, is in the last configuration known to be committed or in a later one."""
+        """Whether the last committed configuration that this node knows, or any later one, names this node and its data folder."""
         raft = self._driver.raft
         return any(
             configuration.names_instance(self.node_id, raft.instance_id)
@@ -266,9 +266,10 @@ class Node:
             on_outcome(rejection)
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if a request may be old, see SHORT_PAUSE_S.
+        """Raise Suspended if this process was paused just now: the request may have waited too long, see SHORT_PAUSE_S.
 
-        Once the request has begun, only a long pause counts: a slow disk causes short pauses, and they must not abort every import.
+        Set ``has_begun`` for a request that is already in progress. Then only a long pause counts: a slow disk causes short pauses, and
+        they must not abort every import.
         """
         if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + READ_UP_S:
             raise _too_old()
@@ -320,7 +321,8 @@ class Node:
         Args:
             keys: the keys.
             on_changes: called when there are changes to take, and when the watch has failed. It need not take them at once.
-            after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`). None begins now.
+            after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`).
+                If None, the watch begins at the current position.
         """
         return self._driver.watches.add(keys, after, on_changes)
 
@@ -426,7 +428,7 @@ class Node:
         self.on_claimed(node_id, cluster_id)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. If the operator has recovered the peer's cluster from ours, then ours is obsolete."""
+        """See PeerEvents. Our cluster is obsolete if the operator has replaced it with the peer's, using ``cloudctl recover``."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id)
 

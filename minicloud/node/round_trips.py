@@ -13,7 +13,7 @@ class RoundTrips:
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._sent_s: dict[str, tuple[int, float]] = {}
-        """Round and time of the oldest heartbeat without a response."""
+        """For each peer, the oldest heartbeat without a response: its ``round`` number, and when it was sent."""
         self.seconds: dict[str, float] = {}
         """The newest round-trip time to each peer."""
 

@@ -77,7 +77,7 @@ class SnapshotSender:
             return
         transfer.heard_s = self._now()
         total = transfer.source.total_bytes
-        # If the follower lost what it had, wait for the timer: a follower that cannot store the snapshot must not be flooded.
+        # Without progress, send the next chunk only after RESEND_S: a follower that cannot store the snapshot must not be flooded.
         transfer.is_due = transfer.offset < reply.next_offset < total
         transfer.offset = min(reply.next_offset, total)
 

@@ -35,7 +35,7 @@ from minicloud.wire.snapshots import (
 
 LOG_SHARE = 4
 """A snapshot is due when the log since the last one exceeds 1/LOG_SHARE of the store's size. Replaying an entry takes about eight
-times as long as loading a key, so a restart takes at most three times as long as with the snapshot alone."""
+times as long as loading a key. So at a restart, replaying the log takes at most twice as long as loading the snapshot."""
 
 MIN_LOG_BYTES = 8 * 1024 * 1024
 """The log must also be larger than this, in bytes. A restart replays that much in half a second."""
