@@ -40,7 +40,7 @@ class FoundFolder:
     def is_log_superseded(self) -> bool:
         """Whether the snapshot replaces the whole log.
 
-        This happens after a recovery, or if the node crashed between installing a snapshot and emptying the log.
+        This happens after ``cloudctl recover``, or if the node crashed between installing a snapshot and emptying the log.
         """
         return self.snapshot is not None and not self.log.continues(self.snapshot.meta)
 

@@ -11,7 +11,7 @@ SLICE_BYTES = 4 * 1024 * 1024
 """How much of a file is removed in one step; this takes about a millisecond."""
 
 RETRY_STEPS = 100
-"""How many steps to wait before the next attempt to remove a file: each attempt costs a system call."""
+"""How many calls of ``Garbage.step`` are skipped after a removal fails, so that retries do not cost a system call each time."""
 
 
 class Garbage:

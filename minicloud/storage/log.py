@@ -26,7 +26,8 @@ from minicloud.storage.whole_files import prepare, publish, replace_whole, room_
 FIRST_SEGMENT = 1
 
 AHEAD_BYTES = 256 * 1024
-"""How many zeros are written ahead at once. That takes up to 2 ms and a slower sync, but only once in about 1,500 small writes."""
+"""How much space is preallocated at a time, by writing zeros after the last record. This takes up to 2 ms and slows down the next
+sync, but happens only once in about 1,500 small writes."""
 
 _MARK = b""
 """Payload of a mark, see :mod:`minicloud.storage.segment`."""

@@ -37,7 +37,7 @@ class LogContent:
     segments: list[Segment] = Factory(list)
     """The segments in use, the oldest first."""
     obsolete_paths: list[str] = Factory(list)
-    """Obsolete segments: the log was restarted after them."""
+    """Segments left over from an earlier log, which was replaced by an empty one."""
     newest: SegmentContent = Factory(SegmentContent)
     """The content of the newest segment."""
     newest_version: int = LOG_VERSION

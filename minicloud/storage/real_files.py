@@ -172,7 +172,7 @@ def _try_lock(descriptor: int) -> bool:
 
 def _sync_folder(folder: Path) -> None:
     if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
-        return  # Windows cannot open a folder; _replace syncs, and NTFS journals changes of names in order
+        return  # Windows cannot open a folder. Instead, _replace syncs each rename, and the NTFS journal keeps name changes in order.
     descriptor = _descriptors.open(folder, os.O_RDONLY)
     try:
         if sys.platform == "darwin":  # pragma: no cover (the tests run on Linux)

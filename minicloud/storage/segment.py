@@ -268,7 +268,8 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
         first_later = first_later or position
     if not first_later:
         return True
-    # The record ends before the next one, so its 4-byte length begins with zeros. These do not show that a sector is missing.
+    # Skip the leading zeros of the record's 4-byte length: at the end of a sector, they would look like an unwritten sector.
+    # The length is at most the distance to the next valid record, so that distance tells how many bytes must be zero.
     leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 

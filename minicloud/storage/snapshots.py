@@ -110,7 +110,10 @@ class SnapshotFolder:
         return self._newest
 
     def is_newer(self, meta: SnapshotMeta) -> bool:
-        """Return whether that snapshot may replace the one on disk: it has a higher index, or is the same snapshot as a damaged one."""
+        """Return whether that snapshot may replace the one on disk.
+
+        It needs a higher index. If the one on disk is damaged, the same index and term are enough.
+        """
         if self._newest is None or meta.index > self._newest.meta.index:
             return True
         # The damaged file cannot be replaced while it is being read: Windows does not let us rename over an open file.

@@ -300,10 +300,12 @@ class Storage:
     def create_snapshot(self, meta: SnapshotMeta) -> SnapshotWriter:
         """Begin a snapshot of this node's own state.
 
+        The writer's ``commit`` returns False if the snapshot on disk is at least as new. A damaged snapshot, however, can be
+        replaced by one that ends at the same entry.
+
         Args:
-            meta: the last entry that the snapshot covers, and the configuration there. That entry must be in the log, unless the
-                snapshot on disk already covers it. In that case the writer's ``commit`` returns False. The exception is a damaged
-                snapshot, which can be replaced by one that ends at the same entry.
+            meta: the last entry that the new snapshot covers, and the configuration there. That entry must be in the log, or be
+                covered by the snapshot on disk.
 
         Raises:
             ValueError: the log does not hold that entry, or the cluster is not known yet.

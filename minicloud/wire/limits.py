@@ -51,8 +51,8 @@ _FRAME_BYTES = 1024
 MAX_COMMAND_BYTES = (
     base64_bytes(MAX_VALUE_BYTES_LIMIT) + 4 * MAX_KEY_BYTES + MAX_REVISIONS * REVISION_BYTES + _FRAME_BYTES
 )
-"""Longest encoded single-key command. Its fence may name a second key. Quotes and backslashes in a key take two bytes each. Control
-characters would take more, but are not allowed in keys."""
+"""Longest encoded single-key command. MAX_KEY_BYTES counts four times: the fence may name a second key, and JSON escaping can
+double the size of each key. Only control characters would grow more, and keys cannot contain them."""
 
 MAX_MANY_BYTES = MAX_LINE_BYTES - 16 * 1024
 """Longest encoded command for many keys. The other 16 KiB of a line are for the fields of the entry and the request id."""
