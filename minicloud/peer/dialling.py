@@ -17,8 +17,8 @@ from minicloud.peer.interface import PeerAddress
 from minicloud.peer.link import Link
 
 RETRY_FIRST_S = 0.1
-"""Base of the exponential backoff: the first pause is 1.5 times as long. A restarted peer is often back within a few tenths of a
-second."""
+"""Base of the exponential backoff. Twisted multiplies it by 1.5 for each attempt, so the first pause is 0.15 s. A restarted peer is
+often back within a few tenths of a second."""
 
 RETRY_MAX_S = 2.0
 """Longest pause. A peer that comes back waits at most this long for our link. An attempt costs little."""

@@ -169,7 +169,7 @@ class DiallerHandshake:
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
         # Send the proof even if the acceptor reports another cluster. It may have lost its disk, or crashed while joining ours.
-        # It will reject us, but the handshake tells it that our cluster has it as a member (see PeerEvents.claimed).
+        # The acceptor will reject us, but it learns that it is a member of our cluster (see PeerEvents.claimed).
         self._remote = remote
         return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
 

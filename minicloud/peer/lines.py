@@ -44,9 +44,9 @@ CONFIRMATION = b"!"
 class LineProtocol(Protocol):
     """Splits received data into lines, and sends lines as fast as the other side reads them, with a bounded buffer.
 
-    While the transport's buffer is full, lines wait here, where they are counted. If a TCP transport has nothing to send, we write
-    to its socket directly. The transport would not write until the reactor's next turn, so the line would wait for any fsync of the
-    Raft log in this turn.
+    While the transport's buffer is full, lines wait here, where they are counted. While the buffer of a TCP transport is empty, we
+    write directly to its socket. The transport would not write until the reactor's next turn, so the line would wait for any fsync of
+    the Raft log in this turn.
     """
 
     def __init__(self, limit_bytes: int, on_line: Callable[[bytes], None], on_oversize: Callable[[int], None]) -> None:

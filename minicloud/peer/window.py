@@ -16,7 +16,7 @@ FIRST_BYTES = 2 * PIECE_BYTES
 """The smallest window. It is also the first one, before anything is known about the link."""
 
 MAX_BYTES = 16 * 1024 * 1024
-"""The largest window: 100 ms at more than 1 Gbit/s."""
+"""The largest window. It is enough to fill a link of 1 Gbit/s with a round-trip time of 100 ms."""
 
 MAX_DELAY_S = 0.1
 """How long bytes may queue, on top of the round-trip time of the idle link. This limit equals the default heartbeat interval."""

@@ -7,11 +7,11 @@ empty              one is in a cluster                 take part: join that clus
 empty, bootstrap   one does not respond                wait: that member may be in a cluster
 empty, bootstrap   another one is creating a cluster   the node with the smallest id creates it
 empty, bootstrap   none runs, or none is in a cluster  create a cluster
-of a cluster       they are in the same cluster        take part
-of a cluster       theirs was recovered from ours      suspend: the operator has given up ours
-of a cluster       ours was recovered from theirs      ignore them
-of a cluster       another cluster lists this node     leave ours if it has no data and no other member, else suspend
-of a cluster       unknown nodes of another cluster    reject the data folder: it is the wrong one
+has a cluster id   they are in our cluster             take part
+has a cluster id   theirs was recovered from ours      suspend: the operator has given up ours
+has a cluster id   ours was recovered from theirs      ignore them
+has a cluster id   another cluster lists this node     leave ours if it has no data and no other member, else suspend
+has a cluster id   unknown nodes of another cluster    reject the data folder: it is the wrong one
 =================  ==================================  ======================================================
 """
 
@@ -137,8 +137,8 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
         # A node with an empty log stays, too: it has just joined, so its cluster has other members.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
-    # Do not reject our data folder while a member has not responded. That member may be in our cluster, and then the wrong
-    # data folders may be those of the other nodes.
+    # Do not reject our data folder while a member has not responded. That member may be in our cluster. Then our data
+    # folder may be the right one, although other nodes report another cluster.
     is_silent = any(each.silence and not each.is_absent for each in reports)
     if others and not is_confirmed and not is_silent and all(each.node_id not in own.members for each in others):
         return Decision(Action.REJECT, _wrong_folder(own, others[0]))

@@ -92,7 +92,7 @@ def makeService(options: Options) -> IService:
 def clear_pidfile(path: Path) -> None:
     """Remove the pid file of a node that was killed; end this process if that node still runs.
 
-    twistd itself would log a critical error in the first case, and print four lines in the second.
+    twistd itself would log a critical error for a stale pid file, and print four lines for a running node.
     """
     try:
         pid = path.read_text().strip()

@@ -48,8 +48,8 @@ then."""
 DELAY_FACTOR = 2.0
 
 FRESH_S = 0.1
-"""A node founds a cluster only if the members' responses are not older than this. If this process was paused in between, other
-members may run by now."""
+"""A node founds a cluster only if the members' responses are not older than this. Older responses may be outdated: other members
+may have started while this process was paused."""
 
 MAX_OLD_ROUNDS = 3
 """After this many rounds with older responses, the node founds the cluster anyway: the network or a name server is slow."""

@@ -1,7 +1,8 @@
 """Binds ports before the parts that serve them exist.
 
 If a port is in use, the start must fail before the data folder is opened. But the parts that serve the port need the data folder.
-So the port is bound first, with a LateFactory. It closes all connections until the real factory exists, and then passes them to it.
+So the port is bound first, with a LateFactory. It closes every connection at first. Once the real factory exists, that factory gets
+all new connections.
 """
 
 from __future__ import annotations
@@ -94,7 +95,8 @@ class BoundEndpoints:
     def __init__(self, endpoints: Endpoints, addr: Address) -> None:
         self._endpoints = endpoints
         self._factory = LateFactory()
-        # On all addresses: another member may reach only one of them, for example in a container with two networks.
+        # Listen on every IP address of the host name. A member may be able to reach only one of them, for example if this node
+        # runs in a container with two networks.
         self._ports = list(
             bind(addr, lambda ip: result_now(endpoints.listen(str(Address(ip, addr.port)), self._factory)))
         )
