@@ -84,7 +84,7 @@ class Settings:
     data_dir: Path = setting(PATH, Factory(lambda settings: Path("data") / settings.node_id, takes_self=True))
     bootstrap: bool = setting(BOOLEAN, False)
     bootstrap_from: Path | None = setting(PATH, None)
-    """A backup."""
+    """Backup file that a new cluster takes its initial data from."""
     join_url: tuple[str, ...] = setting(HTTP_URLS, ())
     auth_token: str = setting(token(MAX_TOKEN_BYTES), "", alias="AUTH_TOKEN", is_secret=True)
     auth_reads: bool = setting(BOOLEAN, False)

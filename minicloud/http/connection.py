@@ -341,7 +341,7 @@ class Connection(Protocol):
     def _begin_stream(self, request: Request, response: StreamedResponse) -> None:
         """Send the head of a streamed response, and start the stream.
 
-        The request counts as complete: the length of a stream says nothing about the speed of this server.
+        The request is counted as complete now, so that the duration of the stream does not distort the latency metrics.
         """
         self.output.write(response.encode(request, self._server.common_lines, keeps_alive=False)[0])
         self._count(response.status)

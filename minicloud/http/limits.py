@@ -71,7 +71,7 @@ DEADLINES_S: Final = {
     Phase.STREAMING: inf,
     # If a connection is closed with unread bytes, the kernel sends a reset, which can overtake the response. So the rest is read first.
     Phase.DRAINING: 5.0,
-    # A server that is stopping must not wait for streams, and no client depends on their end.
+    # Short, so that open-ended streams do not delay a shutdown. Their clients do not need the last bytes.
     Phase.ENDING: 1.0,
     Phase.CLOSING: 60.0,
     # Time for a request that is already on its way: if the connection were closed at once, it would get a reset.
@@ -119,7 +119,8 @@ ACTIVE_S = 5.0
 refused instead. Nodes close their own idle connections sooner, so they never forward a write on a connection that the leader is closing."""
 
 MAX_HANDSHAKES = 200
-"""Concurrent TLS handshakes. Each holds 50 kB, and takes milliseconds unless the client is silent. One more aborts the oldest."""
+"""Concurrent TLS handshakes. Each holds 50 kB, and takes milliseconds unless the client is silent. Beyond the limit, the oldest handshake
+is aborted."""
 
 SHED_SAMPLE = 64
 """How many connections are compared to find the idlest. Comparing all of them for each new one would cost more than a request."""

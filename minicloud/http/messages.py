@@ -66,7 +66,7 @@ class Request:
     on_body: Callable[[bytes], object] | None = None
     """Set by an application that streams the body. The server then asks for the response as soon as the header has arrived, and passes
     each piece of the body to this function, then ``b""`` at its end. It is not called for a request without a body. If the client leaves
-    before the response, its Deferred is cancelled."""
+    before the response is sent, the application's Deferred is cancelled."""
     pause_body: Callable[[bool], object] = do_nothing
     """Pauses (True) or resumes (False) the stream of the body."""
     resume: Callable[..., None] = do_nothing

@@ -112,7 +112,7 @@ class Output:
         self._on_change = self._on_room = do_nothing
 
     def close(self, lingers: bool) -> None:
-        """Close the connection once all output is sent. ``lingers``: a plain socket closes only its sending side."""
+        """Close the connection once all output is sent. If ``lingers`` is true, half-close a plain socket instead."""
         if self._end is not None:
             return
         self._end = (

@@ -15,7 +15,7 @@ class Pieces(Protocol):
         """Build the next piece, in a few milliseconds. It may be empty. Return None at the end."""
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free what is left, a small part at each step. Called once, also after the end."""
+        """Free what is left, a small part at each step. Called once, even if the whole body was sent."""
 
 
 class PieceSender:

@@ -1,8 +1,8 @@
 """Parses a client's bytes into requests.
 
-llhttp parses strictly. It gets one header or chunked body at a time, up to the empty line that ends it. A body with ``Content-Length``
-needs no parser. Pipelined requests wait as bytes. An ambiguous request is rejected: otherwise it could be smuggled past a proxy that reads
-it differently (RFC 9112, section 11.2).
+llhttp parses strictly. It is never fed past the empty line that ends a request's head or a chunked body, so pipelined requests wait
+unparsed. A body with ``Content-Length`` needs no parser. An ambiguous request is rejected: otherwise it could be smuggled past a proxy that
+reads it differently (RFC 9112, section 11.2).
 """
 
 from __future__ import annotations

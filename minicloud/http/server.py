@@ -223,7 +223,7 @@ class Server(SharedState, protocol.Factory):
 
 
 def _network(host: str) -> str:
-    """Return the address or network that counts as one client. For IPv6 it is the first half, which a provider gives to one customer."""
+    """Return the address or network that counts as one client. For IPv6 it is the /64 prefix: one customer usually has a whole /64."""
     if ":" not in host:
         return host
     address = IPv6Address(host)

@@ -207,7 +207,7 @@ def host_endpoint(reactor: Any, host: str, port: int, timeout_s: float) -> Hostn
 
 
 def _too_slow(_outcome: object, _timeout_s: float) -> NoReturn:
-    # Deferred's own timeout error would not show that nothing was sent yet.
+    # ``never_sent`` recognizes ConnectTimeout, but not Deferred's own timeout error.
     raise ConnectTimeout
 
 

@@ -25,7 +25,8 @@ from minicloud.http.sending.failures import InvalidRequest, never_sent, reason_o
 from minicloud.http.sending.streams import PieceReader
 
 CONNECT_TIMEOUT_S = 2.0
-"""Timeout for the name lookup and the connection together, in seconds. A machine that is switched off does not refuse connections."""
+"""Timeout for the name lookup and the connection together, in seconds. Without it, connecting to a machine that is switched off would
+hang."""
 
 CONNECTIONS_PER_SERVER = 128
 """Idle connections kept to each server: enough for all concurrent requests of a busy follower or program."""
