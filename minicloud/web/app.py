@@ -99,7 +99,7 @@ class Site(Services):
         if declared.options is not None:
             request.options = declared.defaults
             if request.query or request.options is None:
-                request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # mypy takes classes for unhashable
+                request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # classes are in fact hashable
         return None if declared.begin is None else declared.begin(self, request)
 
     def respond(self, request: KvRequest) -> Result:

@@ -46,7 +46,7 @@ HEARTBEAT_S = 2.0
 changed."""
 
 MAX_POLL_PARTS = 20
-"""How much of the history a long poll searches for the deletion of a key: 20,000 changes, in about a millisecond."""
+"""How many parts of the history a long poll searches for the deletion of a key. That is up to 20,000 changes, or about a millisecond."""
 
 # Transactions
 
@@ -76,7 +76,7 @@ MAX_LINES_AHEAD_BYTES = 2 * MAX_IMPORTED_BYTES
 # Forwarding
 
 FORWARD_MARGIN_S = 2.0
-"""How much longer than the leader the follower waits, so that the leader's response arrives before the follower times out."""
+"""A follower adds this to the timeout of a forwarded request, so that the leader's response arrives before the follower gives up."""
 
 MAX_FORWARD_RESPONSE_BYTES = 64 * 1024 * 1024
 """Longest response that a follower relays from the leader. Most have a few hundred bytes, but a transaction may read values of 8 MiB, and
@@ -110,7 +110,7 @@ KEPT_CHANGES = 100
 """How many changes are kept: more than a page shows, and enough for hours of elections."""
 
 SAMPLE_LATENCIES = 1024
-"""How many latencies of one method are kept for a sample: ten of them lie above the 99th percentile."""
+"""How many latencies per HTTP method are kept for one sample: enough to estimate the 99th percentile."""
 
 FAILURE_LOG_INTERVAL_S = 60.0
 """Shortest time between two logged errors of a repeated task, which may fail five times a second."""

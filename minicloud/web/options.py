@@ -114,7 +114,7 @@ def integer(low: int, high: int) -> OptionKind:
 
 
 def one_of(**choices: Any) -> OptionKind:
-    """Return the kind of values that are given as a word. ``choices`` maps each valid word to its value."""
+    """Return an OptionKind that accepts one of several words. ``choices`` maps each word to its value."""
     return OptionKind(" or ".join(choices), choices.get, {"enum": list(choices)})
 
 

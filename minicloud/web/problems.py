@@ -65,7 +65,7 @@ def outcome_unknown(detail: str) -> Problem:
 
 
 def rejected(outcome: Outcome | ResultsTooLarge) -> Problem:
-    """Return the problem for a command that was applied without a change."""
+    """Return the problem for a command that was committed, but that the store rejected."""
     match outcome:
         case PreconditionNotMet():
             return condition_failed(outcome.current_revision)

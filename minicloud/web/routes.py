@@ -73,7 +73,7 @@ class Declaration:
     """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Responses that the rest of
     the declaration implies, such as ``401 unauthorized``, need not be listed."""
     is_vital: bool = False
-    """Whether the route is served even if all connections are in use: for health checks, metrics and members."""
+    """Whether the route may use the reserved connections when all others are in use. Set for health checks, status, metrics and joins."""
     begin: Callable[[Any, KvRequest], Response | None] | None = None
     """Called with the site and the request before its body is read. It may set limits for the request, or respond early."""
     defaults: Any = field(init=False)
@@ -86,7 +86,7 @@ class Declaration:
         return self.options()
 
     def __call__(self, function: _Function) -> _Function:
-        """Declare the function; it stays as it is."""
+        """Register the function for this route, and return it unchanged."""
         _declarations[self.method, self.template] = self
         app.route(self.template, methods=[self.method])(function)  # type: ignore[type-var]  # Klein's types allow only results that it renders itself
         return function

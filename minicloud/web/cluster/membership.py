@@ -32,7 +32,7 @@ class ChangeOptions(ClusterOptions):
     """Clients may send it with every request."""
 
 
-# In Python, $ also matches before a last line end. JSON Schema has no \Z.
+# (?!\n) rejects a trailing newline, which Python's $ would accept. \Z would do the same, but JSON Schema does not support it.
 Id = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{1,64}$(?!\n)")]
 IdOrEmpty = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{0,64}$(?!\n)")]
 

@@ -151,13 +151,13 @@ def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
 def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocument:
     """Return a page.
 
-    It always looks one entry ahead, so that the last page has no cursor. A search ends its page after MAX_SEARCHED_KEYS, even
-    without a match. ``searched`` is the number of keys that the page covers, whether they match or not.
+    It always looks one entry ahead, so that the last page has no cursor. With ``contains``, a page ends after MAX_SEARCHED_KEYS keys,
+    even if none matched. ``searched`` is the number of keys that the page covers, whether they match or not.
     """
     store, limit = node.store, options.limit or DEFAULT_PAGE_ITEMS
     items: list[Any] = []
     prefixes: list[Any] = []
-    # Entries are encoded one by one, because the size of the page depends on theirs.
+    # Entries are encoded one by one, so that the page can end before it exceeds MAX_PAGE_BYTES.
     room_bytes, last, end = MAX_PAGE_BYTES, None, None
     for searched, (name, record) in enumerate(entries(store, keys, options.delimiter), start=1):
         if options.contains not in name:

@@ -273,8 +273,8 @@ def read_change(
     respond: Callable[[bytes], Response],
 ) -> Result:
     """Respond as soon as a key has changed after a revision (by default: from now on), or with a 304 when the time is up."""
-    # By default, the leader is asked: a node that is cut off must not say that nothing has changed. ``stale`` and ``min_revision``
-    # skip the leader, so this node may not have reached the revision ``after`` yet.
+    # By default, the read is linearizable, so that a partitioned node cannot report that nothing has changed.
+    # With ``stale`` or ``min_revision`` it is not, and this node may still be behind ``after``. In that case, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
     return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
