@@ -136,5 +136,5 @@ def _accepted_connection(attempt: FailedAttempt) -> bool:
 
 
 def _is_from_node(problem: ProblemDetails | None) -> bool:
-    """Return whether a node sent the problem. Those of other servers have no code."""
+    """Return whether the error response came from a minicloud node. Only nodes set ``code``."""
     return problem is not None and problem.code != ""

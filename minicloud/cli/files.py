@@ -27,7 +27,7 @@ def open_input(file: str) -> AbstractContextManager[BinaryIO]:
 def open_output(file: str) -> Iterator[BinaryIO]:
     """Open a file, or stdout for ``-``. The file appears under its name only when it is complete and on disk.
 
-    Only the user can read it: values may be secret. Pipes, devices and links, such as ``/dev/stdout``, are never replaced.
+    Only the user can read it: values may be secret. A pipe or a device is written to directly. A symbolic link is followed, not replaced.
     """
     if file == "-":
         yield sys.stdout.buffer

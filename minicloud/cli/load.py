@@ -27,8 +27,8 @@ DELETE_ROUNDS: Final = 2
 the error may only have been the loss of one connection, or of one leader."""
 
 MAX_LATENCIES: Final = 100_000
-"""How many latencies are kept for each method. At this limit, half of them are dropped. The rest is enough for the 99th percentile:
-500 latencies lie above it."""
+"""How many latencies are kept for each method. At this limit, half of them are dropped. The remaining 50,000 are enough to estimate
+the 99th percentile."""
 
 
 @frozen

@@ -22,7 +22,8 @@ def run(program: Sequence[str], variables: Mapping[str, str], stdin: bytes) -> i
 class Job:
     """A program, and all programs that it starts, which can be ended together.
 
-    On POSIX systems, they are a process group. If cloudctl is in the foreground, this group gets the terminal's input and Ctrl+C instead.
+    On POSIX systems, they are a process group. If cloudctl is in the foreground, it hands the terminal to this group, so that input and
+    Ctrl+C go to the job.
     """
 
     def __init__(self, program: Sequence[str], variables: Mapping[str, str]) -> None:
@@ -39,9 +40,8 @@ class Job:
         if self._has_terminal:
             signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # Otherwise, taking the terminal back would stop cloudctl.
             os.tcsetpgrp(0, self._process.pid)
-            os.killpg(
-                self._process.pid, signal.SIGCONT
-            )  # The job was stopped if it read stdin before it had the terminal.
+            # The job may have tried to read stdin before it got the terminal. That stops it with SIGTTIN, so resume it.
+            os.killpg(self._process.pid, signal.SIGCONT)
 
     def wait(self) -> int:
         """Return the exit status of the program when it has ended."""

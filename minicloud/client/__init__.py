@@ -9,7 +9,7 @@
 
 They use only the HTTP interface of a cluster. They share all code that does no I/O: ``keys`` has the methods, ``routing`` chooses the
 server for each request, ``watching`` follows changes, ``locks`` holds locks, ``requests`` builds requests, and ``responses`` parses
-responses. ``transport`` explains how they share it.
+responses. ``transport`` explains how the same code runs in all three clients.
 
 ``blocking``, ``asynchronous`` and ``twisted_client`` have the clients. They are imported only when they are used: the first two need httpx,
 and the last one needs Twisted. ``cluster`` collects the status of all members, for ``TwistedClient``.

@@ -22,7 +22,7 @@ from minicloud.client.transport import NodeResponse
 from minicloud.clock import monotonic
 
 CONNECT_TIMEOUT_S = 2.0
-"""Timeout for a connection, in seconds. A machine that is switched off does not refuse connections."""
+"""Timeout for connecting, in seconds. Without it, connecting to a machine that is switched off would hang."""
 
 IDLE_CONNECTION_S = 4.0
 """How long an idle connection is kept, in seconds. Nodes keep it for at least a second longer."""
@@ -31,8 +31,8 @@ CONNECTIONS = 128
 """How many connections a client may have, including one for each watch. Further requests wait for a free one."""
 
 _DISCARD_UNSENT = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("hh" if os.name == "nt" else "ii", 1, 0))
-"""Makes the system discard what it has not delivered when a connection closes. Otherwise, it would keep trying for minutes. A request
-that was given up could then arrive after its retry and after later writes, when nodes have forgotten its outcome."""
+"""Makes the kernel discard undelivered data when a connection closes. Otherwise, it would retransmit the data for minutes. An abandoned
+write could then arrive after the nodes have forgotten its Idempotency-Key. They would apply it again, and might overwrite later writes."""
 
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL)
 """Errors that occur before a server can have received anything."""
@@ -47,7 +47,7 @@ class _Response:
     server: str
     _response: httpx.Response
     _until: float
-    """Until when the body must be complete."""
+    """Deadline for reading the whole body."""
     _pieces: list[bytes] = field(factory=list)
     _size_bytes: int = 0
 

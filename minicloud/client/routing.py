@@ -1,7 +1,7 @@
 """Chooses the server for each request, retries, follows redirects, and decides which servers get the token.
 
-Nodes apply a write with an ``Idempotency-Key`` only once, and repeat its outcome. So it can be retried like a read. An import or a restore
-can be retried, too: it is idempotent by itself. The next step depends on the result of a request:
+A write with an ``Idempotency-Key`` can be retried like a read: nodes apply it only once, and a retry gets the original outcome. An import
+or a restore can be retried, too: it is idempotent by itself. The next step depends on the result of a request:
 
 ====================================  =================  =========================  ===================
 result                                for a read         for an idempotent write    for any other write
@@ -71,12 +71,13 @@ RESPONSE_MARGIN_S = 0.25
 have taken effect."""
 
 MAX_HOPS = 4
-"""How many requests a chain of redirects may have. One redirect is normal, and an election may cause a few. After more, the nodes do
-not agree on a leader."""
+"""How many requests a chain of redirects may have. One redirect is normal, and an election may cause a few. A longer chain means
+that the nodes do not agree on a leader."""
 
 UNREACHABLE_S = 10.0
-"""How long redirects to an unreachable member are not followed, in seconds. Instead, the server that sent the redirect forwards the
-request, so that not every write waits for a connection to time out. The time is short, so a restarted member is soon used again."""
+"""How long the client avoids a member that it could not reach, in seconds. If a server redirects there meanwhile, the client asks that
+server to forward the request. This saves a connection timeout on every write. The time is short, so a restarted member is soon used
+again."""
 
 MEMBERS = ClientRequest("GET", "/cluster/members")
 

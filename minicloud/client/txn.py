@@ -66,7 +66,7 @@ def _operation(operation: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _fields(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields as JSON has them. Values may be any bytes, so they are sent as base64."""
+    """Convert the fields for the JSON document. Values may be any bytes, so they are sent as base64."""
     converted = dict(fields)
     if isinstance(value := converted.get("value"), bytes):
         converted["value_base64"] = b64encode(converted.pop("value")).decode("ascii")
