@@ -31,8 +31,8 @@ export function isRequestError(error) {
 /**
  * Whether a change may have taken effect although it failed with this error.
  *
- * It did not if the request was wrong (below 500), or if the node allows a retry. Errors without a code come from proxies, which
- * do not know.
+ * The change had no effect if the status is below 500, or if the node marks the error as retryable. An error without a code comes from a
+ * proxy, which cannot know the outcome.
  */
 export function isOutcomeUnknown(error) {
   if (!(error instanceof ErrorResponse)) return true;
@@ -98,7 +98,7 @@ async function read(path, query, signal) {
   return getJson(`${path}?${query}`, signal ? AbortSignal.any([signal, timeout]) : timeout);
 }
 
-/** Stores bytes if the key is still at this revision, or, if that is null, does not exist. `ttlMs` is null for a permanent key. */
+/** Stores bytes if the key is still at `revision`. If `revision` is null, the key must not exist. `ttlMs` is null for a permanent key. */
 export async function putKey(key, bytes, revision, ttlMs) {
   const condition = revision === null ? { "If-None-Match": "*" } : ifMatch(revision);
   const ttl = ttlMs === null ? "" : `&ttl=${(ttlMs / 1000).toFixed(3)}s`;

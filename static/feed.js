@@ -16,7 +16,7 @@ const RETRY_STREAM_MS = 30_000;
  * Feeds `listener` as long as the tab is visible. A hidden tab uses no connection: browsers open only six to a host.
  *
  * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data from the node. `isAll`: all that the node keeps.
- * - `onResponse(pollingReason)`: after each of them. "refused" or "delayed" if no stream works, null otherwise.
+ * - `onResponse(pollingReason)`: called after data arrives. `pollingReason` is "refused" or "delayed" if no stream works, else null.
  * - `onFailure()`: a stream could not be opened, or a poll failed. The end of an open stream is not a failure yet.
  * - `onPause()`, `onResume()`: the tab was hidden, or is visible again.
  */

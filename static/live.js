@@ -30,7 +30,7 @@ function showPollingReason(reason) {
  */
 export function startLive(onChange) {
   let state = "connecting";
-  /** On the clock of Date.now(), see `readKey`. */
+  /** Time of the last response. Uses Date.now(), because performance.now() may stop while the machine sleeps. */
   let heardAt = null;
   let heardAtText = "";
   /** Start of the current silence; null in a hidden tab. */

@@ -2,7 +2,7 @@
 
 /** The node sends its first event at once. If none arrives, a proxy delays the stream. */
 const FIRST_EVENT_MS = 3000;
-/** The node sends an event every second. After this silence, it does not respond any more. */
+/** The node sends an event every second. If the stream is silent for this long, it is closed. */
 const SILENCE_MS = 5000;
 const NAMES = ["cluster", "rates", "changes"];
 

@@ -120,7 +120,7 @@ function lag(member, own, status, members) {
   return missing === 0 ? "none" : `about ${count(missing)}`;
 }
 
-/** Returns how long ago the serving node heard from a member. For itself: from the leader. */
+/** Returns how long ago the serving node heard from a member. Its own card shows how long ago it heard from the leader. */
 function contact(member, status, isSelf) {
   if (isSelf) return status.is_leader ? "leads" : shortTime(status.last_contact_ms ?? NaN);
   return shortTime(member.last_contact_ms ?? member.response_age_ms ?? NaN);

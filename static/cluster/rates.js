@@ -1,10 +1,10 @@
 // The samples of the last five minutes, as columns for plots. Pure functions.
 
 export const SPAN_S = 300;
-/** Samples arrive every second. After a longer step, the line has a gap. */
+/** Samples arrive every second. If two are further apart than this, the line has a gap. */
 const GAP_S = 2.5;
 
-/** Appends `received`, which is sorted oldest first. Drops the kept samples that are not older than the first received one. */
+/** Appends `received`, which is sorted oldest first. Where the two overlap in time, `received` replaces `kept`. */
 export function merged(kept, received) {
   if (received.length === 0) return kept;
   const all = [...kept.filter(({ at }) => at < received[0].at), ...received];

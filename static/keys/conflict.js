@@ -20,8 +20,8 @@ export function startConflict({ onOverwrite, onUseTheirs, onKeepEditing }) {
 }
 
 /**
- * Shows the stored key, or null if it was deleted, beside the user's own version: {key, text, base}. `mayBeOwn`: an earlier write of this
- * page may have caused the conflict.
+ * Shows the stored key (`theirs`) beside the user's version (`mine`: {key, text, base}). `theirs` is null if the key was deleted.
+ * `mayBeOwn`: an earlier write of this page may have caused the conflict.
  */
 export function showConflict(theirs, mine, mayBeOwn) {
   showKey($("conflict-key"), mine.key);

@@ -37,7 +37,7 @@ export function download(key, bytes) {
   setTimeout(() => URL.revokeObjectURL(url), KEEP_URL_MS);
 }
 
-/** Returns the last part of a key, with characters replaced that file systems or shells may not accept. */
+/** Returns the last part of a key. Replaces characters that file systems or shells may not accept. */
 function fileName(key) {
   const last = key.split("/").filter((part) => part !== "").at(-1) ?? "";
   const safe = last.replace(/[^\p{L}\p{N}._ -]/gu, "_").replace(/^[. ]+/, "");

@@ -14,8 +14,8 @@ import { startWatch } from "./watch.js";
 /** Changes are collected during a pause, so that many of them cost the node only one listing. */
 const PAUSE_MS = 250;
 /**
- * While a search is shown, the pause grows by 1 ms for this many searched keys. The node searches a million keys in half a second, so
- * repeating the search takes at most 5 % of its time.
+ * While a search is shown, the pause is longer: every 100 keys that were searched add 1 ms. The node searches a million keys in half a
+ * second, so repeating the search takes at most 5 % of its time.
  */
 const SEARCHED_PER_MS = 100;
 

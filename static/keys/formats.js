@@ -48,7 +48,7 @@ export const AS_TYPED = { restore: (text) => text, note: "" };
 /**
  * Returns {text, restore, note}, or {reason} if the value cannot be edited as text.
  *
- * `restore` gives the edited text the format of the stored value again: line ends of CR LF, or JSON on one line. `note` names this format.
+ * `restore` converts the edited text back to the stored format: CR LF line ends, or JSON on one line. `note` names this format.
  */
 export function editableText(formats) {
   const { text, isPlain, bytes } = formats;

@@ -7,7 +7,7 @@ import { compareKeys } from "./names.js";
 
 /** Entries per page. They fill a few screens, and the node lists them in a few milliseconds. */
 const PAGE_ROWS = 200;
-/** How many requests may reload a page that has grown. The remaining entries become a new page. */
+/** Reloading a page that has grown takes at most this many requests. The remaining entries become a new page. */
 const MAX_REQUESTS = 4;
 /** A search ends after this many matches. */
 const MAX_FOUND = 1000;
@@ -83,7 +83,7 @@ export function forget(page) {
   page.entries = null;
 }
 
-/** Marks a page to be loaded again when it is visible. A response to an earlier request does not count. */
+/** Marks a page to be loaded again when it is visible. A request that is already in flight does not count as that reload. */
 export function refreshPage(page) {
   page.refreshes += 1;
   page.failed = false;

@@ -1,6 +1,6 @@
 // The panel beside the tree.
 //
-// Showing a part, reading a key and writing one each begin a new step. A late response belongs to an earlier step and is ignored, so it
+// A new step begins whenever the panel shows another part, reads a key or writes a key. A response from an earlier step is ignored, so it
 // never replaces an editor that was opened since. During a write, the panel is locked.
 
 import { $ } from "../dom.js";

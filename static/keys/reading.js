@@ -43,7 +43,7 @@ export async function read(key, byUser = true) {
     if (!hasSwitched) showSide("panel");
     hasSwitched = true;
   };
-  /** Hides the other key, with its value and its buttons. */
+  /** Hides the previous key, with its value and its buttons, while this one loads. */
   const hideOther = () => {
     if (!isCurrent()) return;
     showLoading(key);

@@ -1,7 +1,7 @@
 // The scroll position of the tree, in rows and pixels.
 //
-// Positions are pixels from the top of the whole tree. If it is taller than browsers allow, the element is shorter, and the rows move
-// faster than the scroll bar.
+// Positions are pixels from the top of the whole tree. Browsers limit the height of an element. If the tree is taller than that limit,
+// its element is capped, and each scrolled pixel moves the rows by more than one pixel.
 
 import { $ } from "../dom.js";
 import { everyPage, forget, rowAt, rowOf } from "./pages.js";
@@ -14,8 +14,8 @@ const MAX_HEIGHT_PX = 15_000_000;
 const FORGET_ROWS = 2000;
 
 /**
- * Returns which of `rows` rows are visible: `first` and `count`. `top` is the element's scrollTop, and `stretch` the number of the tree's
- * pixels for each pixel of the element.
+ * Returns the range of visible rows as `first` and `count`. `rows` is the total number of rows. `top` is the element's scrollTop.
+ * `stretch` is how many pixels the rows move per scrolled pixel.
  */
 export function viewport(rows) {
   const { clientHeight, scrollTop } = $("tree");

@@ -225,7 +225,7 @@ async function loadPage(page) {
     if (started === requests) keepPosition(root, () => update(page, result));
   } catch (error) {
     page.failed = page.refreshes === refreshes;
-    if (started === requests && page.failed) onFailure(error); // Otherwise, it is loaded again.
+    if (started === requests && page.failed) onFailure(error); // A page that was refreshed meanwhile is loaded again instead.
   }
   countRequest(started, page, -1);
   if (started === requests) onLoaded();
