@@ -81,7 +81,8 @@ class Raft(State):
         membership.check_change(self, configuration)
         index = self.append(EntryKind.CONFIGURATION, configuration)
         membership.follow_configuration(self, self.leading)
-        reads.confirm(self)  # with one voter fewer, the responses to the current ReadIndex round may already be a majority
+        # With one voter fewer, the responses to the current ReadIndex round may already be a majority.
+        reads.confirm(self)
         return index, self.current_term
 
     def read_index(self, request_id: int) -> bool:

@@ -181,8 +181,9 @@ def _name(other: MemberReport) -> str:
 
 def _wrong_folder(own: OwnState, other: MemberReport) -> str:
     return (
-        f"data_dir: expected a data folder of cluster {other.cluster_id}, which {other.server} in join_url belongs to, but "
-        f"{own.data_dir} is of cluster {own.cluster_id}. If you want to keep the keys in {own.data_dir}, for example after 'cloudctl "
+        f"data_dir: expected a data folder of cluster {other.cluster_id} (the cluster of {other.server} in join_url), but "
+        f"{own.data_dir} belongs to cluster {own.cluster_id}. "
+        f"If you want to keep the keys in {own.data_dir}, for example after 'cloudctl "
         f"recover', stop the nodes of cluster {other.cluster_id}, move their data folders away, and start this node first. If you want "
         f"to keep cluster {other.cluster_id}, move {own.data_dir} away, and start this node again: it joins that cluster."
     )

@@ -31,7 +31,7 @@ export function consequencesOfRemoving(member, { status, ...cluster }) {
 
 export function consequencesOfTransfer(nodeId, { status }) {
   const leader = status.leader_id || "The leader";
-  return [`${leader} stops leading once ${nodeId} has caught up. Writes wait for that moment. No acknowledged write is lost.`];
+  return [`${leader} stops leading once ${nodeId} has caught up. Writes pause briefly during the transfer. No acknowledged write is lost.`];
 }
 
 function countVoters(cluster) {

@@ -79,7 +79,7 @@ export function reachability(member, servingNode) {
   if (healthy ?? responds) return { level: "ok", text: "Reachable" };
   if (healthy === false) return { level: "bad", text: "Not reachable" };
   if (responds === false) return { level: "bad", text: "No response over HTTP" };
-  return { level: "unknown", text: `Unknown to ${servingNode}` };
+  return { level: "unknown", text: `${servingNode} cannot tell` };
 }
 
 /** Returns a member's role: as it reports it, or else as the serving node sees it. */

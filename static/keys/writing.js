@@ -83,7 +83,7 @@ async function withEdited(act) {
 async function put(mine, base) {
   const repeat = () => {
     if (isUnchanged(mine)) put(mine, base);
-    else showAtValue("warn", "The token is set. You have changed the text since, so it is not saved yet.");
+    else showAtValue("warn", "The token is set. You have edited the text meanwhile, so it is not saved yet. Save it again.");
   };
   await write({ ...mine, advice: "Save again to find out. Nothing is written twice.", repeat }, async () => {
     showAtValue("none", "Saving…");

@@ -139,7 +139,7 @@ async def test_a_follower_shows_what_it_does_not_know(browser: Browser, nodes: F
     first, second, third = await cards(page)
     assert (first["role"], first["reach"]) == ("Leader", "Reachable")
     assert (second["role"], second["reach"]) == ("Follower", "Serves this page")
-    assert (third["reach"], third["Lag"], third["Last contact"]) == ("Unknown to node2", DASH, DASH)
+    assert (third["reach"], third["Lag"], third["Last contact"]) == ("node2 cannot tell", DASH, DASH)
     assert "node2 does not know the state of all voters" in await page.text("banner-text")
     assert await page.text("fact-leader") == "node1"
 

@@ -141,8 +141,8 @@ def test_a_data_folder_of_another_cluster_is_rejected_with_both_ids_and_both_way
     decision = decide(OURS, (ABSENT, OTHER_CLUSTER))
     assert decision.action is Action.REJECT
     assert decision.reason.startswith(
-        "data_dir: expected a data folder of cluster theirs, which http://b:1 in join_url belongs to, but "
-        "data/node1 is of cluster ours. "
+        "data_dir: expected a data folder of cluster theirs (the cluster of http://b:1 in join_url), but "
+        "data/node1 belongs to cluster ours. "
     )
     assert (
         "stop the nodes of cluster theirs, move their data folders away, and start this node first" in decision.reason

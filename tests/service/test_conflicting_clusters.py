@@ -163,7 +163,7 @@ def test_a_data_folder_of_another_cluster_is_rejected() -> None:
     again = bootstrapping(files=files)
     again.others.status = {A: status("theirs", node_id="other")}
     again.start()
-    assert "expected a data folder of cluster theirs, which http://a:1 in join_url belongs to" in str(again.failures[0])
+    assert "expected a data folder of cluster theirs (the cluster of http://a:1 in join_url)" in str(again.failures[0])
     assert not again.links.listens_on
 
 

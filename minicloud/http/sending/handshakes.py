@@ -111,7 +111,7 @@ def why_it_failed(error: BaseException | None) -> str:
     if "certificate verify failed" in words:
         return (
             "its TLS certificate is not trusted "
-            "(to trust an authority of your own, set SSL_CERT_FILE for cloudctl, or tls: ca for a node)"
+            "(to trust your own authority, set SSL_CERT_FILE for cloudctl, or tls.ca in a node's config)"
         )
     if " alert " in words:
         return f"it refused the TLS handshake ({words})"
