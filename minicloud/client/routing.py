@@ -175,7 +175,7 @@ class Router:
                     break
                 if server in call.attempts:  # Another server has redirected to it.
                     continue
-                outcome = await self._try_server(server, call.request, call.deadline)
+                outcome = await self._attempt(server, call)
                 if not isinstance(outcome, FailedAttempt):
                     self._prefer(server)
                     return call.finish(outcome)
@@ -207,6 +207,15 @@ class Router:
             self._leader = None
         if server in self._servers:
             self._servers = (*_without(self._servers, server), server)
+
+    async def _attempt(self, server: str, call: _Call) -> NodeResponse | FailedAttempt:
+        """Try a server. If an earlier attempt may have taken effect, a redirect to a stranger means that the outcome is unknown."""
+        try:
+            return await self._try_server(server, call.request, call.deadline)
+        except ForeignRedirect as error:
+            if call.unknown is None:
+                raise
+            raise call.error() from error
 
     async def _try_server(self, server: str, request: ClientRequest, deadline: float) -> NodeResponse | FailedAttempt:
         """Send a request to one server, and follow its redirects."""

@@ -56,6 +56,13 @@ def test_a_redirect_to_a_stranger_is_not_followed(network: Network, location: st
     assert {seen.server for seen in network.seen} == {A}
 
 
+def test_a_write_whose_retry_is_redirected_to_a_stranger_has_an_unknown_outcome(network: Network) -> None:
+    network.serve(A, silence)
+    network.serve(B, redirect("http://evil:80"), members(member("node2", B)))
+    with pytest.raises(OutcomeUnknown):
+        network.result(network.client(A, B, token="secret").put("k", b"v"))
+
+
 def test_only_configured_servers_can_introduce_members(network: Network) -> None:
     network.serve(
         A, redirect("http://b:9002"), members(member("node1", A), member("node2", B)), members(member("n", B))
