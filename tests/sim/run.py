@@ -200,7 +200,7 @@ class Run:
         began = world.clock.rightNow
         limit_s = LIVENESS_TIMEOUTS * world.settings.election_timeout_s
         terms = [process.raft.current_term for process in world.up]
-        if max(terms) - min(terms) > MAX_TERM_JUMP:
+        if terms and max(terms) - min(terms) > MAX_TERM_JUMP:
             limit_s += UNLUCKY_DRAWS * BAR_S
 
         def probe() -> None:

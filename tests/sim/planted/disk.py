@@ -139,7 +139,7 @@ def segments_removed_too_early(patcher: Patcher) -> None:
 def truncation_not_on_disk(patcher: Patcher) -> None:
     original = Storage.append
 
-    def append(storage, entries):
+    def append(storage, entries, encoded=b""):
         original(storage, [entry for entry in entries if entry.index >= storage._log.next_index])
 
     patcher.set(Storage, "append", append)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 import signal
 import time
 from collections.abc import Iterator, Sequence
@@ -21,6 +22,9 @@ RUN_LIMIT_S = 60
 
 ENDLESS = "every run ends"
 """Violated if a bug keeps a node in an endless loop."""
+
+_OUTDATED = re.compile(r"\b(TypeError|AttributeError|NameError)\b")
+"""Such an error comes from the patch itself. It does not show that the simulator can catch the bug."""
 
 
 @frozen
@@ -71,13 +75,14 @@ def violation_of(seed: int, nodes: Sequence[int] = (3, 5), *, all_operations: bo
 def hunt(bug: PlantedBug, seeds: range, nodes: Sequence[int] = (3, 5)) -> Catch | None:
     """Return the first seed that catches a bug, or None.
 
-    Seeds that also fail without the bug are skipped.
+    Seeds that also fail without the bug are skipped. Raises AssertionError if the bug no longer fits the code that it patches.
     """
     began = time.perf_counter()
     look = functools.partial(violation_of, nodes=nodes, all_operations=bug.needs_all_operations)
     for count, seed in enumerate(seeds, 1):
         with bug.planted():
             violation, detail = look(seed)
+        assert not _OUTDATED.search(detail), f"{bug.name} no longer fits the code that it patches: {detail}"
         if violation and not look(seed)[0]:
             return Catch(seed, violation, count, time.perf_counter() - began, detail)
     return None

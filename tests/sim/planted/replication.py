@@ -89,9 +89,9 @@ def never_backs_up(patcher: Patcher) -> None:
 def lost_probe_not_repeated(patcher: Patcher) -> None:
     original = replication.tick
 
-    def tick(raft):
+    def tick(raft, lead, missed):
         paused = [progress for progress in raft.progress.values() if progress.paused]
-        original(raft)
+        original(raft, lead, missed)
         for progress in paused:
             progress.paused = True
 
@@ -105,7 +105,7 @@ def snapshot_never_sent(patcher: Patcher) -> None:
 
 @bug("A failed leadership transfer is never aborted.")
 def transfer_never_ends(patcher: Patcher) -> None:
-    patcher.set(transfer, "tick", lambda raft: None)
+    patcher.set(transfer, "tick", lambda raft, lead: None)
 
 
 # The log in memory
@@ -166,11 +166,11 @@ def counts_entries_of_old_terms(patcher: Patcher) -> None:
 
 @bug("A heartbeat commits entries that the follower may not have.")
 def heartbeat_commits_unknown_entries(patcher: Patcher) -> None:
-    patcher.set(
-        reads,
-        "send_heartbeat",
-        lambda raft, to: raft.send(to, Heartbeat(raft.current_term, raft.commit_index, raft.reads.round)),
-    )
+    def send_heartbeat(raft, to):
+        raft.progress[to].commit_sent = raft.commit_index
+        raft.send(to, Heartbeat(raft.current_term, raft.commit_index, raft.reads.round))
+
+    patcher.set(reads, "send_heartbeat", send_heartbeat)
 
 
 @bug("A follower accepts a lower commit index.")
@@ -231,7 +231,7 @@ def skips_an_entry(patcher: Patcher) -> None:
 
     def apply(driver, entries):
         second = [replace(entry, data=None) for entry in entries[1:2]]
-        original(driver, [*entries[:1], *second, *entries[2:]])
+        return original(driver, [*entries[:1], *second, *entries[2:]])
 
     patcher.set(Driver, "_apply", apply)
 

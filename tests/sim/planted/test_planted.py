@@ -10,6 +10,7 @@ import sys
 import pytest
 
 import minicloud
+from minicloud.raft import replication
 from minicloud.raft.table import REACTIONS
 from tests.sim.planted.hunt import hunt, violation_of
 from tests.sim.planted.patcher import PlantedBug
@@ -80,6 +81,18 @@ def test_a_bug_changes_production_code_and_restores_it(bug, unchanged):
     with bug.planted():
         assert _changed(unchanged, _production())
     assert _changed(unchanged, _production()) == []
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", CAUGHT)
+def test_a_bug_fits_the_code_that_it_patches(name):
+    hunt(BUGS[name], range(1))
+
+
+def test_a_bug_with_an_outdated_signature_does_not_count_as_caught():
+    outdated = PlantedBug("outdated", "", lambda patcher: patcher.set(replication, "tick", lambda raft: None))
+    with pytest.raises(AssertionError, match="no longer fits"):
+        hunt(outdated, range(1))
 
 
 def test_a_bug_is_removed_after_an_exception():
