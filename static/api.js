@@ -58,10 +58,7 @@ export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/**
- * The first request that counts the keys. The watch begins at its revision, so all other reads wait for it. If a read came earlier, the
- * page could miss a change between that read and the start of the watch.
- */
+/** The first count of the keys. The watch begins at its revision. Other reads wait for it, so that the page misses no change. */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */

@@ -6,7 +6,6 @@ export function onClick(id, act) {
   $(id).addEventListener("click", act);
 }
 
-/** Creates an element with this content: texts and elements. */
 export function element(name, className = "", ...content) {
   const created = document.createElement(name);
   if (className) created.className = className;

@@ -87,7 +87,6 @@ export function keyPath(key) {
   }
 }
 
-/** Returns lines with offset, 16 bytes in hex, and the same bytes in ASCII. */
 export function hexDump(bytes) {
   const lines = [];
   for (let start = 0; start < bytes.length; start += HEX_COLUMNS) {

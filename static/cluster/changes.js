@@ -83,7 +83,6 @@ function today() {
   return new Date().toDateString();
 }
 
-/** Returns the time of day, with the date if it was not today. */
 function timeOf({ at }) {
   const date = new Date(at * 1000);
   const time = timeOfDay(date);

@@ -69,7 +69,6 @@ function votersText({ node_id: nodeId }, voters, down) {
   return up + names + advice;
 }
 
-/** Returns whether a member can be reached, as a level and a text. */
 export function reachability(member, servingNode) {
   const { healthy = null, responds = null } = member;
   if (member.node_id === servingNode) return { level: "ok", text: "Serves this page" };

@@ -48,7 +48,6 @@ const PLOTS = [
   },
 ];
 
-/** Returns `add(samples)` and `clear()`. */
 export function startPlots() {
   const plots = PLOTS.map(makePlot);
   let samples = [];

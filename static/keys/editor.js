@@ -79,7 +79,6 @@ export function showOutdated(key, text) {
   showAtValue("warn", `${text} Your text is still here.`);
 }
 
-/** Shows the editor again, with its text. */
 export function showEditor() {
   showPart("editor");
   $("value").focus();

@@ -22,7 +22,6 @@ export function showExpiry(item) {
   showTimes();
 }
 
-/** Offers to keep the expiry of the key in the editor, if it has one. */
 export function offerExpiry(item) {
   edited = item;
   $("keep-expiry").hidden = $("keep-expiry").disabled = !item?.expiresAt;

@@ -33,7 +33,6 @@ export function startFollowing() {
   startWatch({ onChange: collect, onGap: readAll, onFollowing: setFollowing });
 }
 
-/** Reads everything again that is shown. */
 export function readAll() {
   refreshAll();
   readAgain();

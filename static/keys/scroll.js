@@ -36,7 +36,6 @@ function scrollTo(position, rows) {
   if (Math.abs(top - $("tree").scrollTop) >= 1) $("tree").scrollTop = top;
 }
 
-/** Scrolls as little as possible to make a row visible. */
 export function showRowAt(row, rows) {
   const { top, stretch } = viewport(rows);
   const [upper, lower] = [row * ROW_PX, (row + 1) * ROW_PX - $("tree").clientHeight];
@@ -59,7 +58,6 @@ export function keepPosition(root, change) {
   }
 }
 
-/** Forgets distant pages, but not the page with the row `keptRow`. */
 export function forgetDistantPages(root, keptRow) {
   const { first, count } = viewport(root.rows);
   for (const { page, row } of everyPage(root)) {
@@ -69,7 +67,6 @@ export function forgetDistantPages(root, keptRow) {
   }
 }
 
-/** Returns the visible page that was read first, or null. */
 export function oldestVisiblePage(root) {
   const { first, count } = viewport(root.rows);
   const pages = new Set(root.rows === 0 ? root.pages : []);

@@ -94,7 +94,6 @@ export function isInTree(key) {
   return rowOf(root, key, false) >= 0;
 }
 
-/** Opens the folders of a key, and scrolls to it. */
 export function reveal(key) {
   pendingKey = key;
   if (requests.count === 0 && root.pages[0].readAt !== null) revealNext();
@@ -109,7 +108,6 @@ function revealNext() {
   draw();
 }
 
-/** Returns the prefix of the active folder, for a new key. */
 export function activePrefix() {
   if (root.delimiter === "") return root.prefix;
   const index = rowOfEntry(active);

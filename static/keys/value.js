@@ -89,7 +89,6 @@ export function showNoKey() {
   showPart("no-key");
 }
 
-/** Shows that a key is being read, instead of the value of another one. */
 export function showLoading(key) {
   showKey($("loading-title"), key);
   showPart("loading");

@@ -14,7 +14,6 @@ import { activePrefix, focusTree, reveal, startTree } from "./tree.js";
 import { currentItem, showCurrent, showNoKey, startValue } from "./value.js";
 import { save, startWriting } from "./writing.js";
 
-/** Returns `onCluster`, which a feed calls. */
 export function startKeys() {
   startMessages();
   startPanel();

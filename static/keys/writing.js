@@ -83,7 +83,7 @@ async function withEdited(act) {
 async function put(mine, base) {
   const repeat = () => {
     if (isUnchanged(mine)) put(mine, base);
-    else showAtValue("warn", "The token is set. You have edited the text meanwhile, so it is not saved yet. Save it again.");
+    else showAtValue("warn", "The token is set. You have edited the text meanwhile, so it is not saved yet.");
   };
   await write({ ...mine, advice: "Save again to find out. Nothing is written twice.", repeat }, async () => {
     showAtValue("none", "Saving…");
@@ -123,7 +123,6 @@ function select(key) {
 
 // Conflicts
 
-/** Shows how the text in the editor differs from the stored value. */
 async function compare() {
   await withEdited((mine) => lockDuring(() => handleConflict(mine, "")));
 }
