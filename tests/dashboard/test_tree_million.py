@@ -11,6 +11,7 @@ import pytest_twisted
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.commands import Record
 from minicloud.kv.store import Store
+from minicloud.node.watches import Watches
 from tests.dashboard.browser import Browser, Page
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
@@ -52,7 +53,7 @@ def million(request: pytest.FixtureRequest) -> Store:
 
 @pytest.fixture
 def nodes(nodes: FakeNodes, million: Store) -> FakeNodes:
-    nodes.cluster.store = million
+    nodes.cluster.store, nodes.cluster.watches = million, Watches(million)
     return nodes
 
 
