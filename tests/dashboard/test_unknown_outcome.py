@@ -43,7 +43,7 @@ WITHOUT_EFFECT = [
     errors.OutcomesFull(),
     errors.UpgradeNeeded(),
     errors.ReadTimeout("late"),
-    errors.Compacted(3),
+    errors.HistoryCompacted(3),
     errors.ChangeInProgress(),
     errors.UnknownMember("n"),
     errors.QuorumAtRisk("few"),
