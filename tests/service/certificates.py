@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 _VALID = datetime.timedelta(days=1)
+_SIGNS_CERTIFICATES = x509.KeyUsage(False, False, False, False, False, True, False, False, False)
 
 
 class Authority:
@@ -21,6 +22,7 @@ class Authority:
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
         certificate = self._builder(self._name, self._key).add_extension(x509.BasicConstraints(True, None), True)
+        certificate = certificate.add_extension(_SIGNS_CERTIFICATES, True)
         self.file = self._write(f"{name}.pem", certificate.sign(self._key, hashes.SHA256()))
 
     def issue(self, name: str, *dns_names: str) -> tuple[Path, Path]:
@@ -41,6 +43,11 @@ class Authority:
         now = datetime.datetime.now(datetime.UTC)
         builder = x509.CertificateBuilder().subject_name(name).issuer_name(self._name).public_key(key.public_key())
         builder = builder.serial_number(x509.random_serial_number())
+        # Since Python 3.13, clients require these identifiers, and the key usage of the authority.
+        builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
+        builder = builder.add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), False
+        )
         return builder.not_valid_before(now - _VALID).not_valid_after(now + _VALID)
 
     def _write(self, name: str, certificate: x509.Certificate) -> Path:
