@@ -75,7 +75,7 @@ class BackupReader:
         self.keys = 0
         """How many key lines :meth:`add` has returned so far."""
         self._last: list[bytes] = []
-        """The newest line, which may be the end."""
+        """The newest complete line. It is kept back because it may be the last line, which has the checksum."""
         self._partial = bytearray()
         """The beginning of the line after it."""
         self._checksum = sha256()

@@ -13,7 +13,7 @@ def _find_clock() -> Callable[[], float]:
     """Return the clock of this system that also counts the time in which the machine was suspended.
 
     ``time.monotonic`` is not good enough. On Linux and macOS, it stops while the machine is suspended. A client would then believe that
-    it still holds its lock, or repeat a request whose outcome was forgotten.
+    it still holds its lock, or retry a request after the cluster has forgotten its outcome.
 
     On Windows before Python 3.13, ``time.monotonic`` advances in steps of 16 ms, so a key could expire one step too early.
     """

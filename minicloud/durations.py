@@ -14,7 +14,7 @@ MAX_TTL_S = 1_000_000_000 * 3600.0
 """Longest time after which a key may expire. In milliseconds, it still fits into the ttl field of a log entry."""
 
 PATTERN = r"([0-9]{1,13}(?:\.[0-9]{1,9})?)(ms|s|m|h)?"
-"""What :func:`parse_seconds` accepts. MAX_TTL_S has 13 digits."""
+"""What :func:`parse_seconds` accepts. It allows 13 digits before the decimal point, enough for MAX_TTL_S."""
 _DURATION = re.compile(PATTERN)
 _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 

@@ -58,7 +58,7 @@ export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/** The first count of the keys. The watch begins at its revision. Other reads wait for it, so that the page misses no change. */
+/** The first `countKeys` request. The watch starts at its revision, so other reads wait for it: then no change is missed. */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */
@@ -78,8 +78,8 @@ export async function countKeys(prefix, signal) {
 }
 
 /**
- * Returns a key with its bytes, its revisions, and `expiresAt` on the clock of Date.now(): null for a permanent key. The clock
- * of performance.now() may stop while the machine sleeps.
+ * Returns a key with its bytes and revisions. `expiresAt` is null for a permanent key. It uses Date.now(), because performance.now()
+ * may stop while the machine sleeps.
  */
 export async function readKey(key) {
   const item = await read(keyPath(key), new URLSearchParams({ format: "json" }));

@@ -115,8 +115,8 @@ export function startFeed(listener) {
 }
 
 /**
- * Returns the numbers of the newest sample and change, and the node with its uptime. Null after a restart, or if another node responds:
- * its numbers mean something else, so everything must be requested again.
+ * Returns where the next poll continues. Returns null if the node has restarted or another node responds: the old sample and change
+ * numbers are then invalid, so everything must be requested again.
  */
 function positionAfter(position, { cluster: { status }, rates, changes }) {
   const { node_id: node, uptime_seconds: uptime } = status;

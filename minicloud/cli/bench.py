@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from minicloud.cli.load import Benchmark, Measured, Plan
 
 MAX_CONNECTIONS = 200 if sys.platform == "win32" else 500
-"""Each client may have two connections, to the configured server and to the leader. So this many clients fit below the usual limit of
-1,024 open files, and on Windows below the 512 sockets that ``select`` can handle."""
+"""Upper limit for ``--connections``. Each client may open two sockets: to the configured server and to the leader. A process can usually
+open 1,024 files, and on Windows ``select`` can handle only 512 sockets."""
 
 _COLUMNS = ("load", "requests", "errors", "per second", "p50 ms", "p90 ms", "p99 ms", "max ms")
 

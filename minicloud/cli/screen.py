@@ -1,4 +1,4 @@
-"""Tables and progress bars, drawn with rich. Import this module only when it is needed: that takes a while."""
+"""Tables and progress bars, drawn with rich. Importing rich is slow, so import this module only when it is needed."""
 
 from __future__ import annotations
 

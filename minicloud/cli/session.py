@@ -83,7 +83,7 @@ def _run_once(new_client: Callable[[Any], TwistedClient], work: Callable[[Sessio
         daemon_threads = look_up_in_daemon_threads(reactor)
         in_thread = partial(deferToThreadPool, reactor, daemon_threads)
         reactor.addSystemEventTrigger("before", "shutdown", note_interruption)
-        # Until the reactor runs, Ctrl+C can raise KeyboardInterrupt anywhere. So send no request before.
+        # Send no request until the reactor runs. Before that, Ctrl+C can raise KeyboardInterrupt anywhere.
         await _running(reactor)
         _stop_on_hangup(reactor)
         try:

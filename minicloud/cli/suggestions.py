@@ -36,8 +36,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
                 break
             # The only match is a folder. A shell would complete it and add a space, so suggest the folder's contents instead.
             prefix = page.prefixes[0]
-        # A shell inserts the longest text that all suggestions begin with. Keys on later pages may not begin with that text.
-        # So if there are more pages, also suggest ``prefix``: then the shell inserts no more than ``prefix``.
+        # A shell completes the word as far as all suggestions agree. That could rule out keys on later pages.
+        # Suggesting ``prefix`` itself stops the shell from completing further.
         return [*found, prefix] if page.next_cursor else found
 
     return _ask(ctx, find)

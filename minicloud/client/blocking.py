@@ -38,7 +38,7 @@ _Result = TypeVar("_Result")
 def _blocking(
     method: Callable[Concatenate[Keys, _Arguments], Coroutine[Any, Any, _Result]],
 ) -> Callable[Concatenate[Client, _Arguments], _Result]:
-    """Return a method of Keys as one that blocks until it has the result."""
+    """Wrap a coroutine method of Keys in a blocking method."""
 
     @functools.wraps(method)
     def call(client: Client, /, *args: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
@@ -50,7 +50,7 @@ def _blocking(
 def _iterating(
     method: Callable[Concatenate[Keys, _Arguments], AsyncGenerator[_Result, None]],
 ) -> Callable[Concatenate[Client, _Arguments], Iterator[_Result]]:
-    """Return an iterating method of Keys as one that blocks until it has the next item."""
+    """Wrap an async generator method of Keys in a blocking generator."""
 
     @functools.wraps(method)
     def iterate(client: Client, /, *args: _Arguments.args, **options: _Arguments.kwargs) -> Iterator[_Result]:

@@ -141,7 +141,7 @@ class ForeignRedirect(ClientError):
 
 @define(eq=False)
 class LockTaken(ClientError):
-    """Another client held the lock for as long as you wanted to wait."""
+    """Waiting for the lock timed out: another client still holds it."""
 
     name: str
 

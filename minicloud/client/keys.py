@@ -102,8 +102,9 @@ class Keys:
 
         ``stale``: return what the server has, without asking the cluster. ``min_revision``: wait until the server has applied that
         revision. ``unless_revision``: raise NotModified if the key is still at that revision. ``wait_s``: wait up to this many
-        seconds for the key to change, and raise NotModified if it does not. With ``unless_revision``, any change since that revision
-        counts, even one before the call.
+        seconds for the key to change, and raise NotModified if it does not.
+
+        With both ``wait_s`` and ``unless_revision``, the call returns at once if the key has already changed since that revision.
         """
         headers: tuple[tuple[str, str], ...] = ()
         parameters = {"wait": _duration("wait_s", wait_s)}

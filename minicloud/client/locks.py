@@ -24,13 +24,13 @@ from minicloud.client.transport import Transport
 from minicloud.durations import DEFAULT_TIMEOUT_S
 
 RENEW_AFTER = 1 / 3
-"""Part of the ttl after which a lock is renewed. So there is time for several attempts."""
+"""A lock is renewed after this fraction of its ttl, which leaves time for retries."""
 
 WAIT_S = 30.0
 """How long one request waits for the release of a lock, in seconds. Then the client sends the next one."""
 
 RETRY_AFTER = 1 / 20
-"""Part of the ttl after which a failed renewal is repeated."""
+"""A failed renewal is retried after this fraction of the ttl."""
 
 
 class LockState:

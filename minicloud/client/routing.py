@@ -20,6 +20,8 @@ another 5xx with ``retryable``        next server        return it              
 any other response                    return it          return it                  return it
 ====================================  =================  =========================  ===================
 
+"Ask to forward": the client resends the request with ``?forward`` to the server that redirected it.
+
 The response to a HEAD has no body, so it cannot contain ``retryable``. The client goes by the status instead: for a read, a node's 408, 503
 and 504 are always retryable.
 
@@ -209,7 +211,7 @@ class Router:
             self._servers = (*_without(self._servers, server), server)
 
     async def _attempt(self, server: str, call: _Call) -> NodeResponse | FailedAttempt:
-        """Try a server. If an earlier attempt may have taken effect, a redirect to a stranger means that the outcome is unknown."""
+        """Try a server. Raise OutcomeUnknown instead of ForeignRedirect if an earlier attempt may have taken effect."""
         try:
             return await self._try_server(server, call.request, call.deadline)
         except ForeignRedirect as error:

@@ -44,7 +44,7 @@ class BodyStream(NodeResponse, Protocol):
         """Whether the whole body has arrived."""
 
     async def read(self) -> bytes:
-        """Return the next piece of the body; empty at its end, or if the connection is lost, or silent for STREAM_SILENCE_S."""
+        """Return the next piece of the body. Empty if the body has ended, the connection is lost, or STREAM_SILENCE_S pass without data."""
 
     async def close(self) -> None:
         """Close the connection."""

@@ -28,7 +28,7 @@ from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.sending.sender import NoResponse, NotSent, ResponseTooLong, Sender
 
 _Reports: TypeAlias = list[NodeReport]
-"""Defined here because ``list`` is a method in the class."""
+"""Inside TwistedClient, the method ``list`` shadows the built-in type."""
 
 
 class TreqTransport:

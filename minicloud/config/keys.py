@@ -185,7 +185,7 @@ HTTP_URLS = Kind(
 
 
 def token(max_bytes: int) -> Kind:
-    """Return the kind of bearer tokens: a single word, because it is sent in a header line."""
+    """Return the ``Kind`` for a bearer token. A token must be a single word, because it is sent in a header line."""
     return Kind(
         f"a string of at most {max_bytes} printable ASCII characters, without spaces",
         lambda value: (

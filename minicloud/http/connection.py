@@ -78,7 +78,7 @@ class Connection(Protocol):
         self._early_response: Response | None = None
         """The response to a request that was rejected or redirected before its body was complete."""
         self._pending: Pending | None = None
-        """The application's response, until it arrives."""
+        """Placeholder for the response that the application is still working on."""
         self._drained_bytes = 0
         """How much was received and discarded."""
 
@@ -260,7 +260,7 @@ class Connection(Protocol):
         try:
             result = step(*args)
         except Exception:
-            self._finish(Failure())  # In a variable of this frame, the Failure would form a cycle with its traceback.
+            self._finish(Failure())  # in a local variable, it would form a reference cycle with its traceback
             return
         if isinstance(result, _OUTCOMES):
             self._finish(result)

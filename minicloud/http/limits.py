@@ -111,7 +111,7 @@ RESERVED_CONNECTIONS = NEWEST_CONNECTIONS
 """Connections beyond the limit, only for health checks, metrics and members. Each closes after one request, unless a member uses it."""
 
 MEMBER_CONNECTIONS = 16
-"""How many reserved connections members may keep open, so that followers can forward writes even if the leader is at its connection limit.
+"""Members may keep this many reserved connections open, so that followers can forward writes to a leader at its connection limit.
 The remaining reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0

@@ -19,7 +19,7 @@ class Pieces(Protocol):
 
 
 class PieceSender:
-    """Sends one body, then ends the stream or calls ``then``. If the client leaves before that, the rest is only freed."""
+    """Sends one body, then ends the stream or calls ``then``. If the client leaves early, the unsent part is freed."""
 
     def __init__(self, pieces: Pieces, stream: Stream, then: Callable[[], object] | None = None) -> None:
         self._pieces = pieces

@@ -24,7 +24,7 @@ _COUNTED_TOGETHER = 1000
 """Requests of one kind are reported in batches of this size, or at the next sweep: reporting each would cost more than parsing it."""
 
 RequestsFinished = Callable[[str, str, int, list[float]], None]
-"""Takes the method, route and status of a batch, and for each of its requests the seconds from header to response."""
+"""Called with a batch of requests as ``(method, route, status, seconds)``. ``seconds`` holds each request's time from head to response."""
 
 
 def ignore_requests(method: str, route: str, status: int, seconds: list[float]) -> None:
@@ -35,7 +35,7 @@ class Application(Protocol):
     """The application behind a server."""
 
     request_type: Any
-    """The class of the requests that the other methods get."""
+    """The server creates requests of this class, and passes them to ``begin`` and ``respond``."""
 
     def begin(self, request: Any) -> Response | None:
         """Check the header of a request.

@@ -107,7 +107,7 @@ class Sockets:
             if error is not None:
                 try:
                     socket.connectionLost(Failure(error))
-                except Exception:  # the reactor would close the port and all other connections
+                except Exception:  # if this propagated, the reactor would close the port and all other connections
                     _log.failure("a bug in minicloud")
 
     def connectionLost(self, reason: Failure) -> None:

@@ -57,10 +57,10 @@ class StoreBuilder:
         """Return the store. The builder must not be used after that.
 
         Args:
-            applied_index: of the snapshot.
+            applied_index: index of the last log entry that the snapshot covers.
 
         Raises:
-            ValueError: a record or an outcome has a higher revision than that.
+            ValueError: a record or an outcome has a revision above ``applied_index``.
         """
         last_revision = max(self._last_revision, self._outcomes.newest_revision)
         if last_revision > applied_index:

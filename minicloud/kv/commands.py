@@ -261,7 +261,7 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     ttl_ms: int = 0
     """Time after which the key expires, in milliseconds; 0 if it is permanent."""
     ttl_revision: int = 0
-    """Index of the log entry at which that time began; 0 if the key is permanent. An Add changes ``revision``, but not this."""
+    """Index of the log entry that started the ttl; 0 if the key is permanent. An Add changes ``revision``, but not this."""
 
 
 # Outcomes. They are tagged, because the store remembers those of Keyed commands, also in snapshots.

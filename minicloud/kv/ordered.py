@@ -20,8 +20,8 @@ from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
 
 MAX_BLOCK_KEYS = 681
-"""Limit on the keys in a block. A split makes two blocks of 341 keys, which is as many as a dict with a table of 512 can hold, so
-no memory is wasted."""
+"""Limit on the keys in a block. A split makes two blocks of 341 keys. That exactly fills a dict with 512 slots, so no memory
+is wasted."""
 
 Block: TypeAlias = dict[str, Record]
 
@@ -37,7 +37,7 @@ class OrderedRecords(Generic[R]):
         self.count = 0
         """Number of keys."""
         self._first_keys = [""]
-        """Where the key range of each block begins. The range of the block before it ends there."""
+        """The lower bound of each block's keys. A block ends where the next one begins."""
         self._blocks: list[dict[str, R]] = [{}]
         self._orders: list[tuple[str, ...] | None] = [None]
         """The sorted keys of each block. None if they must be sorted again."""

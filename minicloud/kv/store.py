@@ -70,7 +70,7 @@ class Store:
     outcomes: RememberedOutcomes = field(factory=RememberedOutcomes)
     """The outcomes of requests that are applied only once."""
     changes: list[Change] | None = None
-    """All changes since the reader last emptied this list, or since the newest Restore, in order. None without a reader."""
+    """The changes for watchers, in order. The node takes them from this list, and a Restore empties it. None if they are not recorded."""
     ttl_changes: list[str] = field(factory=list)
     """Keys whose ttl began, was renewed or ended since the node last emptied this list. Only the node measures time."""
     staged: Staged | None = None

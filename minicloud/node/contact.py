@@ -32,7 +32,7 @@ class LeaderContact:
         self._looked_s = self._now()
 
     def _newest_tick(self) -> int:
-        """Return the tick of the last contact with the leader; on the leader itself, with a majority. 0 without a leader."""
+        """Return the tick of the last contact with the leader, or 0 if none is known. A leader uses its last contact with a majority."""
         raft = self._raft
         if raft.role is Role.LEADER:
             return raft.configuration.quorum_value(

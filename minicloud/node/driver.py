@@ -43,8 +43,8 @@ MAX_ROUNDS = 8
 """Limit on the rounds of effects in one drain, so that links and timers get their turn. A single voter commits in two rounds."""
 
 MIN_ROUNDS = 2
-"""A drain has at least so many rounds, however long they take. A follower saves in the first and applies in the second: with a slow disk
-and a constant load, it would otherwise only save."""
+"""A drain may run this many rounds even if they exceed MAX_DRAIN_S. A follower saves entries in the first round and applies them in the
+second. With only one round, a follower with a slow disk and a constant load would never apply them."""
 
 MAX_DRAIN_S = 0.005
 """After this time, a drain begins no further round. This keeps a node responsive while it replays its log."""
@@ -265,8 +265,7 @@ class Driver:
             self.reads.aborted(request_id)
         for state in ready.read_states:
             self.reads.confirmed(state.request_id, state.read_index)
-        # Only now, because a callback may make a new request at once, and consensus accepts no input while its effects are
-        # carried out.
+        # Callbacks run last: they may make new requests, and consensus accepts no input while a Ready is open.
         self.proposals.deliver()
         self.reads.applied(self.store.applied_index)
 

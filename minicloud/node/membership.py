@@ -111,8 +111,8 @@ class Membership:
     def _gets_vote(self, request: JoinRequest) -> bool:
         """Return whether the node becomes a voter once it has caught up.
 
-        A request with an instance id comes from the node itself, which does not know whether an operator has added it as a learner.
-        So if the node is already a member, such a request does not change its ``auto_promote``.
+        A member keeps its ``auto_promote`` if it sent the request itself: it may not know that an operator wants it to stay a learner.
+        Only the node's own requests have an instance id.
         """
         present = self._raft.log.configuration.get(request.node_id)
         return request.voter if present is None or not request.instance_id else present.auto_promote
@@ -129,8 +129,8 @@ class Membership:
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's present instance no longer responds. Raises ChangeRejected if it still does at ``until_s``.
 
-        An instance that responds must not be replaced, because the join request may be stale. For example, a paused node forwards an old
-        request, and the joining node has meanwhile joined again with a newer data folder.
+        An instance that responds must not be replaced, because the join request may be stale. For example, a paused node may forward the
+        request late, when the sender has already rejoined with a newer data folder.
 
         A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
         """
@@ -183,7 +183,7 @@ class Membership:
         healthy = health.count(True)
         if healthy < rest.quorum and not force:
             if None in health:
-                raise ChangePending  # their health is known within an election timeout
+                raise ChangePending  # wait: the health of all voters will be known within an election timeout
             raise QuorumAtRisk(
                 f"Without {node_id}, only {healthy} of {len(rest.voters)} voters would be healthy, and {rest.quorum} are needed."
             )

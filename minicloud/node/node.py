@@ -50,7 +50,7 @@ SHORT_PAUSE_S = 1.5
 and clients retry a short import after 2 s without a response."""
 
 READ_UP_S = 2.0
-"""How long requests are rejected after a pause of this process: time to read all that arrived during it."""
+"""How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""
 
 
 class Node:
@@ -75,7 +75,7 @@ class Node:
         """Load the state on disk.
 
         Args:
-            settings: this node's.
+            settings: the node's settings.
             storage: its data folder, open.
             reactor: provides time and timers; its clock must never go back.
             random: draws election timeouts.

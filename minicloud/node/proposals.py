@@ -45,8 +45,8 @@ MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
 up. Without a limit, they would pile up when followers are slow or a majority is missing."""
 
 MAX_BATCH_BYTES = 768 * 1024
-"""Limit on the commands in one batch, in bytes; a larger command is proposed alone. A batch fits into one AppendEntries, in
-base64."""
+"""Limit on the commands in one batch, in bytes; a larger command is proposed alone. Even after base64 encoding, a batch fits into one
+AppendEntries."""
 
 OnOutcome: TypeAlias = Callable[[Outcome | NodeError], object]
 """Called once, with the outcome of a proposal or with its error. It must not raise an exception."""

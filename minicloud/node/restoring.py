@@ -35,7 +35,7 @@ class UnfinishedRestore:
         self._seen: tuple[int, str, int] | None = None
         """Term, id of the restore, and number of its keys at the last look."""
         self._since_s = 0.0
-        """When that was seen first."""
+        """When ``_seen`` last changed."""
 
     def tick(self, store: Store) -> None:
         """Propose to drop the keys of a silent restore. Called at each tick."""

@@ -27,7 +27,7 @@ class SlicedWork:
         Args:
             reactor: its clock and scheduler.
             steps: an iterator that does a small step for each item.
-            guard: called with each piece of work as a function. It calls that function and handles a disk failure.
+            guard: runs each piece, and handles a disk failure.
         """
         self._reactor = reactor
         self._steps = steps

@@ -41,8 +41,8 @@ MIN_LOG_BYTES = 8 * 1024 * 1024
 """The log must also be larger than this, in bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""For a follower that lags far behind, the log keeps at most this many intervals. An interval is the number of entries between the last
-two snapshots."""
+"""Limit on the entries that stay in the log for a follower that lags far behind, as a multiple of the entries between the last two
+snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the entries that stay in the log for followers that lag a little, in bytes."""

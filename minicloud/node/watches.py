@@ -38,7 +38,7 @@ class Watch:
         self._next = after
         """Where to continue in the history. None if the reader has everything."""
         self._new: Sequence[Change] = ()
-        """The changes after that position, if they were applied just now. Watches of the same keys share the list."""
+        """Changes that were just applied. If set, :meth:`take` skips the history. Watches of the same keys share the list."""
 
     @property
     def position(self) -> Position:
@@ -228,7 +228,7 @@ class Watches:
                 self._woken[watch] = None
 
     def notify(self) -> bool:
-        """Tell the readers for which there is something new, but at most MAX_TOLD. Return whether there are more."""
+        """Notify up to MAX_TOLD readers of their new changes. Return whether more readers are waiting."""
         for watch in list(islice(self._woken, MAX_TOLD)):
             if watch in self._woken:  # a reader may stop another one
                 del self._woken[watch]

@@ -31,8 +31,8 @@ class Standing(enum.Enum):
 
     MEMBER = "member"
     GUEST = "guest"
-    """Not a member in our configuration. It may be the leader, with a newer configuration. We process what it sends as a leader or
-    candidate, but ignore its replies: it has no vote in our configuration."""
+    """Not a member in our configuration. It may be the leader, with a newer configuration. We process the messages that a leader or
+    candidate sends. We ignore a guest's replies, because it has no vote in our configuration."""
 
 
 _REPLIES = (PreVoteReply, VoteReply, AppendReply, HeartbeatReply, InstallSnapshotReply)
@@ -46,7 +46,7 @@ def is_accepted_from_guest(message: Message) -> bool:
 
 @define
 class Admission:
-    """Decides whether a node accepts a dialler, by its configuration."""
+    """Accepts or rejects diallers, based on this node's configuration."""
 
     local: LocalPeer
     events: PeerEvents

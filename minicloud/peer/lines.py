@@ -44,9 +44,10 @@ CONFIRMATION = b"!"
 class LineProtocol(Protocol):
     """Splits received data into lines, and sends lines as fast as the other side reads them, with a bounded buffer.
 
-    While the transport's buffer is full, lines wait here, where they are counted. While the buffer of a TCP transport is empty, we
-    write directly to its socket. The transport would not write until the reactor's next turn, so the line would wait for any fsync of
-    the Raft log in this turn.
+    While the transport's buffer is full, lines wait here and count towards MAX_UNSENT_BYTES.
+
+    While the buffer of a TCP transport is empty, we write directly to its socket. Otherwise, a line would not leave until the reactor's
+    next turn, and an fsync of the Raft log in this turn would delay it.
     """
 
     def __init__(self, limit_bytes: int, on_line: Callable[[bytes], None], on_oversize: Callable[[int], None]) -> None:

@@ -32,7 +32,7 @@ _IN_ORDER = (AppendEntries, InstallSnapshot)
 """Messages that can be large, and must arrive in order. All others overtake them."""
 
 _REJECTION_CODES = frozenset(cause.value for cause in Cause)
-"""The log is throttled separately for each of these codes. Unknown codes share one limit, because an attacker can invent any number."""
+"""The log is throttled separately for each of these codes. Unknown codes share one limit, so an attacker cannot flood the log."""
 
 BAR_S = 2.0
 """How long a peer is barred after it has violated the protocol, so that the two sides do not connect again and again."""
@@ -78,7 +78,7 @@ class PeerLinks:
         self._factory = LinkFactory(reactor, local, secret, jitter, new_nonce, endpoints, self)
         self._diallers: dict[str, Dialler] = {}
         self._accepted: dict[str, Link] = {}
-        """By node id, the newest established link that this peer dialled."""
+        """The newest established link that each peer has dialled, by node id."""
         self._open: dict[Link, None] = {}
         self._in_handshake: dict[Link, None] = {}
         """Accepted connections in the handshake, the oldest first."""

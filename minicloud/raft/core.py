@@ -105,7 +105,7 @@ class Raft(State):
     def step_down(self) -> Sequence[Envelope]:
         """Stop leading, and forget the leader. Called when the disk is full.
 
-        If it was the leader, returns its last message, which asks the most up-to-date voter to take over at once.
+        If this server was the leader, returns a TimeoutNow that asks the most up-to-date voter to take over at once.
         """
         successor = transfer.best_voter(self) if self.lead is not None else None
         terms.become_follower(self, self.current_term, None)

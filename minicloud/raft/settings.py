@@ -24,8 +24,8 @@ class RaftSettings:
     """Times are in ticks. The driver chooses the length of a tick."""
 
     election_timeout_ticks: tuple[int, int] = field(default=(50, 100), validator=_is_range)
-    """Range from which each election timeout is drawn (paper, section 5.2). The lower end also limits how long a leader leads
-    without responses from a majority, and how long a voter that has heard the leader rejects candidates."""
+    """Range from which each election timeout is drawn (paper, section 5.2). The lower end has two more uses. A leader steps
+    down if no majority responds for that long. A voter rejects candidates for that long after each message from the leader."""
     heartbeat_ticks: int = field(default=10, validator=validators.ge(1))
     """Interval between heartbeats. Well below the election timeout, so that one lost heartbeat causes no election."""
     link_loss_delay_ticks: tuple[int, int] = field(default=(1, 12), validator=_is_range)

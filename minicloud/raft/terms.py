@@ -59,7 +59,7 @@ def _check_term_jump(raft: State, sender: str, term: int) -> None:
 
 
 def _respond_to_stale(raft: State, sender: str, message: Message) -> None:
-    """Tell a candidate or leader of an older term the current one. Old responses need no reaction."""
+    """Send the current term to a stale candidate or leader. Old responses need no reaction."""
     term = raft.current_term
     if isinstance(message, VoteRequest):
         raft.send(sender, VoteReply(term, granted=False))

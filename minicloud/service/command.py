@@ -24,7 +24,7 @@ from minicloud.service.signals import reopen_on_signals
 from minicloud.shipped import find_config
 
 _TWISTD_PIDFILE = "twistd.pid"
-"""twistd's default, in the working folder. Because of that file, twistd would refuse to start a second node in the same folder, or a
+"""twistd's default pid file, in the working folder. We turn it off: it would block a second node in the same folder, and a node in a
 restarted container."""
 
 _TWISTD_LOGFILE = "twistd.log"

@@ -58,7 +58,7 @@ class FirstContent:
     _meta: SnapshotMeta | None = field(default=None, init=False)
     _total_bytes: int = field(default=0, init=False)
     _now_s: float = field(factory=time.time, init=False)
-    """The same each time that the backup is read."""
+    """Taken once, so that both passes over the backup calculate the same first revision."""
 
     async def check(self, reactor: IReactorTime) -> None:
         """Read the whole backup, and calculate the size of its snapshot. Raises StartError if the backup cannot be used."""

@@ -14,14 +14,15 @@ except ImportError:  # Windows
     resource = None
 
 WANTED_FILES = 1024 if sys.platform == "darwin" else 10_240
-"""With many more connections, memory would be the limit. On macOS, Twisted uses ``select``, which can watch only 1024 files."""
+"""The limit of open files that we ask for. With many more connections, memory would run out first. On macOS, Twisted uses ``select``,
+which can watch only 1024 files."""
 
 FILES_WITHOUT_LIMIT = 512
 """Used if the system does not report a limit: the number of sockets that ``select`` can handle on Windows."""
 
 OTHER_FILES = 150
-"""Reserved for the data folder, peers, the log, name lookups, health checks, and connections that are accepted just before others
-are closed."""
+"""Reserved for the data folder, peers, the log, name lookups, and health checks. It also covers new connections that briefly exceed the
+limit, until older ones are closed."""
 
 HTTP_SHARE = 0.75
 """Share of the remaining files that is for clients. The rest is for requests that are forwarded to the leader."""

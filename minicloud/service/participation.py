@@ -336,7 +336,7 @@ class Participation:
 
 
 def _why_not_new(reports: Sequence[MemberReport]) -> str:
-    """Return why this node founds no cluster with the keys of a backup."""
+    """Return why bootstrap_from is ignored."""
     for each in reports:
         if each.cluster_id:
             return (
@@ -372,8 +372,8 @@ def founding_configuration(settings: Settings, storage: Storage) -> Configuratio
 async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencies: Dependencies) -> None:
     """Replace a damaged data folder with an empty one, after the cluster has added this node as a new instance.
 
-    The damaged folder may have lost a vote. So the cluster must remove the old instance first: otherwise, the node could vote twice in
-    a term. The damaged data is kept next to the new data.
+    The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the cluster must remove
+    the old instance first. The damaged data is kept next to the new data.
 
     Raises ``damage`` if no member adds the node within REBUILD_PATIENCE_S, and StartError if the members in join_url belong to
     another cluster. In both cases nothing has changed on disk.

@@ -1,6 +1,6 @@
 """``cloudctl recover``: after a majority is lost, creates a new cluster with one surviving node as its only member.
 
-``cloudctl`` starts this module as a separate process, because it does not import the storage code. The node must be stopped.
+``cloudctl`` does not import the storage code, so it runs this module as a separate process. The node must be stopped.
 
 Everything in the node's log is kept, as a snapshot at an index that the old cluster has never reached (see ``first_revision``). The id of
 the new cluster begins with that of the old one, so that the members of both know which one replaces the other (see ``is_recovered_from``).
@@ -108,7 +108,7 @@ def recover(settings: Settings, storage: Storage, survivor: Survivor) -> str:
 def _payloads(store: Store, revision: int) -> Iterator[bytes]:
     """Yield the store for a snapshot, without the keys of an unfinished restore: its client is gone.
 
-    All keys get a new revision: if the last write of a key is lost, clients must notice that it has an older value again.
+    If a write was lost, its key falls back to an older value. Clients must notice that, so all keys get a new revision.
     """
     view = store.freeze()
     while records := view.next_records():

@@ -37,7 +37,7 @@ def recovered_id(cluster_id: str, random_id: str) -> str:
 
 
 def is_recovered_from(cluster_id: str, other: str) -> bool:
-    """Return whether the operator gave up the other cluster, and recovered this one from it."""
+    """Return whether the cluster ``cluster_id`` was recovered from the cluster ``other``."""
     return other != "" and cluster_id.startswith(f"{other}.")
 
 

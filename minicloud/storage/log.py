@@ -81,8 +81,8 @@ class Log:
         if newest.torn or self._has_unproven_entries(newest):
             self._carry_over(newest)
         elif newest.end > newest.proven or content.newest_version < LOG_VERSION:
-            # The segment ends with the mark of a clean close, or an older version wrote it. All its entries are proven, so the
-            # new segment can wait until the first append.
+            # The segment ends with the mark of a clean close, or an older version wrote it. We do not append to such a segment.
+            # All its entries are proven, so nothing needs to be copied now. The first append starts a new segment.
             self._closed_content = newest
             self._synced = self._proven = self._segments[-1].size
         else:

@@ -14,9 +14,9 @@ the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; em
 
 - *Torn*: it was written, but not synced before the power failed. Neither this record nor any later one was
   acknowledged, so the log ends at X.
-- *Damaged*: it was on disk, and nothing in this log may be used.
+- *Damaged*: it was synced, and corrupted later. The whole log is then unusable.
 
-Later records decide which it is. If one of them has a proven offset above X, the record was on disk: it is damaged.
+Later records decide which it is. If one of them has a proven offset above X, the record at X was synced, so it is damaged.
 Otherwise, everything from X on was part of one sync that may not have finished. The disk writes sectors in any order, and
 those that it did not write still hold zeros. There are two cases:
 
@@ -31,8 +31,8 @@ does not have to write a new file size. If only zeros follow the last record, no
 **Replacement.** Valid records are never changed on disk. A record may begin at an index that the log already has. It then
 replaces the entry at that index and all entries after it, including those in earlier segments.
 
-**Restart.** Records after the newest proven offset can be read, but may be only in the system's cache: after a failed sync,
-the system treats lost pages as written, and the next sync succeeds. So a restart copies these records to a new segment,
+**Restart.** Records after the newest proven offset may be only in the system's cache. Syncing them again is not enough: if an
+earlier sync failed, the system treats their pages as written and skips them. So a restart copies these records to a new segment,
 which is synced before it is renamed. The header of the new segment says how much of the previous one is valid.
 """
 
@@ -96,7 +96,7 @@ class Segment:
     first_index: int
     """The index at which the log will begin when all older segments have been removed."""
     last_index: int
-    """The log's last index after this segment's last record was written. Any entry in the segment with a higher index has been replaced."""
+    """Index of the entry that was written last to this segment. Entries in it with a higher index have been replaced."""
 
     @property
     def path(self) -> str:
@@ -269,7 +269,7 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
     if not first_later:
         return True
     # Skip the leading zeros of the record's 4-byte length: at the end of a sector, they would look like an unwritten sector.
-    # The length is at most the distance to the next valid record, so that distance tells how many bytes must be zero.
+    # We cannot trust the length itself, so we count the leading zeros of its upper bound: the distance to the next valid record.
     leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 

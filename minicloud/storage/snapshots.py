@@ -196,8 +196,8 @@ class SnapshotSource:
     def read(self, offset: int, length: int) -> bytes:
         """Return a part of the file, to be sent to a peer.
 
-        Data that is read in order from the start is checked every time, because the disk may have damaged it since it was
-        written. A snapshot that is found to be damaged cannot be opened any more.
+        Sequential reads from offset 0 are checked, in every transfer: the disk may have damaged the file since it was written.
+        A snapshot that is found to be damaged cannot be opened any more.
 
         Args:
             offset: from the start of the file, in bytes.

@@ -1,7 +1,7 @@
 """The HTTP interface to keys and to the cluster.
 
-``keys``, ``cluster``, ``events`` and ``pages`` contain the routes, declared with ``routes`` on one Klein app. ``app`` checks each request
-and has Klein run its function. ``access`` controls access, ``options`` parses query strings, ``forwarding`` redirects or forwards
+``keys``, ``cluster``, ``events`` and ``pages`` contain the routes. ``routes`` registers them with Klein. ``app`` checks each request,
+then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings, ``forwarding`` redirects or forwards
 requests to the leader, ``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes.
 
 ``app.make_site`` puts them together, and returns the HTTP server.

@@ -66,7 +66,7 @@ class Forwarder:
     def forward_stream(self, request: KvRequest, timeout_s: float) -> Deferred[Response] | None:
         """Forward a request to the leader while its body arrives; return None if no other node is known to lead.
 
-        ``timeout_s`` is how long the leader may take after a piece of the body, in seconds. Raises Problem.
+        ``timeout_s`` is the leader's timeout in seconds. It starts again with each piece of the body. Raises Problem.
         """
         leader = self.other_leader()
         if leader is None:

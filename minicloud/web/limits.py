@@ -34,7 +34,7 @@ MAX_PAGE_BYTES = 2 * 1024 * 1024
 A thousand values of 1 KiB fit, and so does a value of the default ``max_value_bytes`` in base64."""
 
 MAX_EXPORTS = 8
-"""Concurrent exports. While one is in progress, the old values of all keys that are written stay in memory."""
+"""Concurrent exports. An export keeps the old values in memory for keys that change while it runs."""
 
 # Watches
 
@@ -46,7 +46,8 @@ HEARTBEAT_S = 2.0
 changed."""
 
 MAX_POLL_PARTS = 20
-"""How many parts of the history a long poll searches for the deletion of a key. That is up to 20,000 changes, or about a millisecond."""
+"""If its key is missing, a long poll searches the history for the deletion. It reads at most this many parts: up to 20,000 changes, which
+takes about a millisecond."""
 
 # Transactions
 
@@ -56,7 +57,7 @@ MAX_TRANSACTION_BYTES = 8 * 1024 * 1024
 # Imports
 
 MAX_IMPORTS = 8
-"""Concurrent imports of a node. Each may hold a line with the largest value in memory, and several batches."""
+"""Concurrent imports of a node. Each may need memory for several batches, plus one line of the maximum length."""
 
 MAX_IMPORTED_KEYS = 1000
 """How many keys one batch of an import may have. Such a batch takes a few milliseconds per step: read, replicate, apply."""

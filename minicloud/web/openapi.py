@@ -79,7 +79,7 @@ def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
 
 
 class Description:
-    """Describes routes. Those with an access in ``guarded`` need the token."""
+    """Describes routes. ``guarded`` lists the access levels that need the token."""
 
     def __init__(self, routes: RouteTable, guarded: tuple[Access, ...]) -> None:
         self._routes = routes
@@ -162,7 +162,7 @@ class Description:
             yield "415 unsupported_media_type"
 
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
-        """Return the contents by their type. There is a schema only for JSON."""
+        """Return OpenAPI's ``content`` map, with one entry per content type. Only JSON has a schema."""
         content: dict[str, Any] = {each.decode("ascii"): {} for each in returned if isinstance(each, bytes)}
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
         if schemas:

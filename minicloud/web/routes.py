@@ -1,7 +1,7 @@
 """Declares the routes on one Klein app, and finds the route of a request. Klein runs the routes' functions.
 
-Klein does not match the paths: it would decode and normalise them first, but a key must arrive exactly as sent. So the rules of the Klein
-app are read once into a table.
+Klein's router decodes and normalises paths, but a key must arrive exactly as sent. So ``RouteTable`` reads Klein's rules once, and matches
+the paths itself.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Header:
 
 @frozen
 class Declaration:
-    """Declares that a function serves a method of a path. It is called with the site and the request.
+    """Declares the function for one HTTP method and path. The function is called with the site and the request.
 
     ``/openapi.json`` describes each route with its declaration and the first line of the function's docstring.
     """
@@ -77,7 +77,8 @@ class Declaration:
     begin: Callable[[Any, KvRequest], Response | None] | None = None
     """Called with the site and the request before its body is read. It may set limits for the request, or respond early."""
     defaults: Any = field(init=False)
-    """The options for an empty query string, so that most requests need no parsing. None if one is required."""
+    """The options for an empty query string, so that most requests need no parsing. None if the route has a required parameter, or no
+    options."""
 
     @defaults.default
     def _defaults(self) -> Any:

@@ -109,7 +109,7 @@ function textsOf(member, { status, members }) {
   };
 }
 
-/** Returns how many entries a member lacks, as the leader reports it, or else estimated from the logs of both. */
+/** Returns how many entries a member lacks. If the leader does not report that, compares their last log indexes. */
 function lag(member, own, status, members) {
   if (member.node_id === status.leader_id) return "none";
   if (Number.isInteger(member.lag_entries)) return member.lag_entries === 0 ? "none" : count(member.lag_entries);

@@ -3,7 +3,7 @@
 /**
  * Whether a member is up: true, false, or null if unknown.
  *
- * The leader's view counts first, because it decides about the quorum. Otherwise, a member that responds over HTTP is up.
+ * The quorum depends on the leader's view (`healthy`). If that is unknown, a member is up if it responds over HTTP.
  */
 export function isUp(member, servingNode) {
   if (member.node_id === servingNode) return true;

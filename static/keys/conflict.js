@@ -94,7 +94,7 @@ function diffRow(row) {
   return element("tr", row.same ? "" : "differs", ...side(row.theirs, row), ...side(row.mine, row));
 }
 
-/** Returns the cells for one side: a sign, which means the same as the colour, and the line. */
+/** Returns two cells: a sign and the line. The sign shows a difference without colour. */
 function side(line, row) {
   const sign = element("td", "sign", row.same ? "" : line === null ? "–" : "≠");
   const cell = element("td", line === null ? "line none" : "line");

@@ -1,8 +1,8 @@
 // Compares two texts line by line.
 
-/** How many lines are compared, without the equal ones at both ends. */
+/** Limit on compared lines. Equal lines at the start and end do not count. */
 const MAX_LINES = 5000;
-/** How many pairs of lines are compared: they take 20 MB and 50 ms. The lines of larger texts are only shown side by side. */
+/** Limit on compared pairs of lines (20 MB, 50 ms). Larger texts are shown side by side without aligning their lines. */
 const MAX_COMPARED = 5_000_000;
 
 /**

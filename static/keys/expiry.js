@@ -51,7 +51,7 @@ function leftMs(item) {
   return Math.max(1, item?.expiresAt - Date.now());
 }
 
-/** Returns {keepsExpiry, ttlMs}: the new time, or null for a permanent key. Throws an Error if the time is invalid. */
+/** Returns {keepsExpiry, ttlMs}. `ttlMs` is null unless the user chose "after". Throws an Error if the time is invalid. */
 export function chosenExpiry() {
   const choice = $("expiry").value;
   if (choice !== "after") return { keepsExpiry: edited !== null && choice === unchanged(), ttlMs: null };

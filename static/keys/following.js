@@ -61,7 +61,7 @@ async function showInTree() {
 async function showInPanel() {
   const change = last;
   if (!isLocked()) await showChange(change);
-  // During a write, the change may be the one that this page is just writing.
+  // Wait until this page's write ends: it may have caused the change.
   panelTimer = isLocked() || last !== change ? setTimeout(showInPanel, PAUSE_MS) : 0;
 }
 

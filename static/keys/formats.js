@@ -7,7 +7,7 @@ import { count, hexDump, size } from "../text.js";
 const EDITABLE_BYTES = 256 * 1024;
 /** Longest part of a value that is shown. Browsers are slow with much more in one element. */
 const SHOWN_BYTES = 64 * 1024;
-/** The same in hex: a thousand lines, with four digits for the offset. */
+/** The limit for the hex view: 1,024 lines. */
 const HEX_SHOWN_BYTES = 16 * 1024;
 
 /** Control characters, which a text field does not keep. */

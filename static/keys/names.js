@@ -20,7 +20,7 @@ export function compareKeys(one, other) {
   return one.length - other.length;
 }
 
-/** Surrogates belong to characters that come after all others. */
+/** Ranks surrogates last, because they encode the highest code points. */
 function rank(unit) {
   if (unit >= 0xe000) return unit - 0x800;
   return unit >= 0xd800 ? unit + 0x2000 : unit;
@@ -60,7 +60,7 @@ export function showKey(node, text) {
 /**
  * Returns the label of a row: {text, isName}. `isName` is false if the text is a description.
  *
- * In a folder, it is the key without the folder's prefix. In a list of matches, which has no delimiter, it is the whole key.
+ * In a folder, the label omits the folder's prefix. Search results have no delimiter, and show the whole key.
  */
 export function rowLabel(entry, { prefix, delimiter }) {
   const text = delimiter ? entry.name.slice(prefix.length) : entry.name;

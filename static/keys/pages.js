@@ -15,8 +15,8 @@ const MAX_FOUND = 1000;
 const MAX_SEARCH_REQUESTS = 100;
 
 /**
- * The keys with a prefix, grouped into folders by a delimiter, or the keys that contain a text. `searched`: how many keys the search has
- * covered, {keys, isAll}, or null before the response.
+ * The keys with a prefix, grouped by a delimiter. If `contains` is set, the result of a search instead.
+ * `searched` is {keys, isAll}: how many keys the search covered. It is null until the response arrives.
  */
 export class Folder {
   constructor(prefix, delimiter, parentPage = null, contains = "") {

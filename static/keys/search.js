@@ -138,7 +138,7 @@ export function showAge() {
   setText("tree-age", `Revision ${count(oldest.revision)}, read ${seconds < 2 ? "just now" : `${age(seconds)} ago`}`);
 }
 
-/** Shows the result of a search, and a text instead of an empty tree. */
+/** Shows the number of matches, and a message if the tree is empty. */
 export function showResult() {
   const isEmpty = treeState().root.rows === 0;
   if (contains) showTotal();

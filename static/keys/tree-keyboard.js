@@ -2,7 +2,7 @@
 
 /** Characters that follow each other within this time are searched together. */
 export const TYPED_TOGETHER_MS = 700;
-/** No name is longer. */
+/** The longest possible key. */
 const MAX_TYPED = 1024;
 
 let typed = "";
@@ -65,7 +65,7 @@ function typeAhead(controls, row, key) {
   if (found >= 0) controls.moveTo(found);
 }
 
-/** Returns the next row whose name begins with a text, starting again at the top, or -1. */
+/** Returns the next row whose name begins with `text`, or -1. The search wraps around. */
 function rowOfName(controls, text, from) {
   let first = -1;
   for (const { row, name } of controls.names()) {

@@ -67,7 +67,7 @@ export function browse(prefix, delimiter, contains = "") {
   draw();
 }
 
-/** Returns the root folder, and the visible page that was read first (or null). */
+/** Returns the root folder, and the least recently read visible page or null. */
 export function treeState() {
   return { root, oldest: oldestVisiblePage(root) };
 }

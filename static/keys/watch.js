@@ -6,12 +6,12 @@ import { linkedKey } from "./link.js";
 /** The node sends a heartbeat every two seconds, unless it has lost its leader or its network. */
 const SILENCE_MS = 10_000;
 const REOPEN_MS = 1000;
-/** Time until the next attempt if no stream is possible. Before each one, the page reads everything again. */
+/** The retry delay if a stream is rejected, silent or too fast. Before each retry, the page reads everything again. */
 const RETRY_MS = 10_000;
 /** Characters per second (10,000 small changes). A faster stream is closed: it would keep the page and the node fully busy. */
 const MAX_CHARACTERS = 2_000_000;
 
-/** The last id in the stream. Null: the next stream begins with the present. Undefined: nothing was read yet. */
+/** The last event id. Null: the next stream has only new changes. Undefined until `watchFrom` is called. */
 let position;
 /** Whether the last stream has failed. Then other requests may have failed, too. */
 let hasFailed = false;

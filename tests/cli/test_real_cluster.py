@@ -75,11 +75,13 @@ def test_every_key_can_be_used(shared: Cluster) -> None:
     assert shared.cloudctl("get", "--", "-5", server=follower).stdout == "v"
 
 
-@pytest.mark.parametrize("key", ["x" * 1025, "a\nb"])
-def test_an_invalid_key_is_reported(shared: Cluster, key: str) -> None:
+@pytest.mark.parametrize(
+    ("key", "reason"), [("x" * 1025, "a key has"), ("a\nb", "a key must not have control")], ids=["long", "newline"]
+)
+def test_an_invalid_key_is_reported(shared: Cluster, key: str, reason: str) -> None:
     rejected = shared.cloudctl("put", key, "v")
     assert rejected.returncode == 1
-    assert "a key has" in rejected.stderr
+    assert reason in rejected.stderr
 
 
 def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster) -> None:

@@ -268,7 +268,7 @@ class _Timeouts:
             self._timer.cancel()
 
     def reason(self, unsent: bool) -> str:
-        """Return in words which timeout passed. ``unsent``: before the connection was made."""
+        """Describe the timeout that expired. ``unsent``: whether it expired while connecting."""
         if not self._has_response:
             return f"no {'connection' if unsent else 'response'} within {min(self._limit_s, self._silence_s):.3g} s"
         if self._last_piece_at + self._silence_s < self._until:

@@ -98,7 +98,8 @@ def _begin(site: Services, request: KvRequest) -> None:
     if site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
     site.node.check_age()  # an old restore would overwrite what was written since
-    request.on_body = request.add_to_body  # makes the server stream the body; replaced before the first piece arrives
+    # Setting on_body makes the server stream the body. The real callback is set before the first piece arrives.
+    request.on_body = request.add_to_body
 
 
 @route(

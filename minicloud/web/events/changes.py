@@ -45,7 +45,7 @@ class _Reachability:
         return self.healthy is False or self.responds is False
 
     def update(self, healthy: bool | None, responds: bool | None) -> str | None:
-        """Record the current state, and return the kind of change that it means, or None.
+        """Record the current state. Return "unreachable" or "reachable" if the member went down or came back, else None.
 
         ``responds`` is None while it is uncertain whether the member responds. If ``healthy`` changes during that time, the stored
         ``responds`` is outdated, and is discarded.

@@ -52,7 +52,7 @@ def write_precondition(headers: Headers) -> Precondition:
 
 
 def reject_conditions(headers: Headers) -> None:
-    """Raise Problem (400) for a condition on a write that would ignore it."""
+    """Raise Problem (400) if the request has a condition. For writes that do not support conditions."""
     if b"if-match" in headers or b"if-none-match" in headers:
         raise _bad_condition("only PUT and DELETE of a single key support If-Match and If-None-Match")
 

@@ -29,7 +29,7 @@ def export(site: Services, keys: KeyRange, contains: str, keys_only: bool, heade
 def stream_lines(site: Services, freeze: Callable[[], Pieces], header_lines: bytes) -> Response:
     """Return a stream of lines of JSON. Raises Problem (503).
 
-    ``freeze`` is called in the turn that sends the response's header, so the revision in the header is that of the lines.
+    ``freeze`` is called in the same reactor turn that sends the header. So the header and the lines have the same revision.
     """
     if site.exports >= MAX_EXPORTS:
         raise overloaded(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")

@@ -124,7 +124,8 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     if b"idempotency-key" in request.headers:
         raise bad_request("An import takes no Idempotency-Key: to repeat it, send the same lines again.")
     site.node.check_age()  # an old import would overwrite what was written since
-    request.on_body = request.add_to_body  # makes the server stream the body; replaced before the first piece arrives
+    # Setting on_body makes the server stream the body. The real callback is set before the first piece arrives.
+    request.on_body = request.add_to_body
     response = begin_write(site, request)
     if response is None and site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")

@@ -40,7 +40,7 @@ class BadLine(ValueError):
 
 
 class KeyLines:
-    """Parses lines with keys whose values have at most ``max_value_bytes``."""
+    """Parses lines of JSON, one key per line. Rejects values larger than ``max_value_bytes``."""
 
     def __init__(self, max_value_bytes: int) -> None:
         self._max_value_bytes = max_value_bytes

@@ -1,8 +1,8 @@
 """GET and HEAD of ``/kv``: lists keys in order, page by page, or counts them.
 
 Each page is a separate read with its own consistency, and shows the store at one revision. The next page may show a later
-revision. A key that exists all the time is listed exactly once. With a delimiter, keys that contain it after the listing's prefix
-are rolled up into the prefix that they share. Prefixes are sorted among the keys, and also count towards the page's limit.
+revision. A key that exists all the time is listed exactly once. With a delimiter, keys are rolled up into prefixes, like files
+into folders (see ``rollup``). These prefixes are sorted among the keys, and also count towards the page's limit.
 """
 
 from __future__ import annotations

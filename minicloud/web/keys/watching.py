@@ -130,7 +130,7 @@ def _check_room(site: Services) -> None:
 
 
 def _id_block(position: Position) -> bytes:
-    """Return the end of a block that has an id but no event: the client only remembers the id."""
+    """Return an ``id`` line and the blank line that ends a block. The client gets no event, but can resume from this id."""
     return b"id: %b\n\n" % event_id(position)
 
 
@@ -161,7 +161,7 @@ class _ChangeSender:
             self._stream.turns.run(self._send)
 
     def _send(self) -> None:
-        """Send the next changes if the client reads. Read only one part of the history in each turn: there may be many such clients."""
+        """Send the next changes if the stream has room. Send only one part of the history per turn: many clients may be catching up."""
         self._is_scheduled = False
         stream, watch = self._stream, self._watch
         if self._is_over or not (watch.has_more and stream.has_room):
