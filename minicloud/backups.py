@@ -23,7 +23,7 @@ NDJSON_TYPE = "application/x-ndjson"
 FORMAT = "minicloud-backup"
 VERSION = 1
 
-MAX_REVISION = 2**62
+MAX_BACKUP_REVISION = 2**62
 """Limit on a backup's revision. Revisions have 63 bits, and a cluster that is founded from the backup needs room for later ones."""
 
 FIRST_KEY_LINE = 2
@@ -124,7 +124,7 @@ def _read_start(text: bytes) -> BackupStart:
     if found.get("version") != VERSION:
         raise BadBackup(1, f"expected version {VERSION} of the format, not {found.get('version')!r}")
     match found.get("cluster_id"), found.get("revision"), found.get("keys"):
-        case str(cluster_id), int(revision), int(keys) if 0 < revision < MAX_REVISION:
+        case str(cluster_id), int(revision), int(keys) if 0 < revision < MAX_BACKUP_REVISION:
             return BackupStart(cluster_id, revision, keys, str(found.get("time", "")))
     raise BadBackup(1, "expected cluster_id, revision and keys")
 

@@ -41,7 +41,7 @@ def explain_missing(name: str) -> str:
     return ""
 
 
-class _Group(click.Group):
+class _CommandGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Treat ``help COMMAND`` like ``COMMAND --help``."""
         return super().parse_args(ctx, [*args[1:], "--help"] if args[:1] == ["help"] else args)
@@ -85,7 +85,7 @@ def _with_path(program: list[str]) -> list[str]:
 
 
 @click.group(
-    cls=_Group,
+    cls=_CommandGroup,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog=_EPILOG,
     invoke_without_command=True,

@@ -36,12 +36,12 @@ class _ConfiguredServers:
 
 
 class ClusterQuery:
-    """Collects the state of a cluster within ``limit_s`` seconds from now."""
+    """Collects the state of a cluster within ``timeout_s`` seconds from now."""
 
-    def __init__(self, router: Router, now: Callable[[], float], limit_s: float) -> None:
+    def __init__(self, router: Router, now: Callable[[], float], timeout_s: float) -> None:
         self._router = router
         self._now = now
-        self._deadline = now() + limit_s
+        self._deadline = now() + timeout_s
 
     async def members(self) -> ClusterMembers:
         """Return the members as the leader sees them. If it cannot be reached, return them as the first responding server sees them."""

@@ -17,7 +17,7 @@ class Exchange:
         self._sender = sender
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, limit_s: float, silence_s: float = inf
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float = inf
     ) -> ClientResponse:
         """Send ``request`` to ``server`` (a base URL) and return the response, whatever its status. See :meth:`Sender.fetch`."""
         return await self._sender.fetch(
@@ -25,7 +25,7 @@ class Exchange:
             server + request.target,
             request.all_headers(token),
             request.body if request.upload is None else request.upload(),
-            limit_s=limit_s,
+            timeout_s=timeout_s,
             max_bytes=MAX_RESPONSE_BYTES,
             silence_s=silence_s,
             stream_silence_s=STREAM_SILENCE_S if request.streams else None,

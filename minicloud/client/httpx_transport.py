@@ -41,7 +41,7 @@ _FAILURES = (httpx.HTTPError, httpx.InvalidURL)
 
 
 @define
-class _Response:
+class _HttpxResponse:
     """A response whose body is being read, or is complete."""
 
     server: str
@@ -73,7 +73,7 @@ class _Response:
         return None
 
 
-class _Stream(_Response):
+class _HttpxStream(_HttpxResponse):
     """A response that is read piece by piece."""
 
     def __init__(self, server: str, response: httpx.Response) -> None:
@@ -83,7 +83,7 @@ class _Stream(_Response):
         response.request.extensions["timeout"]["read"] = STREAM_SILENCE_S
 
 
-class _BlockingStream(_Stream):
+class _BlockingStream(_HttpxStream):
     def __init__(self, server: str, response: httpx.Response) -> None:
         super().__init__(server, response)
         self._unread = response.iter_bytes()
@@ -99,7 +99,7 @@ class _BlockingStream(_Stream):
         self._response.close()
 
 
-class _AsyncStream(_Stream):
+class _AsyncStream(_HttpxStream):
     def __init__(self, server: str, response: httpx.Response) -> None:
         super().__init__(server, response)
         self._unread = response.aiter_bytes()
@@ -130,17 +130,17 @@ class BlockingTransport:
         time.sleep(seconds)
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, limit_s: float, silence_s: float
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
-        until = monotonic() + limit_s
+        until = monotonic() + timeout_s
         try:
-            built = _build(self._http, server, request, token, limit_s, silence_s)
+            built = _build(self._http, server, request, token, timeout_s, silence_s)
             built.extensions["trace"] = partial(_check_age, until)
             response = self._http.send(built, stream=True)
             if request.streams and response.status_code == 200:
                 return _BlockingStream(server, response)
-            read = _Response(server, response, until)
+            read = _HttpxResponse(server, response, until)
             with contextlib.closing(response):
                 for piece in response.iter_bytes():
                     if failed := read.add(piece):
@@ -165,17 +165,17 @@ class AsyncTransport:
         await asyncio.sleep(seconds)
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, limit_s: float, silence_s: float
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
-        until = monotonic() + limit_s
+        until = monotonic() + timeout_s
         try:
-            built = _build(self._http, server, request, token, limit_s, silence_s)
+            built = _build(self._http, server, request, token, timeout_s, silence_s)
             built.extensions["trace"] = partial(_check_age_async, until)
             response = await self._http.send(built, stream=True)
             if request.streams and response.status_code == 200:
                 return _AsyncStream(server, response)
-            read = _Response(server, response, until)
+            read = _HttpxResponse(server, response, until)
             async with contextlib.aclosing(response):
                 async for piece in response.aiter_bytes():
                     if failed := read.add(piece):
@@ -270,7 +270,7 @@ def _build(
     server: str,
     request: ClientRequest,
     token: str,
-    limit_s: float,
+    timeout_s: float,
     silence_s: float,
 ) -> httpx.Request:
     return http.build_request(
@@ -278,7 +278,7 @@ def _build(
         server + request.target,
         headers=request.all_headers(token),
         content=request.body,
-        timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, limit_s), pool=limit_s),
+        timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, timeout_s), pool=timeout_s),
     )
 
 

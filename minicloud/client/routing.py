@@ -162,13 +162,13 @@ class Router:
         """Return whether it is one of the configured servers."""
         return server in self._servers
 
-    async def call(self, request: ClientRequest, limit_s: float) -> NodeResponse:
-        """Try one server after another for ``limit_s`` seconds. Return the first response that is final, see the table above.
+    async def call(self, request: ClientRequest, timeout_s: float) -> NodeResponse:
+        """Try one server after another for ``timeout_s`` seconds. Return the first response that is final, see the table above.
 
         Raises Unavailable, OutcomeUnknown, ForeignRedirect, InvalidResponse.
         """
         now = self._transport.now()
-        call = _Call(request, now, now + limit_s)
+        call = _Call(request, now, now + timeout_s)
         pause_s = FIRST_PAUSE_S
         while True:
             call.attempts = {}
@@ -190,9 +190,9 @@ class Router:
             await self._transport.pause(pause_s * (0.5 + self._random() / 2))
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
 
-    async def send_once(self, server: str, request: ClientRequest, limit_s: float) -> NodeResponse | FailedAttempt:
+    async def send_once(self, server: str, request: ClientRequest, timeout_s: float) -> NodeResponse | FailedAttempt:
         """Send a read to this server only."""
-        return await self._send(server, request, self._transport.now() + limit_s, SILENCE_S)
+        return await self._send(server, request, self._transport.now() + timeout_s, SILENCE_S)
 
     def _order(self, request: ClientRequest) -> tuple[str, ...]:
         """Return the servers in the order in which to try them. Writes go to the leader first, if it is known."""
@@ -225,7 +225,7 @@ class Router:
         for _hop in range(MAX_HOPS):
             if target != server and self._is_unreachable(target):
                 return await self._ask_to_forward(server, request, deadline)
-            outcome = await self._send(target, redirected, deadline, self._silence_limit_s(target, request))
+            outcome = await self._send(target, redirected, deadline, self._max_silence_s(target, request))
             if isinstance(outcome, FailedAttempt) and target == self._leader:
                 self._leader = None
             if isinstance(outcome, FailedAttempt) and target != server and not outcome.reached:
@@ -247,7 +247,7 @@ class Router:
         """Ask a server to forward a request to a leader that the client cannot reach, for example because it is on another network."""
         self._leader = None
         outcome = await self._send(
-            server, request.with_query("forward"), deadline, self._silence_limit_s(server, request)
+            server, request.with_query("forward"), deadline, self._max_silence_s(server, request)
         )
         if not isinstance(outcome, FailedAttempt) and outcome.status == 307:  # A proxy has dropped ``?forward``.
             return FailedAttempt(server, "it does not forward requests, and the leader cannot be reached from here")
@@ -285,16 +285,16 @@ class Router:
             self._members = {**self._members, server: known}
 
     async def _send(
-        self, server: str, request: ClientRequest, deadline: float, silence_limit_s: float
+        self, server: str, request: ClientRequest, deadline: float, max_silence_s: float
     ) -> NodeResponse | FailedAttempt:
-        limit_s = self._remaining(deadline)
-        if limit_s <= 0:
+        timeout_s = self._remaining(deadline)
+        if timeout_s <= 0:
             return FailedAttempt(server, "the request timed out")
-        silence_s = min(silence_limit_s, limit_s)
+        silence_s = min(max_silence_s, timeout_s)
         token = self._token if self._is_trusted(server) else ""
         if request.waits:
             request = request.with_query(f"timeout={_node_timeout_ms(silence_s)}ms")
-        outcome = await self._transport.send(server, request, token, limit_s, silence_s)
+        outcome = await self._transport.send(server, request, token, timeout_s, silence_s)
         if not isinstance(outcome, FailedAttempt):
             return _check(outcome, request)
         if not outcome.reached:
@@ -311,7 +311,7 @@ class Router:
         unreachable, until = self._unreachable
         return server == unreachable and self._transport.now() < until
 
-    def _silence_limit_s(self, target: str, request: ClientRequest) -> float:
+    def _max_silence_s(self, target: str, request: ClientRequest) -> float:
         """Return how long a server may be silent. There is no limit if the request cannot be retried, or if there is no other server."""
         has_others = len(self._servers) > 1 or not self.is_configured(target)
         can_go_on = has_others and (request.can_repeat or not request.writes)

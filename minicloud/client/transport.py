@@ -60,11 +60,11 @@ class Transport(Protocol):
         """Return after this time."""
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, limit_s: float, silence_s: float
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
     ) -> NodeResponse | FailedAttempt:
         """Send a request once, without following redirects, and return the response, or the reason why there is none.
 
-        ``server``: a base URL. ``token``: may be empty. ``limit_s``: timeout for the complete response, in seconds. ``silence_s``: timeout
+        ``server``: a base URL. ``token``: may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``: timeout
         for its head, and then for each piece of its body. If the request ``streams``, a successful response is a BodyStream.
         """
 

@@ -49,11 +49,11 @@ class TreqTransport:
         await slept
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, limit_s: float, silence_s: float
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
         try:
-            return await self._exchange.send(server, request, token, limit_s, silence_s)
+            return await self._exchange.send(server, request, token, timeout_s, silence_s)
         except NotSent as error:
             return FailedAttempt(server, str(error), reached=False)
         except NoResponse as error:

@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from minicloud.http import limits
-from minicloud.http.limits import DEADLINES_S, Phase
+from minicloud.http.limits import TIMEOUTS_S, Phase
 from minicloud.http.messages import (
     LazyResponse,
     Pending,
@@ -416,8 +416,8 @@ class Connection(Protocol):
 
     def is_overdue(self, now: float) -> bool:
         """Return whether the deadline of this phase has passed."""
-        limit_s = limits.STALL_DEADLINE_S if self.output.is_blocked else DEADLINES_S[self.phase]
-        return self.since + limit_s <= now
+        timeout_s = limits.STALL_TIMEOUT_S if self.output.is_blocked else TIMEOUTS_S[self.phase]
+        return self.since + timeout_s <= now
 
     def expire(self) -> None:
         """Reject the request or close the connection, because a deadline has passed."""

@@ -58,7 +58,7 @@ class Phase(enum.Enum):
     """The server is stopping, and waits for the client to close the connection."""
 
 
-DEADLINES_S: Final = {
+TIMEOUTS_S: Final = {
     Phase.HANDSHAKE: 10.0,
     # For the whole header, however slowly its bytes arrive.
     Phase.HEAD: 10.0,
@@ -79,7 +79,7 @@ DEADLINES_S: Final = {
 }
 """How long a connection may stay in a phase, in seconds."""
 
-STALL_DEADLINE_S = 30.0
+STALL_TIMEOUT_S = 30.0
 """How long a client may read nothing while its response waits, in seconds. Longer than a laptop needs to wake up."""
 
 DRAIN_LIMIT_BYTES = 16 * 1024 * 1024

@@ -44,8 +44,8 @@ class HttpRequests(Collector):
         if durations is None:
             durations = self._durations[method, route] = _Durations([0] * len(self.buckets_s))
         ordered = sorted(seconds)
-        for number, limit_s in enumerate(self.buckets_s):
-            durations.below[number] += bisect_right(ordered, limit_s)
+        for number, bound_s in enumerate(self.buckets_s):
+            durations.below[number] += bisect_right(ordered, bound_s)
         durations.count += len(seconds)
         durations.sum_s += sum(seconds)
 
@@ -62,7 +62,7 @@ class HttpRequests(Collector):
         )
         for (method, route), found in self._durations.items():
             buckets: list[Any] = [
-                (str(limit_s), below) for limit_s, below in zip(self.buckets_s, found.below, strict=True)
+                (str(bound_s), below) for bound_s, below in zip(self.buckets_s, found.below, strict=True)
             ]
             durations.add_metric((method, route), [*buckets, ("+Inf", found.count)], found.sum_s)
         yield durations

@@ -21,15 +21,15 @@ class LeaderContact:
         self._now = now
         self._contact_tick = 0
         """Tick of the last contact."""
-        self._contact_s = self._looked_s = now()
+        self._contact_s = self._updated_s = now()
 
-    def look(self) -> None:
+    def update(self) -> None:
         """Look for a new contact. Called after each tick."""
         tick = self._newest_tick()
         if tick > self._contact_tick:
             # Date the contact back to the previous call: the message may have waited in the socket while this process was paused.
-            self._contact_tick, self._contact_s = tick, self._looked_s
-        self._looked_s = self._now()
+            self._contact_tick, self._contact_s = tick, self._updated_s
+        self._updated_s = self._now()
 
     def _newest_tick(self) -> int:
         """Return the tick of the last contact with the leader, or 0 if none is known. A leader uses its last contact with a majority."""

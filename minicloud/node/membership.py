@@ -34,13 +34,13 @@ from minicloud.raft.role import Role
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 from minicloud.wire.limits import MAX_MEMBERS
 
-CHANGE_PATIENCE_S = 1.0
+CHANGE_TIMEOUT_S = 1.0
 """How long a change waits for an earlier one, so that two nodes can join at the same moment. In a healthy cluster, a change commits
 within milliseconds."""
 
 _log = Logger()
 
-Change = Callable[[Configuration], Configuration | None]
+ConfigurationChange = Callable[[Configuration], Configuration | None]
 """Takes the configuration in force, and returns the wanted one, or None if nothing needs to change. May raise NodeError or
 ChangePending."""
 
@@ -101,7 +101,7 @@ class Membership:
                 raise ChangeRejected(
                     f"The leader already has the id {member.node_id}. Start the new node with another node_id."
                 )
-            await self._until_silent(member, min(deadline_s, self._reactor.seconds() + CHANGE_PATIENCE_S))
+            await self._until_silent(member, min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S))
             _log.info("node {peer} has a new data folder: removing the old instance first", peer=member.node_id)
             await self._change(lambda old: self._without_old_data(old, member), deadline_s)
             if not member.instance_id:
@@ -191,9 +191,9 @@ class Membership:
 
     # One change
 
-    async def _change(self, change: Change, deadline_s: float) -> None:
+    async def _change(self, change: ConfigurationChange, deadline_s: float) -> None:
         """Make a change, and return once it is committed."""
-        patient_until_s = min(deadline_s, self._reactor.seconds() + CHANGE_PATIENCE_S)
+        patient_until_s = min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S)
         while True:
             self._check_leads()
             try:
@@ -224,7 +224,7 @@ class Membership:
         """Raise ChangeInProgress if the change cannot wait any longer.
 
         While a new leader has not committed its first entry, or a transfer is under way, the change may wait until its deadline.
-        Otherwise, it waits at most CHANGE_PATIENCE_S.
+        Otherwise, it waits at most CHANGE_TIMEOUT_S.
         """
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None

@@ -37,7 +37,7 @@ from minicloud.storage.errors import DiskFull, StorageError
 from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
 
-HANDOVER_LIMIT_S = 2.0
+HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. An election would take no longer."""
 
 LONG_PAUSE_S = 5.0
@@ -49,7 +49,7 @@ SHORT_PAUSE_S = 1.5
 """Like LONG_PAUSE_S, but for new imports, restores and membership changes. The limit is lower because their outcomes are not remembered,
 and clients retry a short import after 2 s without a response."""
 
-READ_UP_S = 2.0
+AFTER_PAUSE_S = 2.0
 """How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""
 
 
@@ -148,7 +148,7 @@ class Node:
         leads = self._driver.is_running and self._driver.raft.role is Role.LEADER
         if not leads or len(self._driver.raft.log.configuration.voters) <= 1:
             return succeed(None)
-        return self._membership.transfer(None, HANDOVER_LIMIT_S).addErrback(failed)
+        return self._membership.transfer(None, HANDOVER_TIMEOUT_S).addErrback(failed)
 
     def _schedule_tick(self, due_s: float) -> None:
         self._tick_due_s = due_s
@@ -168,7 +168,7 @@ class Node:
         if driver.disk_problem:
             return
         driver.gate.tell(driver.raft.tick, missed)
-        driver.contact.look()
+        driver.contact.update()
         self._membership.identify()
         self._membership.promote()
         self._membership.raise_format()
@@ -271,12 +271,12 @@ class Node:
         Set ``has_begun`` for a request that is already in progress. Then only a long pause counts: a slow disk causes short pauses, and
         they must not abort every import.
         """
-        if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + READ_UP_S:
+        if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + AFTER_PAUSE_S:
             raise _too_old()
 
     def _was_paused(self) -> bool:
         """Return whether a long pause of this process has ended just now."""
-        return self._notice_pause() < self._paused_until_s + READ_UP_S
+        return self._notice_pause() < self._paused_until_s + AFTER_PAUSE_S
 
     def _has_no_room(self, command: Keyed) -> bool:
         """Return whether the store would remember too many outcomes once this request and all before it are applied."""

@@ -25,7 +25,7 @@ from minicloud.node.errors import (
 )
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
-from minicloud.node.settings import LEADER_PATIENCE_S
+from minicloud.node.settings import NO_LEADER_TIMEOUT_S
 from minicloud.raft.configuration import Member
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
@@ -62,7 +62,7 @@ class _Proposal(Struct, eq=False):
     deadline_s: float
 
 
-class _Batch(Struct, eq=False):
+class _ProposalBatch(Struct, eq=False):
     """Proposals that were appended to the log together."""
 
     term: int
@@ -94,9 +94,9 @@ class Proposals:
         self._now = now
         self._new: list[_Proposal] = []
         """Not proposed yet: they arrived in this turn, during a leadership transfer, or while no leader is known."""
-        self._batches: deque[_Batch] = deque()
+        self._batches: deque[_ProposalBatch] = deque()
         """Proposed in the newest term in which this node led, in the order of their entries."""
-        self._older: list[_Batch] = []
+        self._older: list[_ProposalBatch] = []
         """Proposed in earlier terms. Other entries may have replaced theirs."""
         self._outcomes: list[tuple[_Proposal, Outcome | NodeError]] = []
         """Known outcomes, until :meth:`deliver` delivers them."""
@@ -150,7 +150,7 @@ class Proposals:
                 self._older += self._batches
                 self._batches.clear()
             deadline_s = min([proposal.deadline_s for proposal in proposals])
-            self._batches.append(_Batch(term, first, list(proposals), deadline_s))
+            self._batches.append(_ProposalBatch(term, first, list(proposals), deadline_s))
 
     def _understood(self, new: list[_Proposal], cluster_format: int) -> list[_Proposal]:
         """Return the proposals that all members understand, and reject the others."""
@@ -175,7 +175,7 @@ class Proposals:
                 self._settle(batch, entries, outcomes)
             self._older = [batch for batch in self._older if batch.last_index > last_index]
 
-    def _settle(self, batch: _Batch, entries: Sequence[Entry], outcomes: Sequence[Outcome | None]) -> None:
+    def _settle(self, batch: _ProposalBatch, entries: Sequence[Entry], outcomes: Sequence[Outcome | None]) -> None:
         first_applied = entries[0].index
         low = max(batch.first_index, first_applied)
         high = min(batch.last_index, entries[-1].index)
@@ -220,11 +220,11 @@ class Proposals:
         self.deliver()
 
     def _sweep_new(self, now: float) -> None:
-        """Reject commands that could not be proposed before their timeout, or within LEADER_PATIENCE_S if no leader is known."""
-        patience_s = LEADER_PATIENCE_S if self._raft.transfer_target is None else float("inf")
+        """Reject commands that could not be proposed before their timeout, or within NO_LEADER_TIMEOUT_S if no leader is known."""
+        timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None else float("inf")
         new, self._new = self._new, []
         for proposal in new:
-            if now < min(proposal.deadline_s, proposal.started_s + patience_s):
+            if now < min(proposal.deadline_s, proposal.started_s + timeout_s):
                 self._new.append(proposal)
             else:
                 self._fail([proposal], NotLeader(self._leader()))

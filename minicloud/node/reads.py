@@ -19,7 +19,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 
 from minicloud.node.errors import NodeError, NodeStopping, NotLeader, ReadTimeout, fire
 from minicloud.node.gate import Gate
-from minicloud.node.settings import LEADER_PATIENCE_S
+from minicloud.node.settings import NO_LEADER_TIMEOUT_S
 
 MAX_COMPLETED = 300
 """Limit on the reads that are completed at once. Each sends a response, and sending this many takes a few milliseconds."""
@@ -58,7 +58,7 @@ class Read(Struct, eq=False):
         self.fail(CancelledError())
 
 
-_Group: TypeAlias = dict[Read, None]
+_Reads: TypeAlias = dict[Read, None]
 
 
 @define(eq=False)
@@ -66,34 +66,34 @@ class _Confirmation:
     """A requested confirmation, and the reads that wait for it."""
 
     sent_s: float
-    reads: _Group
+    reads: _Reads
 
 
 class Reads:
     """All reads that wait to be confirmed, or for the store to reach an index."""
 
-    def __init__(self, gate: Gate, now: Callable[[], float], patience_s: float, first_id: int) -> None:
+    def __init__(self, gate: Gate, now: Callable[[], float], retry_s: float, first_id: int) -> None:
         """Prepare for reads.
 
         Args:
             gate: passes the requests to consensus.
             now: the clock.
-            patience_s: how long a confirmation may take until it is requested again.
+            retry_s: how long a confirmation may take until it is requested again.
             first_id: id of the first request. It is random, so that ids are not reused after a restart: the leader may still respond to
                 a request from before the restart.
         """
         self._raft = gate.raft
         self._tell = gate.tell
         self._now = now
-        self._patience_s = patience_s
+        self._retry_s = retry_s
         self._leader_seen_s = now()
         self._ids = itertools.count(first_id)
-        self._new: _Group = {}
+        self._new: _Reads = {}
         """Reads that arrived in this turn."""
-        self._to_retry: _Group = {}
+        self._to_retry: _Reads = {}
         """Reads that request a new confirmation at the next tick. Doing so at once would be a busy loop while no leader is known."""
         self._requests: dict[int, _Confirmation] = {}
-        self._confirmed: dict[int, _Group] = {}
+        self._confirmed: dict[int, _Reads] = {}
         """For each log index, the reads that complete once the store has applied it."""
         self._heap: list[int] = []
         """A heap of those indexes. It may also hold some that no read waits for any longer."""
@@ -136,9 +136,9 @@ class Reads:
 
     def tick(self) -> bool:
         """Collect the reads whose confirmation failed or is overdue; return whether there are reads to confirm."""
-        limit_s = self._now() - self._patience_s
+        cutoff_s = self._now() - self._retry_s
         for request_id, request in list(self._requests.items()):
-            if request.sent_s < limit_s:
+            if request.sent_s < cutoff_s:
                 self.aborted(request_id)
         retried, self._to_retry = self._to_retry, {}
         self._new.update(retried)
@@ -151,9 +151,9 @@ class Reads:
         if self._raft.leader_id is not None:
             self._leader_seen_s = now
             return
-        limit_s = now - LEADER_PATIENCE_S
-        if self._leader_seen_s <= limit_s:
-            late = {read: None for read in self._new if read.started_s <= limit_s}
+        cutoff_s = now - NO_LEADER_TIMEOUT_S
+        if self._leader_seen_s <= cutoff_s:
+            late = {read: None for read in self._new if read.started_s <= cutoff_s}
             self._new = {read: None for read in self._new if read not in late}
             _fail([late], lambda: NotLeader(None))
 
@@ -169,7 +169,7 @@ class Reads:
         if request is not None:
             self._confirm(read_index, request.reads)
 
-    def _confirm(self, index: int, reads: _Group) -> None:
+    def _confirm(self, index: int, reads: _Reads) -> None:
         if index in self._confirmed:
             self._confirmed[index].update(reads)
         else:
@@ -216,7 +216,7 @@ class Reads:
         self._new, self._to_retry, self._requests, self._confirmed, self._heap = {}, {}, {}, {}, []
         _fail(groups, why)
 
-    def _groups(self) -> list[_Group]:
+    def _groups(self) -> list[_Reads]:
         requested = [request.reads for request in self._requests.values()]
         return [self._new, self._to_retry, *requested, *self._confirmed.values()]
 
@@ -233,7 +233,7 @@ class Reads:
             self._heap = sorted(self._confirmed)  # drop unused indexes, or they pile up while the node applies nothing
 
 
-def _fail(groups: Iterable[_Group], why: Callable[[], NodeError]) -> None:
+def _fail(groups: Iterable[_Reads], why: Callable[[], NodeError]) -> None:
     for group in groups:
         for read in group:
             read.end(why())

@@ -11,7 +11,7 @@ TICK_MS = 10
 
 TICK_S = TICK_MS / 1000
 
-LEADER_PATIENCE_S = 1.0
+NO_LEADER_TIMEOUT_S = 1.0
 """How long a request waits while no leader is known. Usually, there is a new leader within a few hundredths of a second. If a
 majority is missing, requests fail after this time."""
 

@@ -22,7 +22,7 @@ RESEND_S = 1.0
 """A chunk is sent again after this time without a response. Once the follower has everything, the last byte is sent again at this
 interval until the snapshot is installed."""
 
-GIVE_UP_S = 10.0
+RESPONSE_TIMEOUT_S = 10.0
 """A transfer is given up after this time without a response. Consensus then probes the follower again."""
 
 _log = Logger()
@@ -95,7 +95,7 @@ class SnapshotSender:
         for peer, transfer in list(self._transfers.items()):
             if self._is_over(peer):
                 self._drop(peer)
-            elif now - transfer.heard_s > GIVE_UP_S:
+            elif now - transfer.heard_s > RESPONSE_TIMEOUT_S:
                 self._fail(peer)
             elif now - transfer.sent_s > RESEND_S:
                 if transfer.offset == 0 and self._has_newer(transfer):

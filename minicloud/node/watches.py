@@ -85,7 +85,7 @@ class Watch:
 
 
 @define(eq=False)
-class _Group:
+class _WatchGroup:
     """The watches of the same keys."""
 
     watches: dict[Watch, None] = field(factory=dict)
@@ -99,8 +99,8 @@ class Watches:
     def __init__(self, store: Store) -> None:
         self.history = History(store.applied_index)
         self._read_from(store)
-        self._by_key: dict[str, _Group] = {}
-        self._by_prefix: dict[str, _Group] = {}
+        self._by_key: dict[str, _WatchGroup] = {}
+        self._by_prefix: dict[str, _WatchGroup] = {}
         self._prefix_lengths: Counter[int] = Counter()
         """How many of the watched prefixes have each length."""
         self._woken: dict[Watch, None] = {}
@@ -121,7 +121,7 @@ class Watches:
         """Return the number of watches."""
         return sum(len(group.watches) for group in self._groups())
 
-    def _groups(self) -> Iterator[_Group]:
+    def _groups(self) -> Iterator[_WatchGroup]:
         yield from self._by_key.values()
         yield from self._by_prefix.values()
 
@@ -140,7 +140,7 @@ class Watches:
             watch.interrupt(self.position)
         index = self._index(keys)
         if keys.name not in index:
-            index[keys.name] = _Group()
+            index[keys.name] = _WatchGroup()
             self._count_length(keys, 1)
         index[keys.name].watches[watch] = None
         return watch
@@ -155,7 +155,7 @@ class Watches:
                 del index[name]
                 self._count_length(watch.keys, -1)
 
-    def _index(self, keys: WatchedKeys) -> dict[str, _Group]:
+    def _index(self, keys: WatchedKeys) -> dict[str, _WatchGroup]:
         return self._by_prefix if keys.is_prefix else self._by_key
 
     def _count_length(self, keys: WatchedKeys, change: int) -> None:
@@ -188,7 +188,7 @@ class Watches:
                 self._offer(changes, Position(before))
 
     def _offer(self, changes: Sequence[Change], before: Position) -> None:
-        concerned: dict[_Group, None] = {}
+        concerned: dict[_WatchGroup, None] = {}
         for change in changes:
             for group in self._groups_of(change.key):
                 group.new.append(change)
@@ -201,7 +201,7 @@ class Watches:
                 watch.offer(new, before)
                 self._woken[watch] = None
 
-    def _groups_of(self, key: str) -> Iterator[_Group]:
+    def _groups_of(self, key: str) -> Iterator[_WatchGroup]:
         if key in self._by_key:
             yield self._by_key[key]
         for length in self._prefix_lengths:

@@ -149,12 +149,12 @@ class DiallerHandshake:
         if isinstance(line, Rejection):
             return Failed(Cause.REJECTED, _said(line), remote=self._remote, rejection=line)
         if isinstance(line, Challenge) and self._remote is None:
-            return self._answer(line)
+            return self._respond(line)
         if isinstance(line, Welcome) and self._remote is not None and not self._is_foreign(self._remote):
             return Complete(self._remote, None)
         return _unexpected(line)
 
-    def _answer(self, challenge: Challenge) -> Step:
+    def _respond(self, challenge: Challenge) -> Step:
         hello = self.hello
         remote = RemotePeer(hello.to_id, challenge.instance_id, challenge.cluster_id, format=challenge.format)
         if problem := _certificate_problem(self._certificate_names(), hello.to_id):

@@ -101,7 +101,7 @@ class LineProtocol(Protocol):
             if self._ignores_input:
                 return
             if len(line) > self.limit_bytes:
-                self._refuse(len(line))
+                self._reject(len(line))
                 return
             self.on_line(line)
         if rest and not self._ignores_input:
@@ -115,9 +115,9 @@ class LineProtocol(Protocol):
     def _keep(self, rest: bytes) -> None:
         self._partial += rest
         if len(self._partial) > self.limit_bytes:
-            self._refuse(len(self._partial))
+            self._reject(len(self._partial))
 
-    def _refuse(self, size_bytes: int) -> None:
+    def _reject(self, size_bytes: int) -> None:
         self.stop_reading()
         self.on_oversize(size_bytes)
 

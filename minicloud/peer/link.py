@@ -37,10 +37,10 @@ from minicloud.wire.handshake import (
 from minicloud.wire.limits import MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES
 from minicloud.wire.messages import decode_message
 
-HANDSHAKE_DEADLINE_S = 5.0
+HANDSHAKE_TIMEOUT_S = 5.0
 """Time limit for the whole handshake. Its four lines take well below a second, even on a slow link and a busy machine."""
 
-CLOSE_DEADLINE_S = 1.0
+CLOSE_TIMEOUT_S = 1.0
 """How long sending the last lines may take. Then the connection is aborted: the other side may have stopped reading."""
 
 KEEP_ALIVE_INTERVAL_S = 1.0
@@ -210,15 +210,15 @@ class Link(LineProtocol):
         if failed.line is None:
             self.abort()
         else:
-            self._say(failed.line)
+            self._send_handshake_line(failed.line)
             self.close()
 
     def close(self) -> None:
-        """Stop reading, and close once the transport's buffer is sent or CLOSE_DEADLINE_S has passed."""
+        """Stop reading, and close once the transport's buffer is sent or CLOSE_TIMEOUT_S has passed."""
         if self._is_closing:
             return
         self._begin_closing()
-        self._set_deadline(CLOSE_DEADLINE_S, self.abort)
+        self._set_deadline(CLOSE_TIMEOUT_S, self.abort)
         self._connection.loseConnection()
 
     def abort(self) -> None:
@@ -232,11 +232,11 @@ class Link(LineProtocol):
         """Begin the handshake."""
         super().connectionMade()
         _set_options(self.transport)
-        self._set_deadline(HANDSHAKE_DEADLINE_S, self._handshake_timed_out)
+        self._set_deadline(HANDSHAKE_TIMEOUT_S, self._handshake_timed_out)
         self._owner.opened(self)
         handshake = self._handshake = self._begin(self._certificate_names)
         if isinstance(handshake, DiallerHandshake):
-            self._say(handshake.hello)
+            self._send_handshake_line(handshake.hello)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Clean up, whichever side closed the connection."""
@@ -304,14 +304,14 @@ class Link(LineProtocol):
         self.fail(Failed(Cause.BAD_LINE, detail, remote=self.remote))
 
     def _handshake_timed_out(self) -> None:
-        self.fail(Failed(Cause.TOO_SLOW, f"no handshake within {HANDSHAKE_DEADLINE_S:.0f} s"))
+        self.fail(Failed(Cause.TOO_SLOW, f"no handshake within {HANDSHAKE_TIMEOUT_S:.0f} s"))
 
     def _act(self, step: Step) -> None:
         if isinstance(step, Failed):
             self.fail(step)
             return
         if step.line is not None:
-            self._say(step.line)
+            self._send_handshake_line(step.line)
         if isinstance(step, Complete):
             self._establish(step.remote)
 
@@ -327,7 +327,7 @@ class Link(LineProtocol):
         self._owner.established(self)
         self._settle()
 
-    def _say(self, line: HandshakeMessage) -> None:
+    def _send_handshake_line(self, line: HandshakeMessage) -> None:
         self.send_line(encode_handshake(line))
 
     # Closing

@@ -28,7 +28,7 @@ def on_request(raft: State, sender: str, message: ReadIndexRequest) -> None:
     raft.leading.reads.append(PendingRead(sender, message.request_id))
 
 
-def refuse(raft: State, sender: str, message: ReadIndexRequest) -> None:
+def reject(raft: State, sender: str, message: ReadIndexRequest) -> None:
     """Reject the read of a follower that wrongly believes that this server leads."""
     raft.send(sender, ReadIndexReply(raft.current_term, message.request_id, read_index=0))
 

@@ -66,7 +66,7 @@ _ROWS: dict[type, dict[Role, Reaction]] = {
     InstallSnapshot:      _row(_install,           _install,                   _install,               second_leader),
     InstallSnapshotReply: _row(ignore,             ignore,                     ignore,                 replication.on_contact),
     TimeoutNow:           _row(election.on_timeout_now, election.on_timeout_now, ignore,               ignore),
-    ReadIndexRequest:     _row(reads.refuse,       reads.refuse,               reads.refuse,           reads.on_request),
+    ReadIndexRequest:     _row(reads.reject,       reads.reject,               reads.reject,           reads.on_request),
     ReadIndexReply:       _row(reads.on_reply,     ignore,                     ignore,                 ignore),
 }
 # fmt: on

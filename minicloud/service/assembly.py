@@ -32,7 +32,7 @@ from minicloud.shipped import static_folder
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
-from minicloud.web.app import make_site
+from minicloud.web.app import make_server
 from minicloud.web.events.rates import Rates
 from minicloud.web.settings import WebSettings, both
 
@@ -79,7 +79,7 @@ class Assembly:
         settings = self._settings
         self._storage = Storage.open(self._files, node_id=settings.node_id, new_instance_id=_new_id)
         try:
-            self._put_together()
+            self._assemble()
         except BaseException:
             self._storage.close()
             raise
@@ -91,7 +91,7 @@ class Assembly:
         yield Deferred.fromCoroutine(rebuild(self._settings, self._files, damage, self._dependencies))
         self.open()
 
-    def _put_together(self) -> None:
+    def _assemble(self) -> None:
         settings, reactor = self._settings, self._reactor
         self._metrics = Metrics()
         self._rates = Rates(reactor.seconds, time.time)
@@ -106,8 +106,8 @@ class Assembly:
         self._links = PeerLinks(reactor, local, self._secret, self.node, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
-        self.site = self._make_site()
-        self._metrics.register(ConnectionCounters(self.site))
+        self.server = self._make_server()
+        self._metrics.register(ConnectionCounters(self.server))
         self._participation = Participation(
             settings, self._storage, self.node, self._links, self._dependencies, self._on_failed
         )
@@ -130,9 +130,9 @@ class Assembly:
             instruments=evolve(instruments, applied=both(instruments.applied, self._rates.applied)),
         )
 
-    def _make_site(self) -> Server:
+    def _make_server(self) -> Server:
         try:
-            return make_site(
+            return make_server(
                 self.node,
                 self._web_settings,
                 self._reactor,
@@ -159,9 +159,9 @@ class Assembly:
         self._participation.stop()
         return self.node.hand_over()
 
-    def finish_requests(self, limit_s: float) -> Deferred[None]:
-        """Close all connections when their requests have finished, or after ``limit_s`` seconds."""
-        return self.site.shut_down(limit_s)
+    def finish_requests(self, timeout_s: float) -> Deferred[None]:
+        """Close all connections when their requests have finished, or after ``timeout_s`` seconds."""
+        return self.server.shut_down(timeout_s)
 
     @inlineCallbacks
     def stop(self) -> Any:

@@ -18,7 +18,7 @@ from minicloud.peer.tls import tls_reason
 from minicloud.service.errors import StartError
 
 
-class _Connection(SSL.Connection):
+class _TlsConnection(SSL.Connection):
     """Accepts the end of the TCP connection as the end of the TLS session.
 
     Many clients just disconnect. Each time, Twisted would raise an error and leave 80 kB in a reference cycle.
@@ -40,7 +40,7 @@ class HttpsConnections:
 
     def serverConnectionForTLS(self, tlsProtocol: TLSMemoryBIOProtocol) -> SSL.Connection:
         """Return the TLS side of a connection that was accepted."""
-        return _Connection(self.context, None)
+        return _TlsConnection(self.context, None)
 
 
 def server_tls(tls: TlsSettings) -> HttpsConnections | None:

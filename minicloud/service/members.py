@@ -17,11 +17,11 @@ from minicloud.http.sending.sender import NoResponse, NotSent
 from minicloud.node.status import JoinRequest
 from minicloud.service.cluster_choice import MemberReport
 
-STATUS_LIMIT_S = 1.0
+STATUS_TIMEOUT_S = 1.0
 """Timeout of a request for a member's status. A member responds at once, and a restart must not wait long for members that are
 down."""
 
-JOIN_LIMIT_S = DEFAULT_TIMEOUT_S + 5.0
+JOIN_TIMEOUT_S = DEFAULT_TIMEOUT_S + 5.0
 """Timeout of a join request: the leader's timeout for the membership change, plus some time for forwarding the request."""
 
 MAX_DETAIL_CHARACTERS = 300
@@ -54,7 +54,7 @@ class MemberClient:
 
     async def _ask(self, base: str) -> MemberReport:
         try:
-            response = await self._exchange.send(base, _STATUS, "", STATUS_LIMIT_S)
+            response = await self._exchange.send(base, _STATUS, "", STATUS_TIMEOUT_S)
         except (NotSent, NoResponse) as error:
             return MemberReport(base, silence=str(error), is_absent=found_no_server(error))
         if response.status != 200:
@@ -87,7 +87,7 @@ class MemberClient:
     async def _ask_to_join(self, base: str, request: ClientRequest) -> str | None:
         """Return why the member rejected the request, or None if it added this node."""
         try:
-            response = await self._exchange.send(base, request, self._token, JOIN_LIMIT_S)
+            response = await self._exchange.send(base, request, self._token, JOIN_TIMEOUT_S)
         except (NotSent, NoResponse) as error:
             return str(error)
         return None if 200 <= response.status < 300 else f"status {response.status}{_detail(response.body)}"

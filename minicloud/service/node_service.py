@@ -175,7 +175,7 @@ class NodeService(Service):
                 return
         if self._assembly is None:
             return  # stopped in the meantime
-        self._http_port.serve(assembly.site)
+        self._http_port.serve(assembly.server)
         gc.freeze()  # the garbage collector need not check the store and other lasting objects again
         assembly.start()
         self._log.info(

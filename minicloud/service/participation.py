@@ -60,7 +60,7 @@ JITTER = 0.5
 JOINED_CHECK_S = 1.0
 """When a member has accepted our join request, we check after this time whether this node is a member. If not, we ask again."""
 
-REBUILD_PATIENCE_S = 15.0
+REBUILD_TIMEOUT_S = 15.0
 """How long a node with a damaged data folder tries to join. If all nodes were started at the same time, the others have a leader by
 then."""
 
@@ -375,7 +375,7 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the cluster must remove
     the old instance first. The damaged data is kept next to the new data.
 
-    Raises ``damage`` if no member adds the node within REBUILD_PATIENCE_S, and StartError if the members in join_url belong to
+    Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the members in join_url belong to
     another cluster. In both cases nothing has changed on disk.
     """
     _log.warn(
@@ -387,7 +387,7 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     own = OwnState(settings.node_id, data_dir=str(settings.data_dir), cluster_id=_cluster_of(files))
     identity = Identity(settings.node_id, dependencies.new_id(), cluster_id="")
     pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)
-    until_s = dependencies.reactor.seconds() + REBUILD_PATIENCE_S
+    until_s = dependencies.reactor.seconds() + REBUILD_TIMEOUT_S
     while True:
         # Give up only after a round that began after the deadline. Otherwise, one unresponsive member could use up all the time in a
         # single round, and there would be no retry.

@@ -42,7 +42,7 @@ from minicloud.wire.snapshots import SnapshotFooter, encode_items, encode_outcom
 _DONE, _FAILED, _USAGE, _INTERRUPTED = 0, 1, 2, 130
 """Exit statuses, as those of ``cloudctl``."""
 
-CONNECT_LIMIT_S = 1.0
+CONNECT_TIMEOUT_S = 1.0
 """How long to wait for another node. One that runs accepts a connection at once."""
 
 
@@ -136,7 +136,7 @@ def main(arguments: Sequence[str]) -> int:
             storage.close()
             _give_to_owner(settings.data_dir)
     except (ConfigError, StartError, StorageError) as error:
-        _say(f"cloudctl: {error}")
+        _print(f"cloudctl: {error}")
         return _FAILED
     except KeyboardInterrupt:
         return _INTERRUPTED
@@ -146,10 +146,10 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
     survivor = read_survivor(storage)
     node_id, voters = settings.node_id, survivor.configuration.voters
     if voters == (node_id,):
-        _say(f"Nothing to do: {node_id} is the only voter of its cluster. Start it.")
+        _print(f"Nothing to do: {node_id} is the only voter of its cluster. Start it.")
         return _DONE
     _check_stopped(survivor.configuration.without(node_id).members)
-    _say(
+    _print(
         f"Keys in {settings.data_dir}: {len(survivor.store)}. Its log ends in term {survivor.last_term}, at revision {survivor.index}.\n"
         f"The voters were {', '.join(voters)}. {node_id} goes on alone, with everything in its log:\n"
         "- Writes that reached only the other nodes are lost, even if they were acknowledged.\n"
@@ -157,14 +157,14 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
         "If another node is left whose log ends later, recover that one instead."
     )
     if not yes and not sys.stdin.isatty():
-        _say("cloudctl: Nothing was changed. To recover without a question, give --yes.")
+        _print("cloudctl: Nothing was changed. To recover without a question, give --yes.")
         return _USAGE
     if not yes and not _is_confirmed(node_id):
-        _say("Nothing was changed.")
+        _print("Nothing was changed.")
         return _FAILED
     cluster_id = recover(settings, storage, survivor)
     sys.stdout.write(f"{node_id}: recovered, now the only member of cluster {cluster_id}\n")
-    _say(f"Start {node_id}, then the other nodes with empty data folders.")
+    _print(f"Start {node_id}, then the other nodes with empty data folders.")
     return _DONE
 
 
@@ -185,7 +185,7 @@ def _check_stopped(others: Iterable[Member]) -> None:
     """Raise StartError if one of these members runs: it could be part of a majority."""
     for member in others:
         address = parse_address(member.raft_addr)
-        with suppress(OSError), socket.create_connection((address.host, address.port), CONNECT_LIMIT_S):
+        with suppress(OSError), socket.create_connection((address.host, address.port), CONNECT_TIMEOUT_S):
             raise StartError(f"{member.node_id} still runs at {address}; stop all other nodes first")
 
 
@@ -195,7 +195,7 @@ def _is_confirmed(node_id: str) -> bool:
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     sys.stderr.write(f"{text}\n")
 
 

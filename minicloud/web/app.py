@@ -125,7 +125,7 @@ def _use_origin_form(request: KvRequest) -> None:
     request.target = slash + path or b"/"
 
 
-def make_site(
+def make_server(
     node: NodeInterface,
     settings: WebSettings,
     reactor: Any,

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.http.limits import DEADLINES_S, Phase
+from minicloud.http.limits import TIMEOUTS_S, Phase
 from minicloud.http.messages import JSON_TYPE, NO_STORE, Response, json_response, overloaded
 from minicloud.http.sending.bodies import ArrivingBody
 from minicloud.http.sending.sender import ClientResponse, NoResponse, NotSent, Sender
@@ -107,13 +107,13 @@ class Forwarder:
         if b"authorization" in request.headers:
             self._check_member(leader)
         self._in_flight += 1
-        limit_s = timeout_s + FORWARD_MARGIN_S
+        total_s = timeout_s + FORWARD_MARGIN_S
         if not is_stream:
-            return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, limit_s, inf))
+            return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
         body = ArrivingBody(request.pause_body)
         request.on_body = partial(self._pass_on, body)
         # The client may take its time between two pieces.
-        silence_s = DEADLINES_S[Phase.BODY] + limit_s
+        silence_s = TIMEOUTS_S[Phase.BODY] + total_s
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
@@ -127,7 +127,7 @@ class Forwarder:
         body.add(piece)
 
     async def _relay(
-        self, request: KvRequest, leader: Member, body: bytes | ArrivingBody | None, limit_s: float, silence_s: float
+        self, request: KvRequest, leader: Member, body: bytes | ArrivingBody | None, timeout_s: float, silence_s: float
     ) -> Response:
         sent = request.headers
         headers = [
@@ -144,7 +144,7 @@ class Forwarder:
                 self._origin(leader) + _target(request),
                 headers,
                 body,
-                limit_s=limit_s,
+                timeout_s=timeout_s,
                 silence_s=silence_s,
                 max_bytes=MAX_FORWARD_RESPONSE_BYTES,
                 needs_length=True,

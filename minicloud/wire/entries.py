@@ -16,7 +16,7 @@ from minicloud.kv.commands import Command
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.commands import check_command
 from minicloud.wire.errors import WireError
-from minicloud.wire.fields import ENCODER, Line, Position, decode_line
+from minicloud.wire.fields import ENCODER, Line, Positive, decode_line
 from minicloud.wire.limits import MAX_LINE_BYTES
 from minicloud.wire.members import ConfigurationLine, configuration_line, read_configuration
 
@@ -26,16 +26,16 @@ _COMMAND = EntryKind.COMMAND  # looked up once, because every entry needs it
 class CommandEntry(Entry, frozen=True, forbid_unknown_fields=True):
     """An Entry with a command, for decoding: the same fields, with narrower types."""
 
-    term: Position
-    index: Position
+    term: Positive
+    index: Positive
     data: Command
 
 
 class EntryLine(Line, frozen=True):
     """Mirror of an Entry of any kind."""
 
-    term: Position
-    index: Position
+    term: Positive
+    index: Positive
     data: Command | None = None
     kind: Literal["command", "no_op", "configuration"] = "command"
     configuration: ConfigurationLine | None = None

@@ -18,7 +18,7 @@ _PORT = r"(?:[1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
 """A number that may be 0, such as a size or the index of an empty log."""
 
-Position: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
+Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
 """A number that is at least 1, such as the term or index of an entry."""
 
 Id: TypeAlias = Annotated[str, Meta(pattern=rf"\A{_ID}\Z")]

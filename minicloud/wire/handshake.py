@@ -22,7 +22,7 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
-from minicloud.wire.fields import ENCODER, Count, Id, OptionalId, Position, decode_line
+from minicloud.wire.fields import ENCODER, Count, Id, OptionalId, Positive, decode_line
 from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES, MAX_MEMBERS
 
 PROTOCOL_VERSION = 1
@@ -66,7 +66,7 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     configuration_index: Count = 0
     """Log index of the newest configuration in the dialler's log, committed or not. An acceptor that lags behind it may
     not know the dialler as a member yet."""
-    format: Position = FIRST_FORMAT
+    format: Positive = FIRST_FORMAT
     """The dialler's FORMAT."""
     to_instance_id: OptionalId = ""
     """The instance id that the dialler expects the acceptor to have, see PeerAddress. An acceptor that has lost its disk learns
@@ -82,7 +82,7 @@ class Challenge(HandshakeLine, frozen=True, tag="challenge"):
     nonce: Nonce
     proof: ProofDigits
     """HMAC-SHA-256 in hex; empty if no secret is set."""
-    format: Position = FIRST_FORMAT
+    format: Positive = FIRST_FORMAT
     """The acceptor's FORMAT."""
 
 
@@ -113,7 +113,7 @@ class MemberList(Struct, frozen=True, gc=False):
     It lets the receiver accept a leader that is not in the receiver's own log yet.
     """
 
-    configuration_index: Position
+    configuration_index: Positive
     instances: Annotated[dict[Id, OptionalId], Meta(max_length=MAX_MEMBERS)]
     """The instance id of each member, by node id; empty if it is not known yet."""
 

@@ -9,7 +9,7 @@ from msgspec import Meta
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.errors import WireError
-from minicloud.wire.fields import Count, HostPort, Id, Line, OptionalId, Position, is_host_port, is_id
+from minicloud.wire.fields import Count, HostPort, Id, Line, OptionalId, Positive, is_host_port, is_id
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 from minicloud.wire.limits import MAX_MEMBERS
 
@@ -31,7 +31,7 @@ class ConfigurationLine(Line, frozen=True):
     """Mirror of Configuration."""
 
     members: Annotated[tuple[MemberLine, ...], Meta(max_length=MAX_MEMBERS)]
-    format: Position = FIRST_FORMAT
+    format: Positive = FIRST_FORMAT
 
     def __post_init__(self) -> None:
         """Reject two members with the same node id: it would be unclear how many votes are a majority."""
@@ -42,8 +42,8 @@ class ConfigurationLine(Line, frozen=True):
 class SnapshotMetaLine(Line, frozen=True):
     """Mirror of SnapshotMeta."""
 
-    index: Position
-    term: Position
+    index: Positive
+    term: Positive
     configuration: ConfigurationLine
     configuration_index: Count
 

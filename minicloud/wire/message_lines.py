@@ -10,7 +10,7 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Raw
 
-from minicloud.wire.fields import Count, Position, TaggedLine
+from minicloud.wire.fields import Count, Positive, TaggedLine
 from minicloud.wire.limits import MAX_CHUNK_BYTES
 from minicloud.wire.members import SnapshotMetaLine
 
@@ -28,7 +28,7 @@ def _check_log_position(index: int, term: int, sender_term: int) -> None:
 class _CandidateLine(TaggedLine, frozen=True):
     """The fields that pre-vote and vote requests share."""
 
-    term: Position
+    term: Positive
     last_log_index: Count
     last_log_term: Count
 
@@ -64,7 +64,7 @@ class VoteReplyLine(TaggedLine, frozen=True, tag="vote_reply"):
 class AppendEntriesLine(TaggedLine, frozen=True, tag="append_entries"):
     """Mirror of AppendEntries."""
 
-    term: Position
+    term: Positive
     prev_log_index: Count
     prev_log_term: Count
     commit_index: Count
@@ -91,7 +91,7 @@ class AppendReplyLine(TaggedLine, frozen=True, tag="append_reply"):
 class HeartbeatLine(TaggedLine, frozen=True, tag="heartbeat"):
     """Mirror of Heartbeat."""
 
-    term: Position
+    term: Positive
     commit_index: Count
     round: Count = 0
 
@@ -106,10 +106,10 @@ class HeartbeatReplyLine(TaggedLine, frozen=True, tag="heartbeat_reply"):
 class InstallSnapshotLine(TaggedLine, frozen=True, tag="install_snapshot"):
     """Mirror of InstallSnapshot. ``data`` is base64."""
 
-    term: Position
+    term: Positive
     snapshot: SnapshotMetaLine
     offset: Count
-    total_bytes: Position
+    total_bytes: Positive
     data: Annotated[bytes, Meta(max_length=MAX_CHUNK_BYTES)]
 
     def __post_init__(self) -> None:
@@ -133,7 +133,7 @@ class InstallSnapshotReplyLine(TaggedLine, frozen=True, tag="install_snapshot_re
 class TimeoutNowLine(TaggedLine, frozen=True, tag="timeout_now"):
     """Mirror of TimeoutNow."""
 
-    term: Position
+    term: Positive
 
 
 class ReadIndexRequestLine(TaggedLine, frozen=True, tag="read_index_request"):

@@ -23,20 +23,20 @@ from minicloud.kv.outcomes import RememberedOutcome
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.commands import check_key, check_value
 from minicloud.wire.errors import WireError
-from minicloud.wire.fields import ENCODER, Count, Id, Position, TaggedLine, decode_line, is_id
+from minicloud.wire.fields import ENCODER, Count, Id, Positive, TaggedLine, decode_line, is_id
 from minicloud.wire.limits import MAX_LINE_BYTES, MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.members import SnapshotMetaLine, meta_line, read_meta
 
 SNAPSHOT_FORMAT: Literal[1] = 1
 """Version of the payloads between header and footer."""
 
-ItemLine: TypeAlias = tuple[str, bytes, Position, Position, Position]
+ItemLine: TypeAlias = tuple[str, bytes, Positive, Positive, Positive]
 """Key, value, revision, create_revision, version."""
 
 StagedLine: TypeAlias = tuple[str, bytes, Count]
 """Key, value and ``ttl_ms``."""
 
-TtlLine: TypeAlias = tuple[Position, Position]
+TtlLine: TypeAlias = tuple[Positive, Positive]
 """``ttl_ms`` and ``ttl_revision``."""
 
 _SHORT_KEY_CHARACTERS = MAX_KEY_BYTES // 4

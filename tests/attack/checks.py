@@ -18,7 +18,7 @@ LIVEZ_LIMIT_S = 1.0
 MEMORY_LIMIT_MB = 32
 """How much more memory a node may use after a flood than before the first one."""
 
-MEMORY_PATIENCE_S = 5.0
+MEMORY_TIMEOUT_S = 5.0
 """How long a node may take to free its memory."""
 
 PAUSE_S = 0.05
@@ -124,7 +124,7 @@ class FloodedCluster:
             failures.append(f"there was an election: {self._terms} became {terms(self.cluster)}")
         if self.slowest_check_s > LIVEZ_LIMIT_S:
             failures.append(f"/livez took {self.slowest_check_s:.2f} s")
-        deadline_s = time.monotonic() + MEMORY_PATIENCE_S
+        deadline_s = time.monotonic() + MEMORY_TIMEOUT_S
         while self.growth_mb() > MEMORY_LIMIT_MB and time.monotonic() < deadline_s:
             time.sleep(PAUSE_S)
         if self.growth_mb() > MEMORY_LIMIT_MB:

@@ -20,7 +20,7 @@ ATTEMPT_INTERVAL_S = 0.002
 """Between two attempts to write to a node, in seconds. It limits the precision of the result."""
 
 ATTEMPT_LIMIT_S = 5.0
-GIVE_UP_S = 30.0
+RESPONSE_TIMEOUT_S = 30.0
 
 
 @define
@@ -84,7 +84,7 @@ def _next_acknowledged_write(cluster: Measured, survivors: list[str], name: str)
     done = threading.Event()
 
     def keep_writing(node: str) -> None:
-        deadline = time.monotonic() + GIVE_UP_S
+        deadline = time.monotonic() + RESPONSE_TIMEOUT_S
         connection = http.client.HTTPConnection("127.0.0.1", cluster.members[node].http_port, timeout=ATTEMPT_LIMIT_S)
         with contextlib.closing(connection):
             while not done.is_set() and time.monotonic() < deadline:
@@ -104,5 +104,5 @@ def _next_acknowledged_write(cluster: Measured, survivors: list[str], name: str)
     finally:
         done.set()  # also after Ctrl+C
     if not acknowledged:
-        raise SystemExit(f"no write was acknowledged within {GIVE_UP_S:.0f} s after the loss of the leader")
+        raise SystemExit(f"no write was acknowledged within {RESPONSE_TIMEOUT_S:.0f} s after the loss of the leader")
     return min(acknowledged)

@@ -155,6 +155,6 @@ def test_a_result_appears_within_half_a_second(tmp_path: Path, node: str) -> Non
         },
         within_s=FIRST_RESULT_S,
     )
-    limit_s = FIRST_RESULT_S * max(1.0, statistics.median(times.pop("unavoidable")) / IMPORTS_S)
+    timeout_s = FIRST_RESULT_S * max(1.0, statistics.median(times.pop("unavoidable")) / IMPORTS_S)
     taken = {name: min(runs) for name, runs in times.items()}
-    assert {name: took for name, took in taken.items() if took > limit_s} == {}, f"within {limit_s:.2f} s: {taken}"
+    assert {name: took for name, took in taken.items() if took > timeout_s} == {}, f"within {timeout_s:.2f} s: {taken}"

@@ -1,6 +1,6 @@
 import pytest
 
-from minicloud.web.app import make_site
+from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.client.network import Network
 from tests.web.stand_in import StandInCluster
@@ -17,7 +17,7 @@ def make_cluster(network: Network):
         cluster = StandInCluster()
         for member in cluster.members:
             settings = WebSettings(advertise_addr=member.http_addr, **options)
-            network.sites[member.http_addr] = make_site(
+            network.sites[member.http_addr] = make_server(
                 cluster.nodes[member.node_id], settings, network.clock, sender=network.sender(network.clock)
             )
         return cluster

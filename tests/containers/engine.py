@@ -47,9 +47,9 @@ class Engine:
         """Return the arguments that limit a command to the nodes. Only a compose without profiles needs any."""
         return () if self.knows_profiles else tuple(nodes)
 
-    def attempt(self, *command: str, limit_s: float = 60) -> subprocess.CompletedProcess[str]:
+    def attempt(self, *command: str, timeout_s: float = 60) -> subprocess.CompletedProcess[str]:
         """Run a command, which may fail."""
-        limit_s = max(5.0, min(limit_s, self._ends_at - time.monotonic()))
+        timeout_s = max(5.0, min(timeout_s, self._ends_at - time.monotonic()))
         return subprocess.run(
             command,
             cwd=TOP,
@@ -58,17 +58,17 @@ class Engine:
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=limit_s,
+            timeout=timeout_s,
             check=False,
         )
 
-    def run(self, *arguments: str, limit_s: float = 60) -> str:
+    def run(self, *arguments: str, timeout_s: float = 60) -> str:
         """Run a command of the engine, and return its output. Raises CheckFailed if it fails."""
-        return self._output(self.attempt(self.name, *arguments, limit_s=limit_s))
+        return self._output(self.attempt(self.name, *arguments, timeout_s=timeout_s))
 
-    def compose(self, *arguments: str, limit_s: float = 120) -> str:
+    def compose(self, *arguments: str, timeout_s: float = 120) -> str:
         """Run a command of compose, and return its output. Raises CheckFailed if it fails."""
-        return self._output(self.attempt(*self._compose, *arguments, limit_s=limit_s))
+        return self._output(self.attempt(*self._compose, *arguments, timeout_s=timeout_s))
 
     def _output(self, done: subprocess.CompletedProcess[str]) -> str:
         if done.returncode:
@@ -105,7 +105,7 @@ class Engine:
         """Remove everything that belongs to the project."""
         self._ends_at = time.monotonic() + 120
         profile = PROFILE if self.knows_profiles else ()
-        self.attempt(*self._compose, *profile, "down", "-v", limit_s=60)
+        self.attempt(*self._compose, *profile, "down", "-v", timeout_s=60)
         for container in self.ids():
             self.attempt(self.name, "rm", "-f", "-v", container)
         for kind in ("volume", "network"):

@@ -104,7 +104,7 @@ def is_available(engine: Engine, image: str) -> bool:
     if engine.has_image(image):
         return True
     try:
-        done = engine.attempt(engine.name, "pull", image, limit_s=PULL_LIMIT_S)
+        done = engine.attempt(engine.name, "pull", image, timeout_s=PULL_LIMIT_S)
     except subprocess.TimeoutExpired:
         return False
     if is_unknown(done.stderr):

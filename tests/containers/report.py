@@ -27,12 +27,12 @@ def check(claim: str, holds: object, found: object = "") -> None:
     say(f"  ok  {claim}")
 
 
-def wait_for(claim: str, look: Callable[[], Any], limit_s: float = PATIENCE_S) -> Any:
+def wait_for(claim: str, look: Callable[[], Any], timeout_s: float = PATIENCE_S) -> Any:
     """Call ``look`` until it returns a true value, and return that."""
     began = time.monotonic()
     while not (found := look()):
-        if time.monotonic() - began > limit_s:
-            raise CheckFailed(f"{claim}, within {limit_s:g} s")
+        if time.monotonic() - began > timeout_s:
+            raise CheckFailed(f"{claim}, within {timeout_s:g} s")
         time.sleep(0.05)
     say(f"  ok  {claim} (after {time.monotonic() - began:.1f} s)")
     return found

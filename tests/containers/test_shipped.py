@@ -13,7 +13,7 @@ import yaml
 from attrs import frozen
 
 from minicloud.config import load_settings
-from minicloud.node.node import HANDOVER_LIMIT_S
+from minicloud.node.node import HANDOVER_TIMEOUT_S
 from minicloud.service import health
 from minicloud.service.node_service import REQUEST_GRACE_S
 from tests.containers import image
@@ -184,7 +184,7 @@ def test_a_node_is_restarted_unless_it_was_stopped(service: dict[str, Any]) -> N
 
 
 def test_a_stopping_node_has_time_to_finish_its_requests(service: dict[str, Any]) -> None:
-    assert seconds(service["stop_grace_period"]) > HANDOVER_LIMIT_S + REQUEST_GRACE_S
+    assert seconds(service["stop_grace_period"]) > HANDOVER_TIMEOUT_S + REQUEST_GRACE_S
     assert "stop_signal" not in service, "the image has it"
 
 

@@ -108,5 +108,5 @@ def check_guide(engine: Engine, mark: str = "docker") -> None:
     docker = "" if engine.name == "docker" else 'docker() { shift; podman-compose "$@"; }; '
     for commands in re.findall(rf"^```sh {mark}\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL):
         for command in commands.splitlines():
-            done = engine.attempt("bash", "-c", docker + command, limit_s=300)
+            done = engine.attempt("bash", "-c", docker + command, timeout_s=300)
             check(command, done.returncode == 0, done)

@@ -49,7 +49,7 @@ class FakeNodes:
         node.members = lambda: self._members(node)
         settings = WebSettings(advertise_addr="127.0.0.1:1", auth_token=token, auth_reads=auth_reads)
         with patch.object(app, "read_folder", read_once):
-            site = app.make_site(node, settings, reactor, static_folder=STATIC, wall_clock=self.now)
+            site = app.make_server(node, settings, reactor, static_folder=STATIC, wall_clock=self.now)
         return listen(site)
 
     def _announce_ports(self) -> None:

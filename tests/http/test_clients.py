@@ -7,13 +7,13 @@ from zope.interface import directlyProvides
 
 from minicloud.http.limits import (
     ACTIVE_S,
-    DEADLINES_S,
+    TIMEOUTS_S,
     MAX_HANDSHAKES,
     MEMBER_CONNECTIONS,
     NEWEST_CONNECTIONS,
     RESERVED_CONNECTIONS,
     SHARE_OF_ONE_ADDRESS,
-    STALL_DEADLINE_S,
+    STALL_TIMEOUT_S,
     TURN_BUDGET_S,
     Phase,
 )
@@ -211,7 +211,7 @@ def begin_handshake(server):
 def test_a_handshake_has_a_deadline_and_counts_as_a_connection(small):
     transport = begin_handshake(small.server)
     assert len(small.server.connections) == 1
-    small.pass_time(DEADLINES_S[Phase.HANDSHAKE] - 1)
+    small.pass_time(TIMEOUTS_S[Phase.HANDSHAKE] - 1)
     assert not transport.aborted
     small.pass_time(2)
     assert transport.aborted
@@ -230,7 +230,7 @@ def test_a_client_that_does_not_read_its_response_is_disconnected(stage):
     connection.protocol.output.pauseProducing()
     connection.request("GET", "/")
     assert len(connection.responses) == 1
-    stage.pass_time(STALL_DEADLINE_S - 1)
+    stage.pass_time(STALL_TIMEOUT_S - 1)
     assert not connection.transport.aborted
     stage.pass_time(2)
     assert connection.transport.aborted

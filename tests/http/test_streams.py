@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.http.limits import DEADLINES_S, MAX_UNREAD_BYTES, Phase
+from minicloud.http.limits import TIMEOUTS_S, MAX_UNREAD_BYTES, Phase
 from minicloud.http.messages import Response, StreamedResponse, bad_request
 from minicloud.http.pieces import PieceSender
 from tests.http.memory import encode_request
@@ -110,10 +110,10 @@ def test_a_streamed_body_has_a_deadline_between_its_pieces(importing):
     connection = importing.connect()
     connection.send(encode_request("PUT", "/import", {"Content-Length": "1000"}))
     for _ in range(5):
-        importing.pass_time(DEADLINES_S[Phase.BODY] - 2)
+        importing.pass_time(TIMEOUTS_S[Phase.BODY] - 2)
         connection.send(b"x")
     assert not connection.closing
-    importing.pass_time(DEADLINES_S[Phase.BODY] + 2)
+    importing.pass_time(TIMEOUTS_S[Phase.BODY] + 2)
     assert connection.closing
 
 

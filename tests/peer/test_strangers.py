@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.protocol import Protocol
 
 from minicloud.peer.interface import PeerAddress
-from minicloud.peer.link import HANDSHAKE_DEADLINE_S
+from minicloud.peer.link import HANDSHAKE_TIMEOUT_S
 from minicloud.peer.links import BAR_S, MAX_HANDSHAKES
 from minicloud.raft.messages import Heartbeat, TimeoutNow
 from minicloud.wire.handshake import PROTOCOL_VERSION, Hello, decode_handshake, encode_handshake, rejection
@@ -150,7 +150,7 @@ def test_an_overlong_line_from_a_stranger_closes_the_connection(world, lone):
 
 def test_a_silent_or_slow_stranger_is_disconnected_at_the_deadline(world, lone):
     silent, slow = Stranger(world).connect("n2"), Stranger(world).connect("n2")
-    for _ in range(round(HANDSHAKE_DEADLINE_S) * 2 - 1):
+    for _ in range(round(HANDSHAKE_TIMEOUT_S) * 2 - 1):
         slow.transport.write(b" ")
         world.advance(0.5)
     assert not silent.is_closed and not slow.is_closed
@@ -161,7 +161,7 @@ def test_a_silent_or_slow_stranger_is_disconnected_at_the_deadline(world, lone):
 
 def test_progress_in_the_handshake_does_not_extend_the_deadline(world, lone):
     stranger = Stranger(world).connect("n2")
-    world.advance(HANDSHAKE_DEADLINE_S - 1)
+    world.advance(HANDSHAKE_TIMEOUT_S - 1)
     stranger.say(encode_handshake(HELLO))
     world.advance(1)
     assert stranger.is_closed
@@ -178,7 +178,7 @@ def test_a_silent_peer_is_disconnected_and_dialled_again(world):
 
     world.net.listening["n2"] = Silent()
     node.knows(n2=PeerAddress("n2:1", ""))
-    world.advance(HANDSHAKE_DEADLINE_S + 1)
+    world.advance(HANDSHAKE_TIMEOUT_S + 1)
     assert len(silent) == 2
     assert silent[0].is_closed and not silent[1].is_closed
     assert any("no handshake within" in text for text in node.warnings())

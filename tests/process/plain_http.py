@@ -64,7 +64,7 @@ class Connection:
     def __init__(
         self,
         port: int,
-        limit_s: float = RESPONSE_LIMIT_S,
+        timeout_s: float = RESPONSE_LIMIT_S,
         https: ssl.SSLContext | None = None,
         host: str = "127.0.0.1",
     ) -> None:
@@ -72,7 +72,7 @@ class Connection:
         self.is_ending = False
         """Whether the last response announced that the node closes this connection."""
         try:
-            self._socket = socket.create_connection((host, port), timeout=limit_s)
+            self._socket = socket.create_connection((host, port), timeout=timeout_s)
             if https is not None:
                 self._socket = https.wrap_socket(self._socket, server_hostname=host)
         except OSError as error:

@@ -26,14 +26,14 @@ ATTEMPT_LIMIT_S = 3.0
 class FailoverConnection:
     """Connects to one of several nodes at a time."""
 
-    def __init__(self, ports: Sequence[int], limit_s: float = RESPONSE_LIMIT_S) -> None:
+    def __init__(self, ports: Sequence[int], timeout_s: float = RESPONSE_LIMIT_S) -> None:
         self._ports = list(ports)
-        self._limit_s = limit_s
+        self._timeout_s = timeout_s
         self._connection: Connection | None = None
 
     def ask(self, request: Request) -> Response:
         """Send a request to the current node. Raises NotSent or NoResponse."""
-        self._connection = self._connection or Connection(self._ports[0], self._limit_s)
+        self._connection = self._connection or Connection(self._ports[0], self._timeout_s)
         response = self._connection.ask(request)
         if self._connection.is_ending:
             self.close()

@@ -54,7 +54,7 @@ exec timeout --kill-after=10 "$0" systemd-nspawn --quiet --directory=machine --v
 _LOOPBACK_UP = ("ip", "link", "set", "lo", "up")
 
 
-def in_namespaces(limit_s: int = SESSION_LIMIT_S) -> tuple[str, ...]:
+def in_namespaces(timeout_s: int = SESSION_LIMIT_S) -> tuple[str, ...]:
     """Return a command that runs another one in its own namespaces; empty if this system has none."""
     if sys.platform != "linux" or not all(map(shutil.which, ("timeout", "unshare", "ip"))):
         return ()
@@ -62,7 +62,7 @@ def in_namespaces(limit_s: int = SESSION_LIMIT_S) -> tuple[str, ...]:
     if tried.returncode != 0:
         return ()
     ready = f'{" ".join(_LOOPBACK_UP)} && exec "$@"'
-    return ("timeout", "--signal=KILL", str(limit_s), *_NAMESPACES, "sh", "-c", ready, "sh")
+    return ("timeout", "--signal=KILL", str(timeout_s), *_NAMESPACES, "sh", "-c", ready, "sh")
 
 
 def run_as_root(script: str, folder: Path, **variables: str) -> str:

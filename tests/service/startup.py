@@ -60,7 +60,7 @@ class OtherNodes:
         self.join_requests = []
         self.tokens = set()
 
-    async def send(self, server, request, token, limit_s) -> ClientResponse:
+    async def send(self, server, request, token, timeout_s) -> ClientResponse:
         self.tokens.add((request.method, token))
         if request.method == "POST":
             self.join_attempts.append((self._clock.seconds(), server))

@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.http.sending.sender import NoResponse
-from minicloud.service.participation import MAX_DELAY_S, REBUILD_PATIENCE_S, rebuild
+from minicloud.service.participation import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
 from minicloud.storage.errors import Damaged
 from minicloud.storage.identity import IDENTITY_FILE
 from tests.service.startup import ADDED, A, B, Startup, after_bootstrap, bootstrapping, connection_refused, status
@@ -55,7 +55,7 @@ def test_52_a_damaged_data_folder_is_not_changed_if_no_member_adds_the_node(resp
     startup.others.status = {A: NoResponse("no response") if response == "silence" else response}
     before = startup.files.fingerprint()
     results = begin_rebuilding(startup, damage)
-    startup.advance(REBUILD_PATIENCE_S + MAX_DELAY_S)
+    startup.advance(REBUILD_TIMEOUT_S + MAX_DELAY_S)
     assert results[0].value is damage
     assert startup.files.fingerprint() == before
 

@@ -34,10 +34,10 @@ class SimExchange:
         self._process = process
         self._clock = clock
 
-    async def send(self, server: str, request: ClientRequest, token: str, limit_s: float) -> ClientResponse:
+    async def send(self, server: str, request: ClientRequest, token: str, timeout_s: float) -> ClientResponse:
         """Send a request once. Raises NotSent or NoResponse."""
         answered: Deferred[ClientResponse] = Deferred()
-        answered.addTimeout(limit_s, self._clock, lambda *_: Failure(NoResponse(f"no response within {limit_s} s")))
+        answered.addTimeout(timeout_s, self._clock, lambda *_: Failure(NoResponse(f"no response within {timeout_s} s")))
         target = server.removeprefix("http://").partition(":")[0]
         _SimRequest(self._process, request, answered).travel(target)
         return await answered

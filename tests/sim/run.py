@@ -198,10 +198,10 @@ class Run:
         world = self.world
         calls: list[Any] = []
         began = world.clock.rightNow
-        limit_s = LIVENESS_TIMEOUTS * world.settings.election_timeout_s
+        timeout_s = LIVENESS_TIMEOUTS * world.settings.election_timeout_s
         terms = [process.raft.current_term for process in world.up]
         if terms and max(terms) - min(terms) > MAX_TERM_JUMP:
-            limit_s += UNLUCKY_DRAWS * BAR_S
+            timeout_s += UNLUCKY_DRAWS * BAR_S
 
         def probe() -> None:
             leader = world.leader
@@ -211,7 +211,7 @@ class Run:
                     calls.append(world.clients.put("probe", leader.node_id))
 
         probe()
-        world.until(lambda: any(call.status == "done" for call in calls), limit_s, "a successful write")
+        world.until(lambda: any(call.status == "done" for call in calls), timeout_s, "a successful write")
         self.recovery_s = world.clock.rightNow - began
 
     def _converge(self) -> None:

@@ -142,11 +142,11 @@ def ask(process: Process, call: Callable[[], Deferred[Any]]) -> Answer:
     return answer
 
 
-def result(world: World, asked: Deferred[Any], limit_s: float = CONVERGENCE_S) -> Any:
+def result(world: World, asked: Deferred[Any], timeout_s: float = CONVERGENCE_S) -> Any:
     """Return the result of a request to a node, or raise its error."""
     outcome: list[Any] = []
     asked.addBoth(outcome.append)
-    world.until(lambda: outcome, limit_s, "the node responds")
+    world.until(lambda: outcome, timeout_s, "the node responds")
     if isinstance(outcome[0], Failure):
         outcome[0].raiseException()
     return outcome[0]
@@ -321,8 +321,8 @@ def check(world: World) -> None:
 def _recover(world: World) -> None:
     began, calls = world.clock.rightNow, list[Call]()
     while not any(call.status == "done" for call in calls):
-        limit_s = LIVENESS_TIMEOUTS * world.settings.election_timeout_s
-        assert world.clock.rightNow - began < limit_s, f"no write succeeds within {limit_s} s"
+        timeout_s = LIVENESS_TIMEOUTS * world.settings.election_timeout_s
+        assert world.clock.rightNow - began < timeout_s, f"no write succeeds within {timeout_s} s"
         if world.leader is not None:
             calls.append(world.clients.put("probe", world.leader.node_id))
         world.run(0.05)

@@ -20,7 +20,7 @@ from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.raft.messages import Message
 from minicloud.raft.role import Role
-from minicloud.service.members import STATUS_LIMIT_S
+from minicloud.service.members import STATUS_TIMEOUT_S
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.storage import Storage
 from tests.harness.memory_files import MachineStopped
@@ -38,7 +38,7 @@ ADMIN_RETRY_S = 0.25
 
 ADMIN_TIMEOUT_S = 2.0
 
-FOUNDING_S = 1.5 * STATUS_LIMIT_S
+FOUNDING_S = 1.5 * STATUS_TIMEOUT_S
 """Time in which a node asks all others for their cluster, waits for the responses, and founds a cluster."""
 
 MAX_STEPS = 1_000_000
@@ -363,13 +363,13 @@ class World:
                 raise Violation("every run ends", f"{self.steps} steps in {clock.rightNow:.3f} s")
         clock.rightNow = end
 
-    def until(self, condition: Callable[[], Any], limit_s: float, what: str = "") -> float:
+    def until(self, condition: Callable[[], Any], timeout_s: float, what: str = "") -> float:
         """Let time pass until the condition holds. Return the number of seconds. Raises Violation."""
         began = self.clock.rightNow
         check_s = 0.005
         while not condition():
-            if self.clock.rightNow - began > limit_s:
-                raise Violation("liveness", f"not within {limit_s} s: {what or condition}")
+            if self.clock.rightNow - began > timeout_s:
+                raise Violation("liveness", f"not within {timeout_s} s: {what or condition}")
             self.run(check_s)
         return self.clock.rightNow - began
 

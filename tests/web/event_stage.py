@@ -5,7 +5,7 @@ import json
 from attrs import define, field
 from twisted.internet.task import Clock
 
-from minicloud.web.app import make_site
+from minicloud.web.app import make_server
 from minicloud.web.events.rates import Rates
 from minicloud.web.settings import WebSettings
 from tests.http.memory import Connection, MemoryNetwork, dechunk
@@ -105,7 +105,7 @@ class Stage:
     def start(self, node_id):
         node = self.cluster.nodes[node_id]
         self.rates[node_id] = Rates(self.clock.seconds, self.now)
-        site = self.sites[node_id] = self.network.sites[node.member.http_addr] = make_site(
+        site = self.sites[node_id] = self.network.sites[node.member.http_addr] = make_server(
             node,
             WebSettings(advertise_addr=node.member.http_addr, **self.settings),
             self.clock,

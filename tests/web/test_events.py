@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 from attrs import evolve
 
-from minicloud.http.limits import DEADLINES_S, DRAIN_LIMIT_BYTES, STALL_DEADLINE_S, STOP_LINGER_S, Phase
+from minicloud.http.limits import TIMEOUTS_S, DRAIN_LIMIT_BYTES, STALL_TIMEOUT_S, STOP_LINGER_S, Phase
 from minicloud.web.limits import MAX_STREAMS
 from tests.http.memory import encode_request
 from tests.web.event_stage import Page, Stage, split_events
@@ -303,7 +303,7 @@ def test_a_client_that_reads_again_gets_the_newest_cluster_and_all_samples_and_c
 def test_a_client_that_does_not_read_for_a_long_time_is_disconnected(stage):
     page = stage.watch()
     page.stop_reading()
-    stage.pass_time(STALL_DEADLINE_S - 1)
+    stage.pass_time(STALL_TIMEOUT_S - 1)
     assert not page.connection.transport.aborted
     stage.pass_time(2.3)
     assert page.connection.transport.aborted
@@ -313,7 +313,7 @@ def test_a_client_that_reads_from_time_to_time_stays_connected(stage):
     page = stage.watch()
     for _ in range(3):
         page.stop_reading()
-        stage.pass_time(STALL_DEADLINE_S - 1)
+        stage.pass_time(STALL_TIMEOUT_S - 1)
         page.read_again()
     assert not page.connection.transport.aborted
 
@@ -359,9 +359,9 @@ def test_samples_and_deadlines_do_not_depend_on_the_list_of_members(stage):
     page = stage.watch()
     page.stop_reading()
     _break(stage, once=False)
-    stage.pass_time(STALL_DEADLINE_S + 1.3)
+    stage.pass_time(STALL_TIMEOUT_S + 1.3)
     assert page.connection.transport.aborted
-    assert stage.rates["node1"].samples.count >= STALL_DEADLINE_S
+    assert stage.rates["node1"].samples.count >= STALL_TIMEOUT_S
 
 
 def test_cluster_events_do_not_depend_on_the_list_of_changes(stage, monkeypatch):
@@ -408,7 +408,7 @@ def test_an_aborted_stream_does_not_count(stage):
     pages = [stage.watch() for _ in range(MAX_STREAMS)]
     for page in pages:
         page.stop_reading()
-    stage.pass_time(STALL_DEADLINE_S + 1.3)
+    stage.pass_time(STALL_TIMEOUT_S + 1.3)
     assert "200 OK" in stage.watch().head
 
 
@@ -436,7 +436,7 @@ def test_a_client_has_little_time_to_read_the_end_of_the_stream(stage):
     page = stage.watch()
     stage.sites["node1"].shut_down(10.0)
     assert not page.connection.transport.aborted
-    stage.pass_time(DEADLINES_S[Phase.ENDING] + 1.01)
+    stage.pass_time(TIMEOUTS_S[Phase.ENDING] + 1.01)
     assert page.connection.transport.aborted
 
 

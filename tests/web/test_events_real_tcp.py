@@ -11,7 +11,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred
 
 from minicloud.raft.configuration import Member
-from minicloud.web.app import make_site
+from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.harness.turns import until
 from tests.http.memory import encode_request
@@ -26,7 +26,7 @@ class Served:
 
     def __init__(self):
         self.cluster = StandInCluster()
-        self.site = make_site(self.cluster.nodes["node1"], WebSettings("127.0.0.1:1"), reactor)
+        self.site = make_server(self.cluster.nodes["node1"], WebSettings("127.0.0.1:1"), reactor)
         self._listening = reactor.listenTCP(0, self.site, interface="127.0.0.1")
         self.port = self._listening.getHost().port
         self.cluster.configuration = self.cluster.configuration.without("node2").without("node3")

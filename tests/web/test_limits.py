@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.http.limits import DEADLINES_S, DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, SWEEP_INTERVAL_S, Phase
+from minicloud.http.limits import TIMEOUTS_S, DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, SWEEP_INTERVAL_S, Phase
 from minicloud.kv.commands import PutDone
 from tests.http.memory import encode_request
 
@@ -162,7 +162,7 @@ def rejected(scripted):
 
 def test_a_rejected_body_has_a_deadline(scripted):
     connection = rejected(scripted)
-    pass_time(scripted, DEADLINES_S[Phase.DRAINING] - SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.DRAINING] - SWEEP_INTERVAL_S)
     connection.send(b"x" * 1000)
     assert not connection.closing
     pass_time(scripted, 2 * SWEEP_INTERVAL_S)
@@ -184,7 +184,7 @@ def test_a_rejected_body_has_a_maximum_size(scripted):
 def test_a_slow_header_times_out(scripted):
     connection = scripted.connect()
     connection.send(b"GET /kv/a HTTP/1.1\r\n")
-    for second in range(int(DEADLINES_S[Phase.HEAD]) - 1):
+    for second in range(int(TIMEOUTS_S[Phase.HEAD]) - 1):
         scripted.clock.advance(1)
         connection.send(b"X-%d: 1\r\n" % second)
     assert not connection.closing
@@ -197,7 +197,7 @@ def test_a_slow_header_times_out(scripted):
 def test_a_slow_body_times_out(scripted):
     connection = scripted.connect()
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "1000"}))
-    for _ in range(int(DEADLINES_S[Phase.BODY]) - 1):
+    for _ in range(int(TIMEOUTS_S[Phase.BODY]) - 1):
         scripted.clock.advance(1)
         connection.send(b"x")
     assert not connection.closing
@@ -211,7 +211,7 @@ def test_a_slow_body_times_out(scripted):
 def test_an_idle_connection_is_closed_without_a_response(scripted):
     silent, used = scripted.connect(), scripted.connect()
     used.request("GET", "/health")
-    pass_time(scripted, DEADLINES_S[Phase.IDLE] - SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - SWEEP_INTERVAL_S)
     assert not silent.closing
     pass_time(scripted, 2 * SWEEP_INTERVAL_S)
     assert silent.closing
@@ -223,7 +223,7 @@ def test_an_idle_connection_is_closed_without_a_response(scripted):
 def test_each_request_extends_the_idle_time(scripted):
     connection = scripted.connect()
     for _ in range(3):
-        pass_time(scripted, DEADLINES_S[Phase.IDLE] - 2 * SWEEP_INTERVAL_S)
+        pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - 2 * SWEEP_INTERVAL_S)
         connection.request("GET", "/health")
         assert connection.answer().code == 200
 
@@ -241,10 +241,10 @@ def test_a_pending_request_only_has_its_own_timeout(scripted):
 
 def test_a_connection_that_does_not_close_is_aborted(scripted):
     connection = scripted.connect()
-    pass_time(scripted, DEADLINES_S[Phase.IDLE] + SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.IDLE] + SWEEP_INTERVAL_S)
     assert connection.closing
     assert not connection.transport.aborted
-    pass_time(scripted, DEADLINES_S[Phase.CLOSING] + SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.CLOSING] + SWEEP_INTERVAL_S)
     assert connection.transport.aborted
 
 
@@ -257,7 +257,7 @@ def test_the_deadlines_still_work_after_a_fault(scripted, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr("minicloud.http.connection.Connection.expire", broken)
         with pytest.raises(RuntimeError):  # a reactor logs it and continues
-            pass_time(scripted, DEADLINES_S[Phase.IDLE] + SWEEP_INTERVAL_S)
+            pass_time(scripted, TIMEOUTS_S[Phase.IDLE] + SWEEP_INTERVAL_S)
     assert not connection.closing
     pass_time(scripted, SWEEP_INTERVAL_S)
     assert connection.closing

@@ -11,7 +11,7 @@ from twisted.internet.protocol import Factory, Protocol
 
 from minicloud.http.sending.sender import make_agent, make_pool
 from minicloud.raft.configuration import Configuration
-from minicloud.web.app import make_site
+from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.harness.turns import until
 from tests.http.memory import encode_request, parse_responses
@@ -28,7 +28,7 @@ class TcpWorld:
         self.cluster = StandInCluster()
         self.sites, self.ports, self.scheme = {}, {}, "https" if tls else "http"
         for node_id, node in self.cluster.nodes.items():
-            site = make_site(node, WebSettings("127.0.0.1:1", tls=tls is not None, **settings), reactor)
+            site = make_server(node, WebSettings("127.0.0.1:1", tls=tls is not None, **settings), reactor)
             listen, options = (reactor.listenSSL, [tls]) if tls else (reactor.listenTCP, [])
             self.sites[node_id] = site
             self.ports[node_id] = listen(0, site, *options, interface="127.0.0.1")

@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 
 from minicloud.kv.commands import DeletePrefix, Expire, PutMany
 from minicloud.storage.storage import SEGMENT_BYTES
-from minicloud.web.app import make_site
+from minicloud.web.app import make_server
 from minicloud.web.settings import Operations, WebSettings
 from tests.http.memory import HEAD_END, Connection, MemoryNetwork, parse_response
 from tests.sim.stage import ELECTION_S, elect, isolate, leader_of, others, settle, world_of
@@ -61,7 +61,7 @@ class World:
         self.counts = Counts(self.sites)
         options = {} if metrics_page is None else {"metrics_page": metrics_page}
         for node_id, node in nodes.items():
-            self.sites[node_id] = self.network.sites[http_addrs[node_id]] = make_site(
+            self.sites[node_id] = self.network.sites[http_addrs[node_id]] = make_server(
                 node,
                 WebSettings(advertise_addr=http_addrs[node_id], **settings),
                 clocks[node_id],

@@ -43,7 +43,7 @@ def collect_body(response: IResponse, max_bytes: int, on_piece: Callable[[], obj
     return collected
 
 
-def refuse_body(response: IResponse) -> None:
+def reject_body(response: IResponse) -> None:
     """Close the connection of a response instead of reading its body."""
     unread = collect_body(response, 0)
     unread.addErrback(lambda _: None)

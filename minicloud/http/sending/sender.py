@@ -19,7 +19,7 @@ from twisted.web import client as web_client
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgent, IResponse
 
-from minicloud.http.sending.bodies import ArrivingBody, BodyTooLong, WholeBody, collect_body, refuse_body
+from minicloud.http.sending.bodies import ArrivingBody, BodyTooLong, WholeBody, collect_body, reject_body
 from minicloud.http.sending.endpoints import HttpEndpoints, PromptReactor
 from minicloud.http.sending.failures import InvalidRequest, never_sent, reason_of, was_cancelled
 from minicloud.http.sending.streams import PieceReader
@@ -141,7 +141,7 @@ class Sender:
         headers: Iterable[tuple[str, str | bytes]] = (),
         body: bytes | ArrivingBody | None = None,
         *,
-        limit_s: float,
+        timeout_s: float,
         max_bytes: int,
         silence_s: float = inf,
         needs_length: bool = False,
@@ -149,7 +149,7 @@ class Sender:
     ) -> ClientResponse:
         """Send a request and return the response, whatever its status.
 
-        ``url`` is used as written: ASCII, percent-encoded where needed. ``limit_s``: timeout for the complete response, in seconds.
+        ``url`` is used as written: ASCII, percent-encoded where needed. ``timeout_s``: timeout for the complete response, in seconds.
         ``max_bytes``: largest body that is accepted. ``silence_s``: timeout for the response's head, and then for each piece of its body,
         in seconds. Each piece of an ArrivingBody restarts it. ``needs_length``: reject a response of unknown length. This includes
         compressed ones, which treq would unpack. ``stream_silence_s``: if the status is 200, return a ResponseStream as soon as the head
@@ -157,7 +157,7 @@ class Sender:
 
         Raises NotSent and NoResponse; CancelledError if the caller cancelled.
         """
-        timeouts = _Timeouts(self._reactor, limit_s, silence_s)
+        timeouts = _Timeouts(self._reactor, timeout_s, silence_s)
         if isinstance(body, ArrivingBody):
             body.on_piece = timeouts.sent
 
@@ -218,7 +218,7 @@ class Sender:
 async def _whole_body(response: IResponse, max_bytes: int, needs_length: bool, on_piece: Callable[[], object]) -> bytes:
     length = response.length
     if length > max_bytes if isinstance(length, int) else needs_length:
-        refuse_body(response)
+        reject_body(response)
         raise _too_long(max_bytes) if isinstance(length, int) else NoResponse("the length of the response is unknown")
     try:
         return b"" if length == 0 else await collect_body(response, max_bytes, on_piece)
@@ -233,11 +233,11 @@ def _too_long(max_bytes: int) -> ResponseTooLong:
 class _Timeouts:
     """The timeouts of one request: for the complete response, and for the silence before each piece of it."""
 
-    def __init__(self, reactor: Any, limit_s: float, silence_s: float) -> None:
+    def __init__(self, reactor: Any, timeout_s: float, silence_s: float) -> None:
         self._reactor = reactor
-        self._limit_s = limit_s
+        self._timeout_s = timeout_s
         self._silence_s = silence_s
-        self._until = reactor.seconds() + limit_s
+        self._until = reactor.seconds() + timeout_s
         self._timer: IDelayedCall | None = None
         self._has_response = False
         self._last_piece_at = reactor.seconds()
@@ -270,10 +270,10 @@ class _Timeouts:
     def reason(self, unsent: bool) -> str:
         """Describe the timeout that expired. ``unsent``: whether it expired while connecting."""
         if not self._has_response:
-            return f"no {'connection' if unsent else 'response'} within {min(self._limit_s, self._silence_s):.3g} s"
+            return f"no {'connection' if unsent else 'response'} within {min(self._timeout_s, self._silence_s):.3g} s"
         if self._last_piece_at + self._silence_s < self._until:
             return f"nothing more of the response arrived for {self._silence_s:.3g} s"
-        return f"no complete response within {self._limit_s:.3g} s"
+        return f"no complete response within {self._timeout_s:.3g} s"
 
     def _remaining_s(self) -> float:
         until: float = min(self._last_piece_at + self._silence_s, self._until)

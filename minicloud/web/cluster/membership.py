@@ -36,7 +36,7 @@ class ChangeOptions(ClusterOptions):
 Id = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{1,64}$(?!\n)")]
 IdOrEmpty = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{0,64}$(?!\n)")]
 
-Address = Annotated[
+HostPortText = Annotated[
     str, msgspec.Meta(extra_json_schema=matching(r"[A-Za-z0-9.-]+:[0-9]{1,5}", examples=["10.0.0.7:9011"]))
 ]
 
@@ -45,8 +45,8 @@ class JoinBody(msgspec.Struct, forbid_unknown_fields=True):
     """Body of POST /raft/join."""
 
     node_id: Id
-    raft_addr: Address
-    http_addr: Address = ""
+    raft_addr: HostPortText
+    http_addr: HostPortText = ""
     voter: bool = True
     instance_id: IdOrEmpty = ""
     cluster_id: IdOrEmpty = ""

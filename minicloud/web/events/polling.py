@@ -140,7 +140,7 @@ class MemberPoller:
         url = f"{self._scheme}://{member.http_addr}{_PATH}"
         try:
             received = await self._sender.fetch(
-                "GET", url, limit_s=POLL_TIMEOUT_S, max_bytes=MAX_STATUS_BYTES, needs_length=True
+                "GET", url, timeout_s=POLL_TIMEOUT_S, max_bytes=MAX_STATUS_BYTES, needs_length=True
             )
             status = _decode_status(received, member)
         except RequestFailed as error:

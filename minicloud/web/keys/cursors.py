@@ -45,7 +45,7 @@ def place_of_cursor(cursor: str, prefix: str) -> Place:
 
     Raises Problem (400) if the cursor is invalid, or for another prefix.
     """
-    own_prefix, place = _take_apart(cursor)
+    own_prefix, place = _decode(cursor)
     # Base64 decoders ignore some errors. So encode the result again, and compare; this also verifies the checksum.
     if key_problem(place.name.encode("utf-8")) is not None or make_cursor(own_prefix, place) != cursor:
         raise _invalid_cursor()
@@ -54,7 +54,7 @@ def place_of_cursor(cursor: str, prefix: str) -> Place:
     return place
 
 
-def _take_apart(cursor: str) -> tuple[str, Place]:
+def _decode(cursor: str) -> tuple[str, Place]:
     """Return the prefix and the place, not validated yet."""
     try:
         content = urlsafe_b64decode(cursor.encode("ascii") + b"==")[:-_CHECKSUM_BYTES]

@@ -54,10 +54,10 @@ def delete_keys(site: Services, request: KvRequest) -> Result:
     reject_conditions(request.headers)
     options: DeletePrefixOptions = request.options
     command = DeletePrefix(options.prefix, options.fence)
-    return propose(site, request, command, partial(_go_on, request, site.now() + options.timeout_s))
+    return propose(site, request, command, partial(_continue, request, site.now() + options.timeout_s))
 
 
-def _go_on(
+def _continue(
     request: KvRequest, until_s: float, site: Services, command: DeletePrefix, outcome: Outcome
 ) -> Deferred[Response]:
     return Deferred.fromCoroutine(_delete_rest(request, until_s, site, command, outcome))

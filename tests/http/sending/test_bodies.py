@@ -13,7 +13,7 @@ from twisted.web.client import ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IResponse
 
-from minicloud.http.sending.bodies import ArrivingBody, BodyCancelled, BodyTooLong, collect_body, refuse_body
+from minicloud.http.sending.bodies import ArrivingBody, BodyCancelled, BodyTooLong, collect_body, reject_body
 
 MAX_BYTES = 8
 
@@ -110,7 +110,7 @@ def test_cancelling_closes_the_connection() -> None:
 
 def test_a_refused_body_closes_the_connection() -> None:
     exchange = Exchange(b"Content-Length: 5")
-    refuse_body(exchange.response)
+    reject_body(exchange.response)
     assert exchange.wire.was_closed
     assert not exchange.is_reusable
 
@@ -118,7 +118,7 @@ def test_a_refused_body_closes_the_connection() -> None:
 def test_a_complete_body_can_be_refused_too() -> None:
     exchange = Exchange(b"Content-Length: 5")
     exchange.receive(b"12345")
-    refuse_body(exchange.response)
+    reject_body(exchange.response)
 
 
 # A request's body that is sent while it arrives

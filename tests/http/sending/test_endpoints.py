@@ -138,7 +138,9 @@ def test_nothing_is_sent_if_the_process_was_paused_while_it_connected(stage: Sta
     """After a pause, the connection is often there before the timers run. A retried write could then arrive so late that the nodes have
     forgotten its outcome, and apply it again."""
     sender = Sender(stage.reactor, make_agent(stage.reactor, make_pool(stage.reactor)))
-    response = Deferred.fromCoroutine(sender.fetch("DELETE", "http://127.0.0.1:9001/kv/k", limit_s=10.0, max_bytes=100))
+    response = Deferred.fromCoroutine(
+        sender.fetch("DELETE", "http://127.0.0.1:9001/kv/k", timeout_s=10.0, max_bytes=100)
+    )
     stage.reactor.rightNow += 60.0
     connection = StringTransport()
     stage.reactor.tcpClients[0][2].buildProtocol(None).makeConnection(connection)

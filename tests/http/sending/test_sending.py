@@ -15,7 +15,7 @@ def network() -> Network:
 
 
 def send(sender: Sender, url: str, method: str = "GET", body: bytes | None = None) -> Deferred[ClientResponse]:
-    return Deferred.fromCoroutine(sender.fetch(method, url, [("X-Mine", "yes")], body, limit_s=5.0, max_bytes=1000))
+    return Deferred.fromCoroutine(sender.fetch(method, url, [("X-Mine", "yes")], body, timeout_s=5.0, max_bytes=1000))
 
 
 @pytest.fixture

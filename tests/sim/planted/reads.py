@@ -73,7 +73,7 @@ def former_leader_answers_reads(patcher: Patcher) -> None:
     def refuse(raft, sender, message):
         reads._respond(raft, PendingRead(sender, message.request_id, 0, raft.commit_index))
 
-    patcher.react(reads.refuse, refuse)
+    patcher.react(reads.reject, refuse)
 
 
 @bug("A leader needs no other node to confirm its reads, and continues to lead without a majority.")

@@ -138,7 +138,7 @@ def test_57_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retr
     response = waiting.answer()
     assert sites.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
-    world.run(1.1 * node.READ_UP_S)
+    world.run(1.1 * node.AFTER_PAUSE_S)
     sites.put("k", b"3", headers={"Idempotency-Key": "two"}, node="n2")
 
 

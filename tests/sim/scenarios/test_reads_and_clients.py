@@ -338,7 +338,7 @@ def test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads():
     world.until(lambda: leads(world.process("n2")), ELECTION_S, "n2 leads")
     two = write(world, via="n2")
     late = world.clients.get("k", "n3")
-    world.run(reader.node._driver.reads._patience_s)
+    world.run(reader.node._driver.reads._retry_s)
     reader.act_again()
     world.run(0.02)
     traffic.deliver(answer)
