@@ -19,6 +19,7 @@ from zope.interface import implementer
 
 from minicloud.node.errors import NodeError
 from minicloud.storage.errors import StorageError
+from minicloud.text import printable
 
 EXPECTED_ERRORS = (OSError, ConnectError, ConnectionClosed, NodeError, StorageError)
 """Errors that also happen without a bug. They are logged without a traceback."""
@@ -76,7 +77,7 @@ class LineObserver:
         failure = event.get("log_failure")
         if isinstance(failure, Failure) and not _is_expected(failure):
             parts.append(f"(at {' < '.join(_places(failure))})")
-        return one_line(" ".join(parts))
+        return printable(" ".join(parts))
 
     def _as_json(self, event: LogEvent, level: str) -> str:
         record: dict[str, Any] = {
@@ -92,15 +93,6 @@ class LineObserver:
             if not _is_expected(failure):
                 record["traceback"] = _places(failure)
         return json.dumps(_plain_fields(event) | record)
-
-
-def one_line(text: str) -> str:
-    """Escape all characters that could end the line or move a terminal's cursor."""
-    if text.isprintable():
-        return text
-    return "".join(
-        character if character.isprintable() else character.encode("unicode_escape").decode() for character in text
-    )
 
 
 def _lowest_level(event: LogEvent) -> Any:

@@ -11,8 +11,9 @@ from attrs import asdict, frozen
 
 from minicloud.cli import exits, output
 from minicloud.cli.group import cli
-from minicloud.cli.keys import MAX_VALUE_BYTES
 from minicloud.cli.options import SharedOptions, WholeNumber, collect, duration, shared_options
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.text import printable
 
 if TYPE_CHECKING:
     from minicloud.cli.load import Benchmark, Measured, Plan
@@ -35,7 +36,7 @@ _COLUMNS = ("load", "requests", "errors", "per second", "p50 ms", "p90 ms", "p99
 )
 @click.option(
     "--value-size",
-    type=WholeNumber(0, MAX_VALUE_BYTES),
+    type=WholeNumber(0, MAX_VALUE_BYTES_LIMIT),
     default=100,
     metavar="BYTES",
     help="Size of each value.  [default: 100]",
@@ -142,7 +143,7 @@ def _write(options: SharedOptions, plan: Plan, benchmark: Benchmark) -> None:
     if benchmark.first_error is not None:
         if not total.requests:
             raise benchmark.first_error
-        first_error = output.printable(str(benchmark.first_error))
+        first_error = printable(str(benchmark.first_error))
         output.write_message(f"{total.errors} requests failed. The first error: {first_error}")
     if options.output == "json":
         output.write_json(_document(plan, benchmark, total, by_method))

@@ -12,6 +12,7 @@ from minicloud.cli import exits, output
 from minicloud.cli.group import call_client, cli, write_result
 from minicloud.cli.options import check_address, collect, duration, shared_options
 from minicloud.cli.suggestions import suggest_members
+from minicloud.text import printable
 
 if TYPE_CHECKING:
     from minicloud.client import ClusterMember, TwistedClient
@@ -127,7 +128,7 @@ def join(ctx: click.Context, node_id: str, raft_addr: str, http_addr: str | None
     return _change(
         ctx,
         lambda client: client.join(node_id, raft_addr, http_addr=http_addr or "", voter=not learner),
-        f"{output.printable(node_id)}: joined" + ("" if learner else ", becomes a voter once it has caught up"),
+        f"{printable(node_id)}: joined" + ("" if learner else ", becomes a voter once it has caught up"),
         {"node_id": node_id, "joined": True},
     )
 
@@ -143,7 +144,7 @@ def remove(ctx: click.Context, node_id: str, force: bool) -> int:
     \b
     cloudctl remove node4
     """
-    text = f"{output.printable(node_id)}: removed"
+    text = f"{printable(node_id)}: removed"
     return _change(ctx, lambda client: client.remove(node_id, force=force), text, {"node_id": node_id, "removed": True})
 
 
@@ -166,6 +167,6 @@ def transfer(ctx: click.Context, node_id: str | None) -> int:
         return None
 
     leader, options = call_client(ctx, change_leader)
-    text = f"{output.printable(leader)}: leads now" if leader else "another member leads now"
+    text = f"{printable(leader)}: leads now" if leader else "another member leads now"
     write_result(options, {"node_id": leader, "transferred": True}, text)
     return exits.OK

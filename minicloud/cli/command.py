@@ -22,7 +22,8 @@ from minicloud.cli import (
     watching,
 )
 from minicloud.cli.group import cli, explain_missing
-from minicloud.cli.output import printable, write_message
+from minicloud.cli.output import write_message
+from minicloud.text import printable
 
 COMMANDS = (backups, bench, cluster, completion, keys, locking, recovery, shell, transfers, watching)
 """Importing these modules adds their commands to ``cli``."""

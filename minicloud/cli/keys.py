@@ -13,19 +13,15 @@ from minicloud.cli.files import open_input
 from minicloud.cli.group import call_client, cli, write_result
 from minicloud.cli.options import WholeNumber, collect, duration, shared_options
 from minicloud.cli.suggestions import suggest_keys
+from minicloud.limits import MAX_PAGE_ITEMS, MAX_VALUE_BYTES_LIMIT
+from minicloud.text import printable
 
 if TYPE_CHECKING:
     from minicloud.cli.listing import Listing
     from minicloud.client import TwistedClient
 
-PAGE_KEYS = 1000
-"""Largest page that a node returns."""
-
 FENCE_VARIABLE = "CLOUDCTL_FENCE"
 """Environment variable with the default for ``--fence``. ``lock`` sets it for its program, whose writes then fail if the lock is lost."""
-
-MAX_VALUE_BYTES = 8 * 1024 * 1024
-"""Largest value that a node can be configured to accept."""
 
 
 def check_text(ctx: click.Context, param: click.Parameter, text: str) -> str:
@@ -97,7 +93,7 @@ def put(
     )
     document = {"key": done.key, "revision": done.revision, "created": done.created}
     change = "created" if done.created else "changed"
-    write_result(options, document, f"{output.printable(key)}: {change}, revision {done.revision}")
+    write_result(options, document, f"{printable(key)}: {change}, revision {done.revision}")
     return exits.OK
 
 
@@ -116,9 +112,9 @@ def _read_value(text: str) -> bytes:
 
 def _read(file: str, what: str) -> bytes:
     with open_input(file) as stream:
-        data = stream.read(MAX_VALUE_BYTES + 1)
-    if len(data) > MAX_VALUE_BYTES:
-        raise click.UsageError(f"{file!r} is too long: a {what} has at most {MAX_VALUE_BYTES} bytes")
+        data = stream.read(MAX_VALUE_BYTES_LIMIT + 1)
+    if len(data) > MAX_VALUE_BYTES_LIMIT:
+        raise click.UsageError(f"{file!r} is too long: a {what} has at most {MAX_VALUE_BYTES_LIMIT} bytes")
     return data
 
 
@@ -169,7 +165,7 @@ def delete(ctx: click.Context, key: str | None, prefix: str | None, if_revision:
     done, options = call_client(ctx, lambda client: client.delete(key, if_revision=if_revision, fence=fence))
     document = {"key": done.key, "revision": done.revision, "deleted": done.deleted}
     result = f"deleted, revision {done.revision}" if done.deleted else "does not exist"
-    write_result(options, document, f"{output.printable(key)}: {result}")
+    write_result(options, document, f"{printable(key)}: {result}")
     return exits.OK
 
 
@@ -177,7 +173,7 @@ def _delete_prefix(ctx: click.Context, prefix: str, fence: str | None) -> int:
     done, options = call_client(ctx, lambda client: client.delete_prefix(prefix, fence=fence))
     document = {"prefix": prefix, "revision": done.revision, "deleted": done.deleted}
     keys = "1 key" if done.deleted == 1 else f"{done.deleted} keys"
-    write_result(options, document, f"{output.printable(prefix)}: {keys} deleted, revision {done.revision}")
+    write_result(options, document, f"{printable(prefix)}: {keys} deleted, revision {done.revision}")
     return exits.OK
 
 
@@ -263,7 +259,7 @@ def list_keys(ctx: click.Context, prefix: str, start: str, limit: int | None, va
     async def write_pages(client: TwistedClient) -> None:
         nonlocal has_heard_leader
         pages = client.pages(
-            prefix, start=start, limit=min(limit or PAGE_KEYS, PAGE_KEYS), keys_only=not values, stale=stale
+            prefix, start=start, limit=min(limit or MAX_PAGE_ITEMS, MAX_PAGE_ITEMS), keys_only=not values, stale=stale
         )
         async for page in pages:
             written.add(page, limit)
@@ -287,6 +283,6 @@ def _write_count(written: Listing, prefix: str) -> None:
     if not output.is_terminal():
         return
     keys, begin = ("key", "begins") if written.count == 1 else ("keys", "begin")
-    below = f" {begin} with {output.printable(prefix)}" if prefix else ""
+    below = f" {begin} with {printable(prefix)}" if prefix else ""
     more = "; there are more" if written.more else ""
     output.write_message(f"{written.count} {keys}{below}{more}.")

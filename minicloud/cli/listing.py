@@ -66,7 +66,7 @@ class _Plain:
         output.write_keys("".join(f"{self._line(output.key_cell(item.key), item)}\n" for item in items))
 
     def _line(self, key: str, item: Item) -> str:
-        return f"{key}\t{output.one_line(item.value or b'')}" if self._values else key
+        return f"{key}\t{output.value_cell(item.value or b'')}" if self._values else key
 
     def end(self, revision: int) -> None:
         pass
@@ -110,5 +110,5 @@ class _Json:
 
 
 def _preview(item: Item) -> str:
-    text = output.one_line(item.value)
+    text = output.value_cell(item.value)
     return text if len(text) <= MAX_PREVIEW else text[: MAX_PREVIEW - 3] + "..."

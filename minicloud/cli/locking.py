@@ -11,6 +11,7 @@ from minicloud.cli.group import CommandWithProgram, cli
 from minicloud.cli.keys import FENCE_VARIABLE, check_key
 from minicloud.cli.options import collect, duration, shared_options
 from minicloud.cli.suggestions import suggest_keys
+from minicloud.text import printable
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -60,7 +61,7 @@ def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, progra
         except LockTaken:
             if wait_s == 0:
                 raise
-            output.write_message(f"Waiting for {output.printable(name)}: another client holds it.")
+            output.write_message(f"Waiting for {printable(name)}: another client holds it.")
             held = client.lock(name, ttl, timeout_s=wait_s)
             await held.acquire()
         return await _run(running, held, program)

@@ -13,7 +13,7 @@ from attrs import frozen
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds
-from minicloud.http.limits import MAX_TOKEN_BYTES
+from minicloud.limits import MAX_TOKEN_BYTES, is_token
 
 _MAX_TOKEN_FILE_BYTES = 2 * (MAX_TOKEN_BYTES + 2)
 """How much of a token file is read: enough to detect a token that is too long, even in UTF-16 with a byte order mark."""
@@ -150,7 +150,7 @@ def collect(ctx: click.Context) -> SharedOptions:
 
 def _token_from_environment() -> str:
     token = os.environ.get("AUTH_TOKEN", "").strip()
-    if token and not _is_token(token):
+    if token and not is_token(token):
         raise _invalid_token("the environment variable AUTH_TOKEN")
     return token
 
@@ -161,7 +161,7 @@ def _read_token(path: str) -> str:
             token = _text(file.read(_MAX_TOKEN_FILE_BYTES)).strip()
     except OSError as error:
         raise click.UsageError(f"--token-file: cannot read {path!r}: {error.strerror or error}") from None
-    if not _is_token(token):
+    if not is_token(token):
         raise _invalid_token(f"--token-file: {path!r}")
     return token
 
@@ -173,8 +173,4 @@ def _text(content: bytes) -> str:
 
 
 def _invalid_token(source: str) -> click.UsageError:
-    return click.UsageError(f"{source} must contain a token: one line of printable ASCII")
-
-
-def _is_token(text: str) -> bool:
-    return 0 < len(text) <= MAX_TOKEN_BYTES and text.isascii() and text.isprintable()
+    return click.UsageError(f"{source} must contain a token: one line of printable ASCII without spaces")

@@ -10,6 +10,8 @@ from typing import Any
 
 import click
 
+from minicloud.text import printable
+
 UNKNOWN = "-"
 """Shown for an unknown value."""
 
@@ -17,20 +19,12 @@ NORMAL, GOOD, BAD = "", "good", "bad"
 """Styles of a row on a terminal."""
 
 
-def printable(text: str) -> str:
-    """Escape all unprintable characters, so that the text cannot control a terminal."""
-    return "".join(
-        character if character.isprintable() else character.encode("unicode_escape").decode("ascii")
-        for character in text
-    )
-
-
 def key_cell(key: str) -> str:
     """Return a key. On a terminal, escape characters that could control it. A program gets the key unchanged."""
     return printable(key) if is_terminal() else key
 
 
-def one_line(value: bytes | None) -> str:
+def value_cell(value: bytes | None) -> str:
     """Return the value of a key as text, with control characters escaped."""
     return printable((value or b"").decode("utf-8", "backslashreplace"))
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from minicloud.cli import exits, output
 from minicloud.cli.options import SharedOptions
+from minicloud.text import printable
 
 if TYPE_CHECKING:
     from minicloud.cli.screen import LiveTable
@@ -128,7 +129,7 @@ class _LogView:
 def _message(error: ClientError) -> str:
     from minicloud.cli.failures import explain
 
-    return output.printable(explain(error).message)
+    return printable(explain(error).message)
 
 
 def _document(reports: Sequence[NodeReport]) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from minicloud.cli.group import CommandWithProgram, cli
 from minicloud.cli.keys import check_text
 from minicloud.cli.options import WholeNumber, collect, shared_options
 from minicloud.cli.suggestions import suggest_keys
+from minicloud.text import printable
 
 if TYPE_CHECKING:
     from minicloud.cli.session import Session
@@ -75,7 +76,7 @@ def _given_to_program(event: WatchEvent) -> tuple[dict[str, str], bytes]:
 
 def _report(event: WatchEvent, program: str, status: int) -> None:
     if status != exits.OK:
-        change = f"{event.kind} {output.printable(event.key)}"
+        change = f"{event.kind} {printable(event.key)}"
         output.write_message(f"cloudctl: {program} exited with status {status} after this change: {change}")
 
 
@@ -84,6 +85,6 @@ def _write(event: WatchEvent, chosen: str | None) -> None:
     if chosen == "json":
         line = json.dumps({"event": event.kind, **event.document})
     else:
-        value = () if event.value is None else (output.one_line(event.value),)
+        value = () if event.value is None else (output.value_cell(event.value),)
         line = "\t".join((event.kind, output.key_cell(event.key), *value))
     output.write_keys(f"{line}\n")

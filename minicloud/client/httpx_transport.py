@@ -20,12 +20,7 @@ from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest
 from minicloud.client.transport import NodeResponse
 from minicloud.clock import monotonic
-
-CONNECT_TIMEOUT_S = 2.0
-"""Timeout for connecting, in seconds. Without it, connecting to a machine that is switched off would hang."""
-
-IDLE_CONNECTION_S = 4.0
-"""How long an idle connection is kept, in seconds. Nodes keep it for at least a second longer."""
+from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
 CONNECTIONS = 128
 """How many connections a client may have, including one for each watch. Further requests wait for a free one."""

@@ -26,9 +26,7 @@ from minicloud.client.routing import Router
 from minicloud.client.servers import parse_servers
 from minicloud.client.transport import NodeResponse, Transport
 from minicloud.durations import DEFAULT_TIMEOUT_S, format_ttl
-
-PAGE_KEYS = 1000
-"""Largest page that a node returns."""
+from minicloud.limits import MAX_PAGE_ITEMS
 
 _JSON = (("Content-Type", "application/json"),)
 
@@ -223,7 +221,7 @@ class Keys:
         prefix: str = "",
         *,
         start: str = "",
-        limit: int = PAGE_KEYS,
+        limit: int = MAX_PAGE_ITEMS,
         keys_only: bool = False,
         stale: bool = False,
         min_revision: int | None = None,

@@ -64,8 +64,8 @@ class Transport(Protocol):
     ) -> NodeResponse | FailedAttempt:
         """Send a request once, without following redirects, and return the response, or the reason why there is none.
 
-        ``server``: a base URL. ``token``: may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``: timeout
-        for its head, and then for each piece of its body. If the request ``streams``, a successful response is a BodyStream.
+        ``server``: a base URL. ``token``: may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``:
+        timeout for its head, and then for each piece of its body. If the request ``streams``, a successful response is a BodyStream.
         """
 
 

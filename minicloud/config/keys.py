@@ -14,8 +14,9 @@ from attrs import NOTHING, Attribute, field, fields, frozen
 
 from minicloud.addresses import parse_address
 from minicloud.config.sources import ENVIRONMENT_PREFIX, ConfigError, Form, Sourced, Variable, describe
+from minicloud.limits import MAX_TOKEN_BYTES, is_token
+from minicloud.wire.fields import is_id
 
-_NODE_ID = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _VISIBLE_ASCII = re.compile(r"[!-~]*")
 
 MIN_SIMILARITY = 0.5
@@ -137,7 +138,7 @@ def _is_path(value: Any) -> bool:
 
 def _is_node_id(value: Any) -> bool:
     """Return whether that is a valid node id. ``.`` and ``..`` are not: the id is also the default name of the data folder."""
-    return isinstance(value, str) and _NODE_ID.fullmatch(value) is not None and value not in {".", ".."}
+    return isinstance(value, str) and is_id(value) and value not in {".", ".."}
 
 
 def _is_integer(value: Any, low: int, high: int) -> bool:
@@ -182,17 +183,11 @@ HTTP_URLS = Kind(
     lambda value: tuple(_http_url(item) for item in _items(value)),
     Form.LIST,
 )
-
-
-def token(max_bytes: int) -> Kind:
-    """Return the ``Kind`` for a bearer token. A token must be a single word, because it is sent in a header line."""
-    return Kind(
-        f"a string of at most {max_bytes} printable ASCII characters, without spaces",
-        lambda value: (
-            isinstance(value, str) and len(value) <= max_bytes and _VISIBLE_ASCII.fullmatch(value) is not None
-        ),
-        form=Form.TEXT,
-    )
+TOKEN = Kind(
+    f"a string of at most {MAX_TOKEN_BYTES} printable ASCII characters, without spaces",
+    lambda value: isinstance(value, str) and (not value or is_token(value)),
+    form=Form.TEXT,
+)
 
 
 def one_of(*options: str) -> Kind:

@@ -18,19 +18,18 @@ from minicloud.config.keys import (
     PATH,
     PEM_FILE,
     TEXT,
+    TOKEN,
     Section,
     integer,
     integer_or_auto,
     integer_pair,
     one_of,
     setting,
-    token,
     variables_of,
 )
 from minicloud.config.sources import read_environment, read_file
-from minicloud.http.limits import MAX_TOKEN_BYTES
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
-from minicloud.wire.limits import MAX_VALUE_BYTES_LIMIT
 
 MIN_HEARTBEAT_MS = 10
 """With a shorter interval, heartbeats would be the main load of an idle cluster."""
@@ -86,7 +85,7 @@ class Settings:
     bootstrap_from: Path | None = setting(PATH, None)
     """Backup file that a new cluster takes its initial data from."""
     join_url: tuple[str, ...] = setting(HTTP_URLS, ())
-    auth_token: str = setting(token(MAX_TOKEN_BYTES), "", alias="AUTH_TOKEN", is_secret=True)
+    auth_token: str = setting(TOKEN, "", alias="AUTH_TOKEN", is_secret=True)
     auth_reads: bool = setting(BOOLEAN, False)
     allow_open_writes: bool = setting(BOOLEAN, False)
     cluster_secret: str = setting(TEXT, "", is_secret=True)

@@ -11,6 +11,8 @@ from typing import Any
 import yaml
 from attrs import frozen
 
+from minicloud.text import one_line
+
 ENVIRONMENT_PREFIX = "MINICLOUD_"
 
 _SERVER_OF_CLOUDCTL = "MINICLOUD_SERVER"
@@ -138,13 +140,9 @@ def _parse(origin: Path | str, content: bytes) -> Any:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         where = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        raise ConfigError(f"{origin}: {where}expected valid YAML: {_one_line(error.problem or error)}") from None
+        raise ConfigError(f"{origin}: {where}expected valid YAML: {one_line(error.problem or error)}") from None
     except (yaml.YAMLError, UnicodeDecodeError, ValueError, RecursionError) as error:
-        raise ConfigError(f"{origin}: expected valid YAML: {_one_line(error)}") from None
-
-
-def _one_line(problem: object) -> str:
-    return " ".join(str(problem).split())
+        raise ConfigError(f"{origin}: expected valid YAML: {one_line(error)}") from None
 
 
 class _Loader(yaml.SafeLoader):

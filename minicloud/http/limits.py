@@ -11,9 +11,6 @@ from typing import Final
 MAX_HEAD_BYTES = 16 * 1024
 """Size of the request line and the header together."""
 
-MAX_TOKEN_BYTES = 4096
-"""Longest bearer token. It is sent in a header line, and many servers reject lines that are only a little longer."""
-
 MAX_HEADER_LINES = 500
 """Each line is an object in memory."""
 

@@ -16,6 +16,7 @@ from msgspec import Struct
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.kv.commands import Command, Expire, Outcome, Record
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
@@ -33,9 +34,6 @@ SAMPLE_S = 1.0
 MAX_KEYS_PER_TICK = 1000
 """In one tick, at most this many changed keys and this many due keys are looked at. That takes a few milliseconds; the others wait for the
 next tick."""
-
-PROPOSAL_TIMEOUT_S = 10.0
-"""Timeout of an Expire. There is only one at a time."""
 
 RETRY_S = 1.0
 """Pause after an Expire that was rejected, for example because this node is overloaded."""
@@ -102,7 +100,7 @@ class Expiry:
         if expired or outcomes_through:
             self._not_before_s = math.inf
             command = Expire(tuple(expired), outcomes_through)
-            self._propose(command, PROPOSAL_TIMEOUT_S).addCallbacks(self._done, self._failed)
+            self._propose(command, DEFAULT_TIMEOUT_S).addCallbacks(self._done, self._failed)
 
     def _done(self, _outcome: Outcome) -> None:
         self._not_before_s = 0.0

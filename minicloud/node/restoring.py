@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.kv.commands import Abandon, Command, Outcome
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError
@@ -16,9 +17,6 @@ from minicloud.raft.role import Role
 
 SILENCE_S = 60.0
 """A restore without new keys for this long is abandoned: its keys take up memory on every node."""
-
-PROPOSAL_TIMEOUT_S = 10.0
-"""Timeout of an Abandon."""
 
 _log = Logger()
 
@@ -48,7 +46,7 @@ class UnfinishedRestore:
         elif self._raft.role is Role.LEADER and self._now() - self._since_s > SILENCE_S:
             _log.warn("dropping the {count} keys of an unfinished restore", count=staged.records.count)
             self._seen = None
-            self._propose(Abandon(staged.restore_id), PROPOSAL_TIMEOUT_S).addErrback(_is_expected)
+            self._propose(Abandon(staged.restore_id), DEFAULT_TIMEOUT_S).addErrback(_is_expected)
 
 
 def _is_expected(failure: Failure) -> None:

@@ -22,11 +22,8 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from minicloud.addresses import Address, parse_address
 from minicloud.http.sending.endpoints import host_endpoint
+from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.peer.tls import PeerConnections, PeerTls
-
-CONNECT_TIMEOUT_S = 2.0
-"""How long to wait for a connection: several round trips around the world. After a network failure, a peer is connected again
-within this time plus one pause between attempts."""
 
 
 class Endpoints(Protocol):

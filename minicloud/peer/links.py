@@ -67,8 +67,6 @@ class PeerLinks:
             log: by default, the logger of this module.
             new_nonce: creates the nonce of each handshake. Only a simulation replaces it, to be reproducible.
         """
-        self.dropped = 0
-        """Messages that were not sent because no link was up or its buffer was full."""
         self._reactor = reactor
         self._local = local
         self._events = events
@@ -138,7 +136,6 @@ class PeerLinks:
         """Send a message now, or drop it (see Network)."""
         link = self._route(to)
         if link is None or not link.has_room:
-            self.dropped += 1
             return False
         if isinstance(message, _IN_ORDER):
             link.send_in_order(encode_message(message))

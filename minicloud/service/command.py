@@ -17,11 +17,12 @@ from twisted.python.logfile import LogFile
 from minicloud.clock import make_monotonic
 from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.http.sending.names import look_up_in_daemon_threads
-from minicloud.logs import LineObserver, TextSink, one_line
+from minicloud.logs import LineObserver, TextSink
 from minicloud.service.background import start_in_background
 from minicloud.service.node_service import NodeService
 from minicloud.service.signals import reopen_on_signals
 from minicloud.shipped import find_config
+from minicloud.text import printable
 
 _TWISTD_PIDFILE = "twistd.pid"
 """twistd's default pid file, in the working folder. We turn it off: it would block a second node in the same folder, and a node in a
@@ -121,7 +122,7 @@ def _runs(pid: int) -> bool:
 def say(reason: str) -> None:
     """Print one line on the original standard error, because ``sys.stderr`` goes to the log once logging has started."""
     if sys.__stderr__ is not None:
-        sys.__stderr__.write(f"minicloud: {one_line(reason)}\n")
+        sys.__stderr__.write(f"minicloud: {printable(reason)}\n")
         sys.__stderr__.flush()
 
 

@@ -7,6 +7,8 @@ from types import ModuleType
 
 from attrs import frozen
 
+from minicloud.web.settings import MAX_FORWARDS
+
 resource: ModuleType | None
 try:
     import resource
@@ -26,9 +28,6 @@ limit, until older ones are closed."""
 
 HTTP_SHARE = 0.75
 """Share of the remaining files that is for clients. The rest is for requests that are forwarded to the leader."""
-
-MAX_FORWARDS = 512
-"""More forwarded requests would only delay each other."""
 
 
 @frozen

@@ -119,19 +119,9 @@ class Log:
     # While it runs
 
     @property
-    def first_index(self) -> int:
-        """Index of the oldest entry, or of the next one if the log is empty."""
-        return self._segments[0].first_index
-
-    @property
     def next_index(self) -> int:
         """Index of the next entry."""
         return self._terms.next_index
-
-    @property
-    def size(self) -> int:
-        """Size of the log in bytes, without obsolete segments."""
-        return sum(segment.size for segment in self._segments)
 
     def holds(self, index: int, term: int) -> bool:
         """Return whether the log has, or had before compaction, an entry with that index and term."""

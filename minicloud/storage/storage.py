@@ -209,16 +209,6 @@ class Storage:
 
     # The log
 
-    @property
-    def log_bytes(self) -> int:
-        """Size of the log on disk, in bytes."""
-        return self._log.size
-
-    @property
-    def log_first_index(self) -> int:
-        """Index of the oldest entry on disk, or of the next one if the log is empty."""
-        return self._log.first_index
-
     def append(self, entries: Sequence[Entry], encoded: bytes = b"") -> None:
         """Write entries. They are on disk after :meth:`sync`.
 

@@ -19,9 +19,6 @@ MAX_CONDITION_TAGS = 64
 DEFAULT_PAGE_ITEMS = 100
 """Items on a page, unless the client sets ``?limit=``."""
 
-MAX_PAGE_ITEMS = 1000
-"""Largest ``?limit=``: such a page takes a few milliseconds."""
-
 MAX_SEARCHED_KEYS = 10_000
 """How many keys a listing with ``contains`` searches per page. That takes 5 ms. The client continues with the cursor."""
 

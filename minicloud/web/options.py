@@ -17,7 +17,8 @@ from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, PATTERN, parse
 from minicloud.kv.commands import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.web.limits import KEPT_QUERIES, MAX_QUERY_BYTES
 from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter
-from minicloud.web.targets import MAX_REVISION, percent_decode
+from minicloud.web.targets import percent_decode
+from minicloud.wire.limits import MAX_INT
 
 
 @frozen
@@ -145,7 +146,7 @@ FLAG = OptionKind("no value, true or false", lambda text: _FLAG_VALUES.get(text.
 TEXT = OptionKind("a text", str, {"type": "string"})
 KEY = OptionKind("a key", _key, {**_KEY, "minLength": 1})
 PART_OF_KEY = OptionKind("a part of a key", _part_of_key, _KEY)
-REVISION = integer(0, MAX_REVISION)
+REVISION = integer(0, MAX_INT)
 TIMEOUT = OptionKind(f"a duration such as 500ms, 5s or 2m, at most {MAX_TIMEOUT_S:.0f}s", _timeout_s, _DURATION)
 TTL = OptionKind("a duration such as 500ms, 30s or 5m", parse_ttl_ms, _DURATION)
 

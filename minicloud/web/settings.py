@@ -12,6 +12,9 @@ from minicloud.http.limits import DEFAULT_CONNECTIONS
 DEFAULT_MAX_VALUE_BYTES = 1024 * 1024
 """Default of ``max_value_bytes``."""
 
+MAX_FORWARDS = 512
+"""Limit on requests that are forwarded at the same time. More would only delay each other."""
+
 
 @frozen
 class WebSettings:
@@ -37,7 +40,7 @@ class WebSettings:
     """Certificate (PEM) of the authority that signed the members' certificates. If empty, the system's authorities are trusted."""
     max_connections: int = DEFAULT_CONNECTIONS
     """How many connections may be open at the same time."""
-    max_forwards: int = 512
+    max_forwards: int = MAX_FORWARDS
     """How many requests may be forwarded to the leader at the same time. More get a 503."""
 
     @property

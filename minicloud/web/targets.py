@@ -8,9 +8,6 @@ from urllib.parse import unquote_to_bytes
 from minicloud.http.messages import Problem, bad_request
 from minicloud.kv.commands import MAX_KEY_BYTES, key_problem
 
-MAX_REVISION = 2**63 - 1
-"""Log indices fit a signed 64-bit integer everywhere."""
-
 _PLAIN_KEY = re.compile(rb"[ -$&-~]{1,%d}" % MAX_KEY_BYTES)
 """Printable ASCII without a percent sign, like most keys. Such a key is valid as it is."""
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")

@@ -32,6 +32,7 @@ from minicloud.kv.commands import (
     key_problem,
     prefix_problem,
 )
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
 from minicloud.wire.handshake import COMMANDS_FORMAT, FIRST_FORMAT
@@ -41,7 +42,6 @@ from minicloud.wire.limits import (
     MAX_MANY_BYTES,
     MAX_REQUEST_ID_CHARACTERS,
     MAX_REVISIONS,
-    MAX_VALUE_BYTES_LIMIT,
 )
 
 

@@ -11,7 +11,7 @@ from msgspec import Meta
 from minicloud.wire.errors import WireError
 from minicloud.wire.limits import MAX_ADDRESS_CHARACTERS, MAX_INT
 
-_ID = r"[A-Za-z0-9._-]{1,64}"
+ID_PATTERN = r"[A-Za-z0-9._-]{1,64}"
 _HOST = r"(?:[A-Za-z0-9_][A-Za-z0-9._-]{0,253}|\[[0-9A-Fa-f:.]{2,45}(?:%[A-Za-z0-9._-]{1,32})?\])"
 _PORT = r"(?:[1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
 
@@ -21,10 +21,10 @@ Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
 Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
 """A number that is at least 1, such as the term or index of an entry."""
 
-Id: TypeAlias = Annotated[str, Meta(pattern=rf"\A{_ID}\Z")]
+Id: TypeAlias = Annotated[str, Meta(pattern=rf"\A{ID_PATTERN}\Z")]
 """A node, instance or cluster id."""
 
-OptionalId: TypeAlias = Annotated[str, Meta(pattern=rf"\A(?:{_ID})?\Z")]
+OptionalId: TypeAlias = Annotated[str, Meta(pattern=rf"\A(?:{ID_PATTERN})?\Z")]
 """The same, or empty if the id is not known yet."""
 
 HostPort: TypeAlias = Annotated[str, Meta(pattern=rf"\A{_HOST}:{_PORT}\Z", max_length=MAX_ADDRESS_CHARACTERS)]
@@ -49,7 +49,7 @@ ENCODER = msgspec.json.Encoder()
 
 def is_id(text: str) -> bool:
     """Return whether that is a valid id: 1 to 64 letters, digits, ``.``, ``_`` and ``-``."""
-    return re.fullmatch(_ID, text) is not None
+    return re.fullmatch(ID_PATTERN, text) is not None
 
 
 def is_host_port(text: str) -> bool:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from minicloud.kv.commands import MAX_KEY_BYTES, REVISION_BYTES
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 
 MAX_INT = 2**63 - 1
 """Largest number in a line: terms, indexes, revisions and sizes fit in a signed 64-bit integer in any language."""
-
-MAX_VALUE_BYTES_LIMIT = 8 * 1024 * 1024
-"""Upper limit of the setting ``max_value_bytes``: on a fast link, a value of this size delays heartbeats by much less than a second."""
 
 MAX_REVISIONS = 4096
 """Limit on the revisions in one precondition. An HTTP header line of 16 KiB cannot hold more."""

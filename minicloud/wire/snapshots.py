@@ -20,11 +20,12 @@ from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_KEY_BYTES, Record
 from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.commands import check_key, check_value
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, Count, Id, Positive, TaggedLine, decode_line, is_id
-from minicloud.wire.limits import MAX_LINE_BYTES, MAX_VALUE_BYTES_LIMIT
+from minicloud.wire.limits import MAX_LINE_BYTES
 from minicloud.wire.members import SnapshotMetaLine, meta_line, read_meta
 
 SNAPSHOT_FORMAT: Literal[1] = 1

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from minicloud.cli import keys, output
-from minicloud.wire.limits import MAX_VALUE_BYTES_LIMIT
 from tests.cli.conftest import SERVER, Cloudctl
 from tests.client.network import Network, document, found, problem
 
@@ -42,10 +41,6 @@ def test_put_reads_the_value_from_stdin(network: Network, cloudctl: Cloudctl, mo
     assert network.seen[0].body == b"piped\n"
 
 
-def test_put_accepts_the_largest_value_of_a_node() -> None:
-    assert keys.MAX_VALUE_BYTES == MAX_VALUE_BYTES_LIMIT
-
-
 def test_put_rejects_a_value_that_is_missing_or_too_long(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -53,7 +48,7 @@ def test_put_rejects_a_value_that_is_missing_or_too_long(
     missing = cloudctl("put", "foo", "@nowhere")
     assert missing.status == 2
     assert "cannot read 'nowhere'" in missing.err
-    monkeypatch.setattr(keys, "MAX_VALUE_BYTES", 4)
+    monkeypatch.setattr(keys, "MAX_VALUE_BYTES_LIMIT", 4)
     monkeypatch.setattr("sys.stdin", Stdin(b"12345"))
     assert "a value has at most 4 bytes" in cloudctl("put", "foo", "-").err
     assert network.seen == []

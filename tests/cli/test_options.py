@@ -7,7 +7,7 @@ import pytest
 
 from minicloud.cli import command
 from minicloud.client.routing import RESPONSE_MARGIN_S
-from minicloud.http.limits import MAX_TOKEN_BYTES
+from minicloud.limits import MAX_TOKEN_BYTES
 from tests.cli.conftest import Cloudctl
 from tests.client.network import Network, found
 

@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.client import ForeignRedirect, OutcomeUnknown, Unavailable
 from minicloud.client.routing import SILENCE_S, UNREACHABLE_S
-from minicloud.http.sending.sender import CONNECT_TIMEOUT_S
+from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.client.network import (
     NO_LEADER,
     PUT_DONE,

@@ -5,7 +5,7 @@ import pytest
 from minicloud.client import ErrorResponse, InvalidResponse, Item, Page, Unavailable
 from minicloud.client.requests import MAX_RESPONSE_BYTES
 from minicloud.kv.commands import Record
-from minicloud.wire.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from tests.client.network import Network, document, problem, raw
 
 A, B = "a:9001", "b:9002"

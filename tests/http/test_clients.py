@@ -7,13 +7,13 @@ from zope.interface import directlyProvides
 
 from minicloud.http.limits import (
     ACTIVE_S,
-    TIMEOUTS_S,
     MAX_HANDSHAKES,
     MEMBER_CONNECTIONS,
     NEWEST_CONNECTIONS,
     RESERVED_CONNECTIONS,
     SHARE_OF_ONE_ADDRESS,
     STALL_TIMEOUT_S,
+    TIMEOUTS_S,
     TURN_BUDGET_S,
     Phase,
 )

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.http.limits import TIMEOUTS_S, MAX_UNREAD_BYTES, Phase
+from minicloud.http.limits import MAX_UNREAD_BYTES, TIMEOUTS_S, Phase
 from minicloud.http.messages import Response, StreamedResponse, bad_request
 from minicloud.http.pieces import PieceSender
 from tests.http.memory import encode_request

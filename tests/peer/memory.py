@@ -19,8 +19,9 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from minicloud.limits import CONNECT_TIMEOUT_S
+
 LATENCY_S = 0.001
-CONNECT_TIMEOUT_S = 2.0
 PAUSE_AT_BYTES = 64 * 1024
 """Like Twisted's transports."""
 

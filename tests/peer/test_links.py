@@ -24,7 +24,6 @@ def test_two_nodes_link_both_ways_and_exchange_messages(world):
     world.advance(0.1)
     assert n2.driver.received == [("n1", HEARTBEAT)]
     assert n1.driver.received == [("n2", REPLY)]
-    assert n1.links.dropped == n2.links.dropped == 0
     assert len(world.net.open) == 4, "one connection in each direction"
 
 
@@ -33,12 +32,13 @@ def test_links_set_tcp_no_delay_and_keep_alive(world):
     assert all(each.is_no_delay and each.is_kept_alive for each in world.net.open)
 
 
-def test_a_message_to_a_peer_without_a_link_is_dropped_and_counted(world):
+def test_a_message_to_a_peer_without_a_link_is_dropped(world):
     n1, n2 = world.node("n1"), world.node("n2")
     assert not n1.send("n2", HEARTBEAT)
     n1.knows(n2)
     assert not n1.send("n2", HEARTBEAT), "the link is not established yet"
-    assert n1.links.dropped == 2
+    world.advance(0.1)
+    assert n2.driver.received == []
 
 
 def test_the_links_report_no_event_during_a_call_to_them(world):

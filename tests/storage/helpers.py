@@ -106,6 +106,16 @@ def payloads_of(storage: Storage) -> list[bytes]:
         source.close()
 
 
+def log_size(storage: Storage) -> int:
+    """Return the bytes of the log, without obsolete segments."""
+    return sum(segment.size for segment in storage._log._segments)
+
+
+def oldest_index(storage: Storage) -> int:
+    """Return the index of the oldest entry on disk, or of the next one if the log is empty."""
+    return storage._log._segments[0].first_index
+
+
 def log_files(files: Files) -> list[str]:
     return [f"log/{name}" for name in files.list("log")]
 

@@ -11,7 +11,7 @@ from minicloud.raft.entries import Entry, HardState, SnapshotMeta
 from minicloud.storage.errors import DiskFull
 from minicloud.storage.storage import Storage
 from tests.harness.memory_files import MemoryFiles
-from tests.storage.helpers import open_storage, receive, snapshot_bytes, take_snapshot
+from tests.storage.helpers import oldest_index, open_storage, receive, snapshot_bytes, take_snapshot
 
 
 @frozen
@@ -118,8 +118,8 @@ class Pair:
         matching = [state for state in self.allowed if state.matches(storage)]
         assert matching, f"found {storage.identity} {storage.recovered}, allowed: {self.allowed}"
         indexes = [item.index for item in storage.recovered.entries]
-        assert indexes == list(range(storage.log_first_index, storage.log_first_index + len(indexes)))
-        assert storage.log_first_index <= matching[0].snapshot_index + 1
+        assert indexes == list(range(oldest_index(storage), oldest_index(storage) + len(indexes)))
+        assert oldest_index(storage) <= matching[0].snapshot_index + 1
         self.model = Model(matching[0])
         self.allowed = self.model.possible()
         self.storage = storage

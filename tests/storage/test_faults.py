@@ -22,6 +22,7 @@ from tests.storage.helpers import (
     every_outcome,
     log_files,
     meta,
+    oldest_index,
     open_in_cluster,
     open_storage,
     receive,
@@ -299,10 +300,10 @@ def test_40_a_received_snapshot_without_room_is_dropped_and_can_be_sent_again():
     with pytest.raises(DiskFull):
         storage.install_snapshot(incoming)
     assert storage.snapshot is None
-    assert storage.log_first_index == 1
+    assert oldest_index(storage) == 1
     files.capacity = None
     assert storage.install_snapshot(incoming)
-    assert storage.log_first_index == 21
+    assert oldest_index(storage) == 21
 
 
 def test_40_a_folder_that_could_not_be_created_without_room_is_still_new():
@@ -381,7 +382,7 @@ def test_storage_opens_although_old_files_cannot_be_removed():
         files.put(path, b"")
     hold(files, *removable, f"{10:020d}")
     storage = open_storage(files)
-    assert (storage.snapshot, storage.log_first_index) == (meta(50), 51)
+    assert (storage.snapshot, oldest_index(storage)) == (meta(50), 51)
     assert len(files.list("snapshots")) == 3
     files = files.kill()
     storage = open_storage(files)

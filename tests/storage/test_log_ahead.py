@@ -11,7 +11,15 @@ from minicloud.storage.errors import DiskFull
 from minicloud.storage.frames import frame, magic
 from minicloud.storage.segment import encode_records
 from tests.harness.memory_files import MemoryFiles
-from tests.storage.helpers import append_synced, entries, entry, log_files, open_in_cluster, open_storage
+from tests.storage.helpers import (
+    append_synced,
+    entries,
+    entry,
+    log_files,
+    log_size,
+    open_in_cluster,
+    open_storage,
+)
 
 SEGMENT_BYTES = 100_000
 AHEAD_BYTES = 5_000
@@ -30,7 +38,7 @@ def test_most_writes_do_not_change_the_size_of_the_file():
     for item in entries(1, 200):
         append_synced(storage, [item])
         sizes.add(files.size(path))
-    assert len(sizes) == -(-storage.log_bytes // AHEAD_BYTES)
+    assert len(sizes) == -(-log_size(storage) // AHEAD_BYTES)
 
 
 @pytest.mark.parametrize("has_power_loss", [False, True])
@@ -63,7 +71,7 @@ def test_closing_the_storage_removes_the_zeros():
     append_synced(storage, entries(1, 5))
     storage.close()
     (path,) = log_files(files)
-    assert files.size(path) < storage.log_bytes + 20
+    assert files.size(path) < log_size(storage) + 20
 
 
 def test_entries_are_written_although_there_is_no_room_to_preallocate():

@@ -18,6 +18,7 @@ from tests.storage.helpers import (
     entry,
     log_files,
     meta,
+    oldest_index,
     open_in_cluster,
     open_storage,
     payloads_of,
@@ -46,7 +47,7 @@ def test_an_installed_snapshot_supersedes_a_log_that_ends_before_it(files, stora
     assert received == PAYLOADS
     assert storage.install_snapshot(incoming) is True
     assert storage.snapshot == meta(50)
-    assert storage.log_first_index == 51
+    assert oldest_index(storage) == 51
     append_synced(storage, entries(51, 53))
     storage = reopened(storage, files)
     assert storage.recovered.snapshot == meta(50)
@@ -57,16 +58,16 @@ def test_an_installed_snapshot_supersedes_a_log_that_ends_before_it(files, stora
 
 def test_an_installed_snapshot_supersedes_a_log_that_contradicts_it(files, storage):
     storage.install_snapshot(receive(storage, meta(15, 2), snapshot_bytes(meta(15, 2))))
-    assert storage.log_first_index == 16
+    assert oldest_index(storage) == 16
     assert reopened(storage, files).recovered.entries == ()
 
 
 def test_an_installed_snapshot_keeps_a_log_that_continues_after_it(files, storage):
     storage.install_snapshot(receive(storage, meta(15), snapshot_bytes(meta(15))))
-    assert storage.log_first_index == 1
+    assert oldest_index(storage) == 1
     append_synced(storage, [entry(21)])
     storage.compact(15)
-    first = storage.log_first_index
+    first = oldest_index(storage)
     assert 1 < first <= 16
     for _ in range(20):
         storage.sync()
@@ -86,7 +87,7 @@ def test_22_a_received_snapshot_is_dropped_if_a_newer_one_exists(files, storage)
         incoming = receive(storage, old, snapshot_bytes(old))
         assert storage.install_snapshot(incoming) is False
     assert storage.snapshot == meta(15)
-    assert storage.log_first_index == 1
+    assert oldest_index(storage) == 1
     assert len(snapshots_on_disk(files)) == 1
 
 

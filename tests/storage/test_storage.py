@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from minicloud.kv.commands import Delete, Put
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.entries import Entry, EntryKind, HardState
 from minicloud.storage import garbage
 from minicloud.storage.errors import Damaged, FolderInUse, ForeignFolder, UnsupportedFormat
 from minicloud.storage.hard_state import encode_hard_state
 from minicloud.storage.identity import Identity, decode_identity, encode_identity
 from minicloud.wire.entries import CommandEntry
-from minicloud.wire.limits import MAX_LINE_BYTES, MAX_VALUE_BYTES_LIMIT
+from minicloud.wire.limits import MAX_LINE_BYTES
 from tests.harness.memory_files import MemoryFiles
 from tests.storage.helpers import (
     CLUSTER_ID,
@@ -23,7 +24,9 @@ from tests.storage.helpers import (
     entry,
     every_outcome,
     log_files,
+    log_size,
     meta,
+    oldest_index,
     open_in_cluster,
     open_storage,
     receive,
@@ -42,7 +45,7 @@ def test_storage_in_a_new_folder_is_new_and_empty(files):
     assert storage.recovered.snapshot is None
     assert storage.recovered.entries == ()
     assert storage.recovered.notes == ()
-    assert storage.log_first_index == 1
+    assert oldest_index(storage) == 1
     assert storage.snapshot is None
     assert storage.snapshot_bytes == 0
     assert storage.open_snapshot() is None
@@ -155,23 +158,23 @@ def test_leaving_the_cluster_resets_everything_except_the_instance_id(files):
 def test_compaction_removes_only_segments_that_a_snapshot_covers(files):
     storage = open_in_cluster(files)
     append_synced(storage, entries(1, 40))
-    before = storage.log_bytes
+    before = log_size(storage)
     storage.compact(40)
-    assert storage.log_bytes == before, "no snapshot, no compaction"
+    assert log_size(storage) == before, "no snapshot, no compaction"
     take_snapshot(storage, meta(30))
     storage.compact(20)
-    assert 10 < storage.log_first_index <= 21
+    assert 10 < oldest_index(storage) <= 21
     storage.compact(10)
-    assert 10 < storage.log_first_index <= 21
-    assert storage.log_bytes < before
+    assert 10 < oldest_index(storage) <= 21
+    assert log_size(storage) < before
     storage.compact(99)
-    first = storage.log_first_index
+    first = oldest_index(storage)
     assert 20 < first <= 31
     for index in range(41, 60):
         append_synced(storage, [entry(index)])
     assert len(log_files(files)) < 10
     storage = reopened(storage, files)
-    assert storage.log_first_index == first
+    assert oldest_index(storage) == first
     assert storage.recovered.entries == tuple(entries(first, 59))
 
 
@@ -192,14 +195,14 @@ def test_the_newest_segment_is_never_removed(files):
     append_synced(storage, entries(1, 20))
     take_snapshot(storage, meta(20))
     storage.compact(20)
-    assert storage.log_first_index == 1
+    assert oldest_index(storage) == 1
     assert reopened(storage, files).recovered.entries == tuple(entries(1, 20))
 
 
-def test_log_bytes_is_the_size_of_all_segments(files):
+def test_the_size_of_the_log_is_the_size_of_all_segments(files):
     storage = open_storage(files, segment_bytes=300)
     append_synced(storage, entries(1, 30))
-    assert storage.log_bytes == sum(files.size(path) for path in log_files(files))
+    assert log_size(storage) == sum(files.size(path) for path in log_files(files))
 
 
 def test_the_recovered_entries_can_be_released(files):
@@ -348,16 +351,16 @@ def test_the_log_begins_at_the_same_entry_before_and_after_a_restart(files, rest
     assert len(log_files(files)) == 2
     append_synced(storage, entries(3, 8, term=2))
     for _ in range(restarts):
-        assert storage.log_first_index == 1
+        assert oldest_index(storage) == 1
         storage.close()
         storage = open_storage(files)
     take_snapshot(storage, meta(6, term=2))
     storage.compact(4)
-    assert storage.log_first_index == 3
+    assert oldest_index(storage) == 3
     for _ in range(5):
         storage.sync()
     storage = reopened(storage, files)
-    assert storage.log_first_index == 3
+    assert oldest_index(storage) == 3
     assert storage.recovered.entries == tuple(entries(3, 8, term=2))
 
 

@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from minicloud.raft.entries import HardState
 from minicloud.storage.errors import DiskFull, StorageFailed
 from tests.harness.memory_files import MemoryFiles
-from tests.storage.helpers import CLUSTER_ID, crash_before, entry, meta, run_until_crash
+from tests.storage.helpers import CLUSTER_ID, crash_before, entry, log_size, meta, oldest_index, run_until_crash
 from tests.storage.model import Pair
 
 lengths = st.integers(0, 40)
@@ -122,9 +122,9 @@ class StorageMachine(RuleBasedStateMachine):
     def knows_its_log(self) -> None:
         if self.pair.storage is not None:
             state = self.pair.model.now
-            assert self.pair.storage.log_first_index <= state.snapshot_index + 1
+            assert oldest_index(self.pair.storage) <= state.snapshot_index + 1
             assert self.pair.storage.snapshot == state.snapshot
-            assert self.pair.storage.log_bytes > 0
+            assert log_size(self.pair.storage) > 0
 
 
 StorageMachine.TestCase.settings = settings(stateful_step_count=40)

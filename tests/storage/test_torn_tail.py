@@ -17,7 +17,9 @@ from tests.storage.helpers import (
     entries,
     entry,
     log_files,
+    log_size,
     meta,
+    oldest_index,
     open_in_cluster,
     open_storage,
     take_snapshot,
@@ -36,11 +38,11 @@ def with_batch(*batches):
     storage = open_in_cluster(files, BIG_SEGMENT_BYTES)
     append_synced(storage, entries(1, 3))
     (path,) = log_files(files)
-    start = storage.log_bytes
+    start = log_size(storage)
     for batch in batches:
         for item in batch:
             storage.append([item])
-    files.put(path, files.content(path)[: storage.log_bytes])
+    files.put(path, files.content(path)[: log_size(storage)])
     return files.clone(), path, start
 
 
@@ -208,28 +210,28 @@ def test_restarts_without_writes_do_not_add_segments():
 def test_carried_over_records_are_kept_until_a_snapshot_covers_them():
     files, _, _ = with_batch([entry(4)], entries(3, 9, term=2))
     storage = open_in_cluster(files, segment_bytes=100)
-    assert storage.log_first_index == 1
+    assert oldest_index(storage) == 1
     append_synced(storage, entries(10, 14, term=2))
     take_snapshot(storage, meta(5, term=2))
     storage.compact(5)
     for _ in range(9):
         storage.sync()
-    assert storage.log_first_index == 3, "the first segment was removed, with its replaced entries"
-    log_bytes = storage.log_bytes
+    assert oldest_index(storage) == 3, "the first segment was removed, with its replaced entries"
+    log_bytes = log_size(storage)
     storage.close()
     again = open_storage(files)
-    assert again.log_first_index == 3
+    assert oldest_index(again) == 3
     assert again.recovered.entries == tuple(entries(3, 14, term=2))
-    assert again.log_bytes == log_bytes
+    assert log_size(again) == log_bytes
 
 
-def test_log_bytes_does_not_count_carried_over_records_twice():
+def test_the_size_of_the_log_does_not_count_carried_over_records_twice():
     files, path, _ = with_batch(entries(4, 6))
     storage = open_storage(files, BIG_SEGMENT_BYTES)
-    assert storage.log_bytes < files.size(path) + files.size(log_files(files)[1])
-    log_bytes = storage.log_bytes
+    assert log_size(storage) < files.size(path) + files.size(log_files(files)[1])
+    log_bytes = log_size(storage)
     storage.close()
-    assert open_storage(files, BIG_SEGMENT_BYTES).log_bytes == log_bytes
+    assert log_size(open_storage(files, BIG_SEGMENT_BYTES)) == log_bytes
 
 
 def test_replaced_entries_stay_replaced_after_they_are_carried_over():
@@ -238,7 +240,7 @@ def test_replaced_entries_stay_replaced_after_they_are_carried_over():
     for _ in range(3):
         storage = open_storage(files, segment_bytes=100)
         assert storage.recovered.entries == expected
-        assert storage.log_first_index == 1
+        assert oldest_index(storage) == 1
         storage.append([entry(5, 3)])  # never synced, but kept by a killed process
         expected = (*expected[:4], entry(5, 3))
         files = files.kill()

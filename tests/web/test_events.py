@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 from attrs import evolve
 
-from minicloud.http.limits import TIMEOUTS_S, DRAIN_LIMIT_BYTES, STALL_TIMEOUT_S, STOP_LINGER_S, Phase
+from minicloud.http.limits import DRAIN_LIMIT_BYTES, STALL_TIMEOUT_S, STOP_LINGER_S, TIMEOUTS_S, Phase
 from minicloud.web.limits import MAX_STREAMS
 from tests.http.memory import encode_request
 from tests.web.event_stage import Page, Stage, split_events

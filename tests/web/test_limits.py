@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.http.limits import TIMEOUTS_S, DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, SWEEP_INTERVAL_S, Phase
+from minicloud.http.limits import DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, SWEEP_INTERVAL_S, TIMEOUTS_S, Phase
 from minicloud.kv.commands import PutDone
 from tests.http.memory import encode_request
 

@@ -22,6 +22,7 @@ from minicloud.kv.commands import (
     Stage,
     Transaction,
 )
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire import limits
 from minicloud.wire.commands import check_command, check_size
 from minicloud.wire.errors import WireError
@@ -82,7 +83,7 @@ def test_an_empty_list_of_revisions_differs_from_none():
 def test_the_largest_command_fits_into_an_entry():
     key = '"' * 1024
     revisions = (limits.MAX_INT,) * limits.MAX_REVISIONS
-    largest = Put(key, b"\xff" * limits.MAX_VALUE_BYTES_LIMIT, Precondition(True, revisions))
+    largest = Put(key, b"\xff" * MAX_VALUE_BYTES_LIMIT, Precondition(True, revisions))
     assert decode_command(encode_command(largest)) == largest
 
 
@@ -141,7 +142,7 @@ def test_a_malformed_command_is_rejected_in_one_printable_line(line):
 
 
 def test_a_value_larger_than_any_setting_allows_is_rejected():
-    too_large = "A" * (limits.MAX_VALUE_BYTES_LIMIT // 3 * 4 + 8)
+    too_large = "A" * (MAX_VALUE_BYTES_LIMIT // 3 * 4 + 8)
     with pytest.raises(WireError, match="at most"):
         decode_command(b'{"type":"put","key":"k","value":"%b"}' % too_large.encode())
 
@@ -152,7 +153,7 @@ def test_a_value_larger_than_any_setting_allows_is_rejected():
         Put("", b""),
         Put("a\n", b""),
         Delete("k" * 1025),
-        Put("k", bytes(limits.MAX_VALUE_BYTES_LIMIT + 1)),
+        Put("k", bytes(MAX_VALUE_BYTES_LIMIT + 1)),
         Delete("k", Precondition(revisions=(1,) * (limits.MAX_REVISIONS + 1))),
         Delete("k", Precondition(revisions=(limits.MAX_INT + 1,))),
         Delete("k", Precondition(revisions=(-1,))),
@@ -164,11 +165,11 @@ def test_a_value_larger_than_any_setting_allows_is_rejected():
         Add("k", limits.MAX_INT + 1),
         DeletePrefix("k" * 1025),
         PutMany((("k", b"", 0), ("", b"", 0))),
-        PutMany((("k", bytes(limits.MAX_VALUE_BYTES_LIMIT + 1), 0),)),
+        PutMany((("k", bytes(MAX_VALUE_BYTES_LIMIT + 1), 0),)),
         PutMany((("k", b"", -1),)),
         Transaction((Condition("k"),) * (MAX_OPERATIONS + 1)),
         Transaction((Condition("k", revision=-1),)),
-        Transaction((Condition("k", value=bytes(limits.MAX_VALUE_BYTES_LIMIT + 1)),)),
+        Transaction((Condition("k", value=bytes(MAX_VALUE_BYTES_LIMIT + 1)),)),
         Transaction(otherwise=(Put("", b""),)),
         Keyed("x" * 161, b"", Delete("k")),
         Keyed("x", bytes(33), Delete("k")),
@@ -187,8 +188,8 @@ def test_a_command_that_would_be_rejected_when_read_is_not_proposed(command):
 
 
 def test_a_command_for_many_keys_fits_into_an_entry_or_is_not_proposed():
-    value = bytes(limits.MAX_VALUE_BYTES_LIMIT)
-    fits = Transaction(then=(Put("a", value),), otherwise=(Put("b", value[: limits.MAX_VALUE_BYTES_LIMIT // 3]),))
+    value = bytes(MAX_VALUE_BYTES_LIMIT)
+    fits = Transaction(then=(Put("a", value),), otherwise=(Put("b", value[: MAX_VALUE_BYTES_LIMIT // 3]),))
     longest_id = "\0" * limits.MAX_REQUEST_ID_CHARACTERS
     keyed = Keyed(longest_id, bytes(limits.MAX_FINGERPRINT_BYTES), fits)
     check_size(keyed)

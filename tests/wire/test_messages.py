@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 
 from minicloud.kv.commands import MAX_KEY_BYTES, Delete, Precondition, Put
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft import messages as raft
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry, EntryKind, SnapshotMeta
@@ -72,7 +73,7 @@ def test_received_entries_are_stored_and_forwarded_without_encoding_them_again()
 def test_an_entry_with_the_largest_value_fits_into_a_line():
     most = limits.MAX_INT
     revisions = (most,) * limits.MAX_REVISIONS
-    largest = Put("\\" * MAX_KEY_BYTES, bytes(limits.MAX_VALUE_BYTES_LIMIT), Precondition(True, revisions))
+    largest = Put("\\" * MAX_KEY_BYTES, bytes(MAX_VALUE_BYTES_LIMIT), Precondition(True, revisions))
     append = raft.AppendEntries(most, most - 1, most, (Entry(most, most, largest),), most, most)
     assert decode_message(encode_message(append)).entries[0].data == largest
 

@@ -8,6 +8,7 @@ from minicloud.kv.commands import MAX_OPERATIONS, AddDone, GetDone, Record, Tran
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.outcomes import RememberedOutcome
 from minicloud.kv.views import MAX_SLICE_OUTCOMES, FrozenView
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire import limits
@@ -82,7 +83,7 @@ def test_the_format_on_disk_stays_the_same():
 
 
 def test_an_item_with_the_largest_value_fits_into_a_payload():
-    largest = {'"' * 1024: Record(bytes(limits.MAX_VALUE_BYTES_LIMIT), limits.MAX_INT, limits.MAX_INT, 1)}
+    largest = {'"' * 1024: Record(bytes(MAX_VALUE_BYTES_LIMIT), limits.MAX_INT, limits.MAX_INT, 1)}
     assert decode_snapshot_payload(encode_items(largest)) == SnapshotItems(largest)
 
 
@@ -141,9 +142,7 @@ def test_a_payload_that_is_not_a_header_is_rejected_as_the_header(payload):
         FOOTER.replace(b"3", b"-3"),
         FOOTER.replace(b"3", b"3.0"),
         b'{"type":"items","items":' + b"[" * 100_000,
-        json.dumps(
-            {"type": "items", "items": [["k", "A" * (limits.MAX_VALUE_BYTES_LIMIT // 3 * 4 + 8), 1, 1, 1]]}
-        ).encode(),
+        json.dumps({"type": "items", "items": [["k", "A" * (MAX_VALUE_BYTES_LIMIT // 3 * 4 + 8), 1, 1, 1]]}).encode(),
     ],
 )
 def test_a_malformed_payload_is_rejected_in_one_printable_line(payload):
@@ -158,6 +157,6 @@ def test_a_snapshot_without_a_cluster_id_is_not_written():
 
 
 def test_a_payload_longer_than_can_be_read_is_not_written():
-    record = Record(bytes(limits.MAX_VALUE_BYTES_LIMIT), 1, 1, 1)
+    record = Record(bytes(MAX_VALUE_BYTES_LIMIT), 1, 1, 1)
     with pytest.raises(AssertionError):
         encode_items({"a": record, "b": record})

@@ -17,6 +17,8 @@ from twisted.internet.error import (
 from twisted.python.failure import Failure
 from twisted.web._newclient import ParseError, RequestNotSent
 
+from minicloud.text import one_line
+
 
 class InvalidRequest(Exception):
     """The URL or a header is invalid, so no connection was attempted."""
@@ -77,8 +79,3 @@ def _causes(error: BaseException) -> list[BaseException]:
     """Return the error, and the errors that Twisted's HTTP client wrapped directly in it."""
     reasons: list[Any] = list(getattr(error, "reasons", None) or ())
     return [error, *(reason.value for reason in reasons if isinstance(reason, Failure) and reason.value is not None)]
-
-
-def one_line(error: BaseException | None) -> str:
-    """Return the message of an error on one line, or its type if it has no message."""
-    return " ".join(str(error).split()) or type(error).__name__

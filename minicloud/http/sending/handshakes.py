@@ -19,7 +19,8 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from minicloud.http.sending.failures import HandshakeFailed, one_line
+from minicloud.http.sending.failures import HandshakeFailed
+from minicloud.text import one_line
 
 HANDSHAKE_TIMEOUT_S: Final = 5.0
 """Timeout for the TLS handshake, in seconds. It allows for a few round trips and a node that waits for its disk. It is half of the

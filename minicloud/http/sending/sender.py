@@ -23,17 +23,10 @@ from minicloud.http.sending.bodies import ArrivingBody, BodyTooLong, WholeBody, 
 from minicloud.http.sending.endpoints import HttpEndpoints, PromptReactor
 from minicloud.http.sending.failures import InvalidRequest, never_sent, reason_of, was_cancelled
 from minicloud.http.sending.streams import PieceReader
-
-CONNECT_TIMEOUT_S = 2.0
-"""Timeout for the name lookup and the connection together, in seconds. Without it, connecting to a machine that is switched off would
-hang."""
+from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
 CONNECTIONS_PER_SERVER = 128
 """Idle connections kept to each server: enough for all concurrent requests of a busy follower or program."""
-
-IDLE_CONNECTION_S = 4.0
-"""How long an idle connection is kept, in seconds. Servers keep it for at least ACTIVE_S, which is longer, so no write meets a
-closing connection."""
 
 _twisted_web: Any = web_client
 """Twisted's HTTP client, most of which has no types."""

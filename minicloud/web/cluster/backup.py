@@ -10,13 +10,13 @@ from hashlib import sha256
 from minicloud.backups import FIRST_KEY_LINE, BackupReader, BackupStart, BadBackup, end_document
 from minicloud.http.messages import Result, json_line
 from minicloud.kv.ranges import KeyRange
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.keys.consistency import ReadOptions, read
 from minicloud.web.keys.export import NDJSON_TYPE, ExportedLines, stream_lines
 from minicloud.web.keys.lines import BadLine, KeyLines
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 from minicloud.web.services import Services
-from minicloud.wire.limits import MAX_VALUE_BYTES_LIMIT
 
 
 @route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE)

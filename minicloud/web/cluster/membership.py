@@ -20,6 +20,7 @@ from minicloud.web.problems import CHANGE_PROBLEMS
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 from minicloud.web.services import Services
+from minicloud.wire.fields import ID_PATTERN
 
 
 @frozen
@@ -33,8 +34,8 @@ class ChangeOptions(ClusterOptions):
 
 
 # (?!\n) rejects a trailing newline, which Python's $ would accept. \Z would do the same, but JSON Schema does not support it.
-Id = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{1,64}$(?!\n)")]
-IdOrEmpty = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{0,64}$(?!\n)")]
+Id = Annotated[str, msgspec.Meta(pattern=rf"^{ID_PATTERN}$(?!\n)")]
+IdOrEmpty = Annotated[str, msgspec.Meta(pattern=rf"^(?:{ID_PATTERN})?$(?!\n)")]
 
 HostPortText = Annotated[
     str, msgspec.Meta(extra_json_schema=matching(r"[A-Za-z0-9.-]+:[0-9]{1,5}", examples=["10.0.0.7:9011"]))

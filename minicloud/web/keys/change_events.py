@@ -13,7 +13,7 @@ from minicloud.web.event_stream import encode_event
 from minicloud.web.keys.items import item
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.services import Services
-from minicloud.web.targets import MAX_REVISION
+from minicloud.wire.limits import MAX_INT
 
 ID_PATTERN = r"([0-9]{1,19})(?:\.([1-9][0-9]{0,8}))?"
 _ID = re.compile(ID_PATTERN)
@@ -27,7 +27,7 @@ def event_id(position: Position) -> bytes:
 def position_of(text: str) -> Position | None:
     """Return the position that an id stands for, or None if the id is invalid."""
     match = _ID.fullmatch(text)
-    if match is None or int(match[1]) > MAX_REVISION:
+    if match is None or int(match[1]) > MAX_INT:
         return None
     return Position(int(match[1]), int(match[2])) if match[2] else Position(int(match[1]))
 

@@ -8,7 +8,7 @@ from minicloud.http.messages import Headers, Problem, bad_request
 from minicloud.kv.commands import ALWAYS, Precondition
 from minicloud.web.limits import MAX_CONDITION_TAGS
 from minicloud.web.routes import Header
-from minicloud.web.targets import MAX_REVISION
+from minicloud.wire.limits import MAX_INT
 
 _REVISION_TAG = re.compile(rb'"(0|[1-9][0-9]{0,18})"')
 _ENTITY_TAG = re.compile(rb'[ \t]*(?:(W/)?"([!#-~\x80-\xff]*)"[ \t]*)?(?:,|$)')
@@ -75,7 +75,7 @@ def _revisions(text: bytes) -> tuple[int, ...]:
     revisions = []
     for part in text.split(b",", MAX_CONDITION_TAGS - 1):
         tag = _REVISION_TAG.fullmatch(part.strip(b" \t"))
-        if tag is None or int(tag[1]) > MAX_REVISION:
+        if tag is None or int(tag[1]) > MAX_INT:
             raise _bad_condition(
                 'expected a revision in double quotes, such as "7", at most '
                 f"{MAX_CONDITION_TAGS} of them with commas between, or *; weak tags never match"

@@ -16,18 +16,13 @@ from attrs import evolve, frozen
 from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line
 from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
+from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.web.keys.consistency import ReadOptions, read
 from minicloud.web.keys.cursors import Place, make_cursor, place_of_cursor
 from minicloud.web.keys.export import NDJSON_TYPE, export
 from minicloud.web.keys.items import KeyDocument, item, item_without_value
 from minicloud.web.keys.rollup import beyond, count_below, entries
-from minicloud.web.limits import (
-    DEFAULT_PAGE_ITEMS,
-    MAX_DELIMITER_BYTES,
-    MAX_PAGE_BYTES,
-    MAX_PAGE_ITEMS,
-    MAX_SEARCHED_KEYS,
-)
+from minicloud.web.limits import DEFAULT_PAGE_ITEMS, MAX_DELIMITER_BYTES, MAX_PAGE_BYTES, MAX_SEARCHED_KEYS
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
 from minicloud.web.problems import bad_parameter

@@ -39,9 +39,9 @@ from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 from minicloud.web.services import Services
-from minicloud.web.targets import MAX_REVISION
+from minicloud.wire.limits import MAX_INT
 
-_Revision = Annotated[int, msgspec.Meta(ge=0, le=MAX_REVISION)]
+_Revision = Annotated[int, msgspec.Meta(ge=0, le=MAX_INT)]
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 _Key = Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)]
 _Ttl = Annotated[str, msgspec.Meta(extra_json_schema=TTL.schema)]

@@ -23,7 +23,8 @@ from zope.interface import implementer
 from minicloud.client import TwistedClient
 from minicloud.http.sending import endpoints as endpoints_module
 from minicloud.http.sending.endpoints import NEXT_ADDRESS_AFTER_S, HttpEndpoints, PromptReactor
-from minicloud.http.sending.sender import CONNECT_TIMEOUT_S, NotSent, Sender, make_agent, make_pool
+from minicloud.http.sending.sender import NotSent, Sender, make_agent, make_pool
+from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.harness.ports import free_ports
 
 TIMEOUT_S = 2.0

@@ -19,9 +19,8 @@ from twisted.web.client import URI, BrowserLikePolicyForHTTPS
 from minicloud.http.sending.endpoints import HttpEndpoints
 from minicloud.http.sending.failures import HandshakeFailed, never_sent, reason_of, was_cancelled
 from minicloud.http.sending.handshakes import HANDSHAKE_TIMEOUT_S, why_it_failed
+from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.service.certificates import Authority
-
-CONNECT_TIMEOUT_S = 2.0
 
 pytestmark = pytest.mark.filterwarnings("ignore:Passing pyOpenSSL:DeprecationWarning")
 

@@ -30,7 +30,7 @@ from tests.sim.stage import (
     write_large_values,
 )
 from tests.sim.world import World
-from tests.storage.helpers import KeepAll, KeepNothing
+from tests.storage.helpers import KeepAll, KeepNothing, oldest_index
 
 QUIET_ROUNDS = 3
 """The test ends after this many rounds without a crash. Rounds differ a little in their number of operations."""
@@ -162,12 +162,12 @@ def crash_once(
 def write_until_done(world: World, node_id: str) -> None:
     """Write until the node has a new snapshot and has compacted its log, or has crashed."""
     process = world.process(node_id)
-    storage, snapshot, first_index = process.storage, process.raft.snapshot, process.storage.log_first_index
+    storage, snapshot, first_index = process.storage, process.raft.snapshot, oldest_index(process.storage)
 
     def is_done() -> bool:
         return (
             process.raft.snapshot != snapshot
-            and storage.log_first_index > first_index
+            and oldest_index(storage) > first_index
             and not storage._old_segments._paths
         )
 

@@ -1,0 +1,25 @@
+"""Limits that both nodes and clients need to know."""
+
+from __future__ import annotations
+
+import re
+
+MAX_VALUE_BYTES_LIMIT = 8 * 1024 * 1024
+"""Upper limit of the setting ``max_value_bytes``: on a fast link, a value of this size delays heartbeats by much less than a second."""
+
+MAX_PAGE_ITEMS = 1000
+"""Largest page of a listing. A node builds it in a few milliseconds."""
+
+CONNECT_TIMEOUT_S = 2.0
+"""Timeout for opening a connection. Without it, connecting to a machine that is switched off would hang."""
+
+IDLE_CONNECTION_S = 4.0
+"""How long a client keeps an idle connection. Nodes keep it at least a second longer, so they never close it just as a write arrives."""
+
+MAX_TOKEN_BYTES = 4096
+"""Longest bearer token. It is sent in a header line, and many servers reject lines that are only a little longer."""
+
+
+def is_token(text: str) -> bool:
+    """Return whether the text is a valid bearer token: printable ASCII without spaces, and not too long."""
+    return len(text) <= MAX_TOKEN_BYTES and re.fullmatch(r"[!-~]+", text) is not None
