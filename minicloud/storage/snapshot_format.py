@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.storage.errors import Damaged
+from minicloud.storage.errors import Damaged, UnsupportedFormat
 from minicloud.storage.files import ReadFile
 from minicloud.storage.frames import HEADER_BYTES, BadFrame, check_magic, frame, magic, parse_frame
 from minicloud.wire.errors import WireError
+from minicloud.wire.handshake import FORMAT
 from minicloud.wire.snapshots import SnapshotHeader, decode_snapshot_header, encode_snapshot_header
 
 READ_BYTES = 256 * 1024
@@ -86,14 +87,16 @@ class SnapshotParser:
 
     def _take(self, payload: bytes, offset: int) -> bytes:
         """Process a record; return its payload, or nothing if it is the header or the end."""
-        if not payload:
-            self.is_complete = self.header is not None
         if self.header is not None:
+            self.is_complete = not payload
             return payload
+        if not payload:
+            raise Damaged(self._file, offset, "no snapshot header")
         try:
             self.header = decode_snapshot_header(payload)
         except WireError as error:
-            raise Damaged(self._file, offset, f"no snapshot header: {error}") from None
+            # The checksum matches, so the record is not damaged: a newer version wrote it.
+            raise UnsupportedFormat(self._file, f"newer than {FORMAT} ({error})", f"up to {FORMAT}") from None
         return b""
 
     def _consume(self, length: int) -> None:

@@ -182,8 +182,8 @@ def test_a_received_snapshot_that_the_disk_has_damaged_is_not_read():
 def test_a_snapshot_without_a_header_is_rejected():
     storage = open_in_cluster(MemoryFiles())
     start = magic("snapshot")
-    for payload in (b"{}", b""):
-        with pytest.raises(BadSnapshot, match="no snapshot header"):
+    for payload, reason in ((b"{}", "missing required field `type`"), (b"", "no snapshot header")):
+        with pytest.raises(BadSnapshot, match=reason):
             receive(storage, meta(50), start + snapshot_record(len(start), payload))
 
 

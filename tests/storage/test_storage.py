@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from attrs import evolve
 
 from minicloud.kv.commands import Delete, Put
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
@@ -12,6 +13,7 @@ from minicloud.storage.errors import Damaged, FolderInUse, ForeignFolder, Unsupp
 from minicloud.storage.hard_state import encode_hard_state
 from minicloud.storage.identity import Identity, decode_identity, encode_identity
 from minicloud.wire.entries import CommandEntry
+from minicloud.wire.handshake import FORMAT
 from minicloud.wire.limits import MAX_LINE_BYTES
 from tests.harness.memory_files import MemoryFiles
 from tests.storage.helpers import (
@@ -245,6 +247,16 @@ def test_a_file_of_a_later_version_is_rejected(name):
     files.put(name, files.content(name).replace(b" %b\n" % version, b" 9\n", 1))
     with pytest.raises(UnsupportedFormat, match=f"format 9, but this version of minicloud reads {version.decode()}"):
         open_storage(files)
+
+
+def test_a_snapshot_of_a_later_version_does_not_count_as_damaged():
+    """A downgraded node would otherwise move its intact data aside, and ask its cluster to rebuild it."""
+    files = MemoryFiles()
+    storage = open_in_cluster(files)
+    append_synced(storage, entries(1, 3))
+    take_snapshot(storage, evolve(meta(2), configuration=evolve(CONFIGURATION, format=FORMAT + 1)))
+    with pytest.raises(UnsupportedFormat, match=rf"uses format {FORMAT + 1}.* start the version that wrote it"):
+        open_storage(files.kill())
 
 
 def test_a_file_of_the_wrong_type_is_rejected():
