@@ -129,7 +129,7 @@ class SnapshotSender:
         try:
             chunk = transfer.chunk(self._raft.current_term)
         except Damaged as error:
-            _log.error("the newest snapshot is damaged and will be replaced: {error}", error=error)
+            _log.error("{problem}; a new snapshot will replace it", problem=error.problem)
             self._fail_all(transfer.source.meta)
         else:
             network.send(peer, chunk)

@@ -378,12 +378,7 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the members in join_url belong to
     another cluster. In both cases nothing has changed on disk.
     """
-    _log.warn(
-        "{file} is damaged at byte {offset}: {reason}; this node asks its cluster to rebuild it",
-        file=damage.file,
-        offset=damage.offset,
-        reason=damage.reason,
-    )
+    _log.warn("{problem}; this node asks its cluster to rebuild it", problem=damage.problem)
     own = OwnState(settings.node_id, data_dir=str(settings.data_dir), cluster_id=_cluster_of(files))
     identity = Identity(settings.node_id, dependencies.new_id(), cluster_id="")
     pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)

@@ -42,7 +42,9 @@ class Damaged(StorageError):
     """Data on disk is missing or differs from what was written. None of it is served."""
 
     def __init__(self, file: str, offset: int, reason: str) -> None:
-        super().__init__(f"{file} is damaged at byte {offset}: {reason}; {REBUILD_ADVICE}")
+        self.problem = f"{file} is damaged at byte {offset}: {reason}"
+        """The message without the advice, for damage that the node repairs by itself."""
+        super().__init__(f"{self.problem}; {REBUILD_ADVICE}")
         self.file = file
         self.offset = offset
         """In bytes from the start of the file."""

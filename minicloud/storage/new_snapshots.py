@@ -220,7 +220,8 @@ class IncomingSnapshot:
             if received == self._total_bytes:
                 self._parser.finish()
         except (Damaged, UnsupportedFormat) as error:
-            raise BadSnapshot(f"the leader sent an invalid snapshot: {error}") from None
+            problem = error.problem if isinstance(error, Damaged) else error
+            raise BadSnapshot(f"the leader sent an invalid snapshot: {problem}") from None
         if self._parser.header is not None and self._parser.header != self._expected:
             raise BadSnapshot("the leader did not send the snapshot that it announced")
         return payloads

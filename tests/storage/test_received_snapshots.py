@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.storage import garbage, snapshots
-from minicloud.storage.errors import BadSnapshot, Damaged, DiskFull
+from minicloud.storage.errors import REBUILD_ADVICE, BadSnapshot, Damaged, DiskFull
 from minicloud.storage.frames import magic
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.snapshot_format import snapshot_record
@@ -183,8 +183,9 @@ def test_a_snapshot_without_a_header_is_rejected():
     storage = open_in_cluster(MemoryFiles())
     start = magic("snapshot")
     for payload, reason in ((b"{}", "missing required field `type`"), (b"", "no snapshot header")):
-        with pytest.raises(BadSnapshot, match=reason):
+        with pytest.raises(BadSnapshot, match=reason) as caught:
             receive(storage, meta(50), start + snapshot_record(len(start), payload))
+        assert REBUILD_ADVICE not in str(caught.value), "this node's own data is intact"
 
 
 def test_a_received_snapshot_can_be_aborted_or_installed_once(files, storage):
