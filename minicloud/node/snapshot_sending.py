@@ -13,7 +13,7 @@ from minicloud.raft.entries import SnapshotMeta
 from minicloud.raft.messages import InstallSnapshot, InstallSnapshotReply
 from minicloud.raft.progress import Mode
 from minicloud.raft.role import Role
-from minicloud.storage.errors import Damaged
+from minicloud.storage.errors import Damaged, DiskFull
 from minicloud.storage.snapshots import SnapshotSource
 from minicloud.storage.storage import Storage
 from minicloud.wire.limits import MAX_CHUNK_BYTES
@@ -60,7 +60,10 @@ class SnapshotSender:
     def start(self, peer: str) -> None:
         """Start to send the newest snapshot to that follower. If it cannot be read, consensus requests it again later."""
         self._drop(peer)
-        source = self._storage.open_snapshot()
+        try:
+            source = self._storage.open_snapshot()
+        except DiskFull:  # too many files are open
+            source = None
         if source is None:
             self._tell(self._raft.snapshot_failed, peer)
             return

@@ -97,6 +97,7 @@ def load_newest(storage: Storage) -> Store:
 
     Raises:
         Damaged: the snapshot is damaged.
+        DiskFull: too many files are open.
         StorageFailed: the disk could not be read.
     """
     source = storage.open_snapshot()

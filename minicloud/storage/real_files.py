@@ -38,6 +38,9 @@ _RENAME_PAUSES_S = tuple(0.001 * 2**attempt for attempt in range(10))
 """Pauses between the attempts to rename a file, one second in all. A virus scanner often opens a file that was just written, and
 Windows does not let us rename it in the meantime."""
 
+_DESCRIPTOR_PAUSE_S = 0.01
+"""Pause before the next attempt to get a file descriptor. It is short, because other processes compete for them."""
+
 RESERVED_FILES = 8
 """File descriptors that are reserved for the data folder, so that client connections cannot take them all. They are enough for
 two log segments and for the snapshots that are being written, received and sent."""
@@ -61,6 +64,19 @@ class _Descriptors:
             else:
                 self.reserve()
                 return descriptor
+
+    def open_or_wait(self, path: Path, flags: int) -> int:
+        """Open a file in the middle of a change that cannot be undone. Block while the whole system has no descriptor left.
+
+        To the cluster, this looks like a disk that hangs. If only this process is at its limit, the reserve is enough.
+        """
+        while True:
+            try:
+                return self.open(path, flags)
+            except OSError as error:
+                if error.errno != errno.ENFILE:
+                    raise
+                time.sleep(_DESCRIPTOR_PAUSE_S)
 
     def close(self, descriptor: int) -> None:
         """Close a file, and refill the reserve before a client connection takes the descriptor."""
@@ -89,8 +105,8 @@ def _sync_descriptor(descriptor: int) -> None:
 
 
 class _RealAppendFile:
-    def __init__(self, path: Path, flags: int) -> None:
-        self._descriptor = _descriptors.open(path, os.O_WRONLY | flags)
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
 
     def _opened(self) -> int:
         if self._descriptor < 0:
@@ -173,7 +189,7 @@ def _try_lock(descriptor: int) -> bool:
 def _sync_folder(folder: Path) -> None:
     if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
         return  # Windows cannot open a folder. Instead, _replace syncs each rename, and the NTFS journal keeps name changes in order.
-    descriptor = _descriptors.open(folder, os.O_RDONLY)
+    descriptor = _descriptors.open_or_wait(folder, os.O_RDONLY)
     try:
         if sys.platform == "darwin":  # pragma: no cover (the tests run on Linux)
             fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
@@ -296,11 +312,11 @@ class RealFiles:
 
     def create(self, path: str) -> _RealAppendFile:
         """See Files."""
-        return _RealAppendFile(self._at(path), os.O_CREAT | os.O_TRUNC)
+        return _RealAppendFile(_descriptors.open(self._at(path), os.O_WRONLY | os.O_CREAT | os.O_TRUNC))
 
     def open_append(self, path: str) -> _RealAppendFile:
         """See Files."""
-        return _RealAppendFile(self._at(path), 0)
+        return _RealAppendFile(_descriptors.open_or_wait(self._at(path), os.O_WRONLY))
 
     def open_read(self, path: str) -> _RealReadFile:
         """See Files."""

@@ -361,5 +361,5 @@ class Storage:
         self.recovered = Recovered(self._hard_state, self.snapshot, (), ())
 
     def open_snapshot(self) -> SnapshotSource | None:
-        """Open the newest snapshot for reading; return None without one, or if it is damaged. Raises StorageFailed."""
+        """Open the newest snapshot for reading; return None without one, or if it is damaged. Raises DiskFull or StorageFailed."""
         return self._snapshots.open_newest()

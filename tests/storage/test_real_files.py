@@ -344,6 +344,26 @@ def test_47_storage_works_although_all_file_descriptors_are_in_use(tmp_path):
     assert open_storage(RealFiles(tmp_path / "data")).snapshot.index == 49
 
 
+@needs_posix
+@pytest.mark.parametrize("ending", ["/log", ".log"], ids=["to sync the folder", "to append to the new segment"])
+def test_47_a_change_that_has_begun_waits_until_the_system_has_a_file_descriptor(tmp_path, monkeypatch, ending):
+    storage = open_storage(RealFiles(tmp_path), segment_bytes=1)
+    real_open, pauses = os.open, []
+
+    def open_later(path, *arguments):
+        if str(path).endswith(ending) and len(pauses) < 3:
+            raise OSError(errno.ENFILE, os.strerror(errno.ENFILE))
+        return real_open(path, *arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(real_files.os, "open", open_later)
+        patch.setattr(real_files.time, "sleep", pauses.append)
+        append_synced(storage, entries(1, 3))
+    assert len(pauses) == 3
+    storage.close()
+    assert open_storage(RealFiles(tmp_path)).recovered.entries == tuple(entries(1, 3))
+
+
 @pytest.mark.parametrize("moved", [1, 2, 3])
 def test_a_folder_that_was_moved_aside_only_in_part_counts_as_damaged(tmp_path, monkeypatch, moved) -> None:
     """Then the next start goes on to rebuild the node."""

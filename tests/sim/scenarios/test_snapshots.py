@@ -69,6 +69,24 @@ def test_22_a_follower_installs_two_snapshots_in_a_row():
     check(world)
 
 
+def test_47_a_leader_without_a_file_descriptor_sends_its_snapshot_later(monkeypatch: pytest.MonkeyPatch):
+    world, traffic = start(**SMALL)
+    leader, late = leader_of(world), world.process(some_follower(world))
+    attempts = []
+
+    def fail_to_open(path: str) -> None:
+        attempts.append(path)
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(leader.disk.files, "open_read", fail_to_open)
+        fall_behind(world, traffic, late.node_id)
+        world.until(lambda: len(attempts) > 1, ELECTION_S, "a second attempt to open the snapshot")
+    world.until(lambda: late.raft.commit_index == leader.raft.commit_index, ELECTION_S, "the follower has caught up")
+    assert leader.is_up
+    check(world)
+
+
 def snapshots_until(world: World, process: Process, condition: Callable[[], bool]) -> list[int]:
     """Let time pass until the condition holds. Return the indexes of the snapshots that a process has got since."""
     got, end_s = [process.raft.snapshot], world.clock.rightNow + ELECTION_S
