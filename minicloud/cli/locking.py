@@ -76,7 +76,11 @@ async def _run(running: Session, lock: LockState, program: list[str]) -> int:
     from minicloud.cli.programs import Job
     from minicloud.client import LockLost
 
-    job = Job(program, {FENCE_VARIABLE: lock.fence})
+    try:
+        job = Job(program, {FENCE_VARIABLE: lock.fence})
+    except click.ClickException:
+        await lock.release()
+        raise
     finished: Deferred[None] = Deferred()
     losses: list[Failure] = []
 

@@ -11,12 +11,25 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import Any
+
+import click
 
 
 def run(program: Sequence[str], variables: Mapping[str, str], stdin: bytes) -> int:
     """Run a program to its end, and return its exit status."""
-    done = subprocess.run(program, env={**os.environ, **variables}, input=stdin, check=False)
-    return _exit_status(done.returncode)
+    with _start(program, variables, stdin=subprocess.PIPE) as process:
+        process.communicate(stdin)
+    return _exit_status(process.returncode)
+
+
+def _start(program: Sequence[str], variables: Mapping[str, str], **options: Any) -> subprocess.Popen[bytes]:
+    try:
+        return subprocess.Popen(program, env={**os.environ, **variables}, **options)
+    except OSError as error:
+        raise click.ClickException(
+            f"cannot start {program[0]!r}: {error.strerror}. If it is a script, put its interpreter before it."
+        ) from None
 
 
 class Job:
@@ -27,14 +40,13 @@ class Job:
     """
 
     def __init__(self, program: Sequence[str], variables: Mapping[str, str]) -> None:
-        environment = {**os.environ, **variables}
         self._has_terminal = False
         if sys.platform == "win32":
-            self._process = subprocess.Popen(program, env=environment)
+            self._process = _start(program, variables)
             return
         # Ctrl+Z must not stop a program that holds a lock. So ignore its signal here; the job inherits that setting.
         signal.signal(signal.SIGTSTP, signal.SIG_IGN)
-        self._process = subprocess.Popen(program, env=environment, process_group=0)
+        self._process = _start(program, variables, process_group=0)
         with suppress(OSError):  # stdin is not a terminal.
             self._has_terminal = os.tcgetpgrp(0) == os.getpgrp()
         if self._has_terminal:

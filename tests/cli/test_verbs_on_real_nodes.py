@@ -243,6 +243,20 @@ def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(cluster: Clust
     assert cloudctl("list", "test/") == ""
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
+@usually_through_a_follower
+def test_the_lock_is_released_if_its_program_cannot_be_started(
+    cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
+) -> None:
+    script = tmp_path / "without-interpreter"
+    script.write_text("echo hello\n")
+    script.chmod(0o700)
+    with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", "--", str(script)) as lock:
+        assert f"cannot start '{script}': Exec format error" in lock.rest()
+        assert lock.wait() == 1
+    assert cloudctl("list", "test/") == ""
+
+
 @usually_through_a_follower
 def test_what_a_program_leaves_in_the_background_goes_on(cluster: Cluster, server: str) -> None:
     in_background = f"subprocess.Popen([sys.executable, '-c', {'import sys; sys.stdin.read(); print(1)'!r}])"
