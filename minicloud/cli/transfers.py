@@ -92,7 +92,7 @@ def save(
 @shared_options
 @click.pass_context
 def import_keys(ctx: click.Context, file: str, fence: str | None) -> int:
-    """Store the keys that 'cloudctl export' has written to FILE, or - for stdin. Other keys stay as they are.
+    """Store the keys from FILE, or - for stdin. 'cloudctl export' writes such files. Other keys stay as they are.
 
     Each line needs "key", and "value" or "value_base64". "expires_in" is optional. The file is sent in requests of about 2 MiB, and
     --timeout applies to each.

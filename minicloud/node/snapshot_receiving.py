@@ -97,7 +97,7 @@ class SnapshotReceiver:
         return incoming.received_bytes
 
     def _announce(self) -> None:
-        assert self._transfer is not None, "stop cancels this call"
+        assert self._transfer is not None, "stop() should have cancelled this call"
         if not self._tell(self._raft.snapshot_received, self._transfer.incoming.meta):
             self.stop()
         self._wake()

@@ -163,7 +163,7 @@ def _given_up(own: OwnState, other: MemberReport) -> str:
 
 def _two_clusters(own: OwnState, other: MemberReport, may_leave: bool) -> str:
     problem = (
-        f"There are two clusters: the data folder of this node is of cluster {own.cluster_id}, but {_name(other)} is in cluster "
+        f"There are two clusters: the data folder of this node belongs to cluster {own.cluster_id}, but {_name(other)} is in cluster "
         f"{other.cluster_id}, which has this node as a member."
     )
     if may_leave:

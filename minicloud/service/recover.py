@@ -154,7 +154,7 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
         f"The voters were {', '.join(voters)}. {node_id} goes on alone, with everything in its log:\n"
         "- Writes that reached only the other nodes are lost, even if they were acknowledged.\n"
         "- Writes that were never acknowledged may appear.\n"
-        "If another node is left whose log ends later, recover that one instead."
+        "If another surviving node has a newer log, recover that node instead."
     )
     if not yes and not sys.stdin.isatty():
         _print("cloudctl: Nothing was changed. To recover without a question, give --yes.")

@@ -56,7 +56,9 @@ class FoundFolder:
         newest = self.log.newest
         if newest.torn:
             path = self.log.segments[-1].path
-            notes.append(f"{path} ends at byte {newest.end}: {newest.torn}; the rest was never synced, and is ignored")
+            notes.append(
+                f"{path} ends at byte {newest.end}: {newest.torn}; the rest looks like a torn write, and is ignored"
+            )
         if self.snapshot is not None and self.is_log_superseded:
             notes.append(f"the log starts again after the snapshot at index {self.snapshot.meta.index}")
         return tuple(notes)

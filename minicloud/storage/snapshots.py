@@ -76,7 +76,7 @@ def _read_snapshot(files: Files, path: str, cluster_id: str) -> DurableSnapshot 
         if is_recovered_from(header.cluster_id, cluster_id):
             return None
         if header.cluster_id != cluster_id:
-            raise Damaged(name, 0, f"it is of cluster {header.cluster_id!r}, but this node is in {cluster_id!r}")
+            raise Damaged(name, 0, f"it belongs to cluster {header.cluster_id!r}, but this node is in {cluster_id!r}")
         for _ in checked_payloads(file, name):
             pass
         return DurableSnapshot(header, path, file.size())

@@ -142,7 +142,7 @@ _FLAG_VALUES = {"": True, "1": True, "true": True, "0": False, "false": False}
 _DURATION = matching(PATTERN, examples=["500ms", "30s"])
 _KEY = matching("[^\\u0000-\\u001f\\u007f-\\u009f]*", maxLength=MAX_KEY_BYTES)
 
-FLAG = OptionKind("no value, true or false", lambda text: _FLAG_VALUES.get(text.lower()), {"type": "boolean"})
+FLAG = OptionKind("true, false or an empty value", lambda text: _FLAG_VALUES.get(text.lower()), {"type": "boolean"})
 TEXT = OptionKind("a text", str, {"type": "string"})
 KEY = OptionKind("a key", _key, {**_KEY, "minLength": 1})
 PART_OF_KEY = OptionKind("a part of a key", _part_of_key, _KEY)

@@ -224,7 +224,7 @@ def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
         permanent = records.get(key)
         if permanent is None or not permanent.create_revision <= ttl_revision <= permanent.revision:
             raise WireError(
-                f"snapshot payload: a ttl from revision {ttl_revision} has no key, or does not fit the revisions of its key"
+                f"snapshot payload: a ttl belongs to an unknown key, or began at an impossible revision ({ttl_revision})"
             )
         records[key] = replace(permanent, ttl_ms=ttl_ms, ttl_revision=ttl_revision)
     return SnapshotItems(records)

@@ -76,7 +76,7 @@ def test_51_a_node_with_data_that_another_cluster_claims_stops_serving_and_keeps
     assert startup.node.store.get("k").value == b"v"
     assert "node2" in startup.node.status().problem
     problem = startup.node.status().problem
-    assert "of cluster a-cluster, but node node2 is in cluster theirs" in problem
+    assert "to cluster a-cluster, but node node2 is in cluster theirs" in problem
     assert "If theirs is an old cluster that you no longer need, stop its nodes" in problem
     assert "If you want to keep theirs" in problem
     assert "delete data/node1" in problem

@@ -158,7 +158,7 @@ def test_a_received_snapshot_of_another_cluster_is_rejected():
 
 
 def test_34_a_snapshot_file_of_another_cluster_or_index_is_rejected():
-    for cluster_id, index, reason in ((CLUSTER_ID, 49, "index 49"), ("d" * 32, 50, "of cluster")):
+    for cluster_id, index, reason in ((CLUSTER_ID, 49, "index 49"), ("d" * 32, 50, "to cluster")):
         files = MemoryFiles()
         storage = open_storage(files)
         storage.set_cluster(cluster_id)

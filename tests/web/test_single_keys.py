@@ -236,7 +236,7 @@ def test_an_invalid_tag_on_get_is_rejected(world, tag):
 @pytest.mark.parametrize(("name", "check"), [(b"if-match", mismatched), (b"if-none-match", not_modified)])
 def test_a_condition_full_of_spaces_takes_no_time(name, check):
     """If the time grew with the square of their number, this test would take hours."""
-    with pytest.raises(Problem, match="expected entity tags"):
+    with pytest.raises(Problem, match="or entity tags"):
         check({name: b'"1",' + b" " * 1_000_000 + b"x"}, 1)
 
 

@@ -29,7 +29,7 @@ class ChangeOptions(ClusterOptions):
 
     problems: ClassVar = ("409 change_in_progress", "409 change_refused", *CHANGE_PROBLEMS)
 
-    forward: bool = option(FLAG, "Changes nothing: these requests are always forwarded to the leader.", False)
+    forward: bool = option(FLAG, "Ignored: these requests are always forwarded to the leader.", False)
     """Accepted so that a client can add ``?forward`` to all writes and admin requests."""
 
 

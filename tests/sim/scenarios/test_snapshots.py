@@ -316,7 +316,7 @@ def test_24_a_folder_with_a_snapshot_of_another_cluster_is_refused():
     own = machine.disk.files.content(path)
     machine.disk.files.put(path, of_cluster("d" * 32, meta, own))
     assert world.start(node_id) is None
-    assert f"it is of cluster '{'d' * 32}'" in machine.refusal
+    assert f"it belongs to cluster '{'d' * 32}'" in machine.refusal
     machine.disk.files.put(path, own)
     assert world.start(node_id) is not None
     check(world)
