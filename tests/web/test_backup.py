@@ -64,6 +64,19 @@ def test_a_backup_describes_itself_and_has_a_checksum_that_any_tool_can_check(wo
     assert json.loads(lines[3]) == {"keys": 2, "sha256": hashlib.sha256(b"".join(lines[:3])).hexdigest()}
 
 
+def test_writes_succeed_during_a_backup_and_do_not_change_it(world, node):
+    world.fill(MANY)
+    before = download(world, node)
+    backup = Download(world, node=node, headers=(), path="/raft/backup")
+    backup.read_only_head()
+    world.put(MANY[-1], b"new")
+    world.apply(Delete(MANY[-2]), Put("zzz", b"new"))
+    world.wait_for(lambda: world.value("zzz", node), "this node has applied the writes")
+    assert MANY[-3].encode() not in backup.received, "the backup is still in progress"
+    backup.connection.read_again()
+    assert lines_of(backup.body()) == lines_of(before)
+
+
 def test_a_restore_brings_back_what_the_backup_has_and_nothing_else(world, node):
     world.put("kept", b"1")
     world.put("changed", "текст".encode())

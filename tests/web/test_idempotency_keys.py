@@ -73,6 +73,21 @@ def test_a_repeated_request_may_have_other_options_for_its_transport(world, quer
     assert world.ask("PUT", f"/kv/a?{query}", KEY, b"1").json == first.json
 
 
+@pytest.mark.parametrize(("limit", "value"), [("MAX_REMEMBERED_OUTCOMES", 2), ("MAX_REMEMBERED_BYTES", 2000)])
+def test_without_room_for_outcomes_only_writes_with_a_new_key_return_503(world, node, monkeypatch, limit, value):
+    monkeypatch.setattr(f"minicloud.node.node.{limit}", value)
+    world.put("a", b"x" * 1000)
+
+    def transact(key):
+        return world.ask("POST", "/txn", JSON | {"Idempotency-Key": key}, b'{"then":[{"get":{"key":"a"}}]}', node=node)
+
+    first, second, third = map(transact, "123")
+    assert (first.code, second.code, third.code, third.problem) == (200, 200, 503, "overloaded")
+    assert world.revision() == second.json["revision"], "nothing was proposed"
+    assert transact("1").body == first.body
+    world.put("a", node=node)
+
+
 @pytest.mark.parametrize("value", ["", "x" * 129, "\xe9"])
 def test_a_key_has_1_to_128_characters(world, node, value):
     assert world.ask("PUT", "/kv/a", {"Idempotency-Key": value}, b"x", node=node).problem == "bad_request"
