@@ -36,9 +36,9 @@ def test_any_other_value_returns_409_and_is_kept(world, node, value):
 
 
 @pytest.mark.parametrize(("value", "by"), [(2**63 - 1, 1), (-(2**63), -1)])
-def test_an_overflow_returns_409(world, value, by):
-    assert add(world, f"n?add={value}").json["value"] == value
-    response = add(world, f"n?add={by}")
+def test_an_overflow_returns_409(world, node, value, by):
+    assert add(world, f"n?add={value}", node).json["value"] == value
+    response = add(world, f"n?add={by}", node)
     assert (response.problem, world.value("n")) == ("not_a_number", b"%d" % value)
 
 

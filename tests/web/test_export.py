@@ -100,9 +100,9 @@ def test_without_a_leader_only_a_stale_export_works(world):
     assert Download(world, "?stale").keys() == ["a"]
 
 
-def test_an_export_pauses_while_the_client_does_not_read(world):
+def test_an_export_pauses_while_the_client_does_not_read(world, node):
     world.fill(MANY)
-    download = Download(world)
+    download = Download(world, node=node)
     download.read_only_head()
     for _ in range(20):
         world.pump()

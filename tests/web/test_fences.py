@@ -44,11 +44,11 @@ def test_a_missing_lock_is_lost(world, node):
     assert (response.problem, response.json["create_revision"]) == ("fence_lost", None)
 
 
-def test_a_lock_can_be_renewed_and_released_with_its_own_fence(world):
+def test_a_lock_can_be_renewed_and_released_with_its_own_fence(world, node):
     created = world.put("lock")
-    assert world.ask("PUT", f"/kv/lock?ttl=30s&fence=lock:{created}", body=b"x").code == 200
-    assert world.ask("DELETE", f"/kv/lock?fence=lock:{created}").code == 200
-    assert world.ask("DELETE", f"/kv/lock?fence=lock:{created}").problem == "fence_lost"
+    assert world.ask("PUT", f"/kv/lock?ttl=30s&fence=lock:{created}", body=b"x", node=node).code == 200
+    assert world.ask("DELETE", f"/kv/lock?fence=lock:{created}", node=node).code == 200
+    assert world.ask("DELETE", f"/kv/lock?fence=lock:{created}", node=node).problem == "fence_lost"
 
 
 @pytest.mark.parametrize("fence", ["", "lock", ":7", "lock:", "lock:x", "lock:-1", "lock:9223372036854775808", "%00:7"])

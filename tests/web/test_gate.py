@@ -62,8 +62,8 @@ def test_reading_keys_can_need_the_token(make_world):
     assert world.ask("GET", "/livez").code == 200
 
 
-def test_the_token_is_checked_before_the_body_is_read(guarded):
-    connection = guarded.connect()
+def test_the_token_is_checked_before_the_body_is_read(guarded, node):
+    connection = guarded.connect(node)
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "1000"}))
     response = connection.answer()

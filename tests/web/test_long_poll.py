@@ -83,18 +83,18 @@ def test_after_a_revision_an_earlier_change_counts(world, node):
 
 
 @pytest.mark.parametrize("limit", ["history", "search"])
-def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world, monkeypatch, limit):
+def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world, node, monkeypatch, limit):
     start = world.revision()
     if limit == "history":
-        monkeypatch.setattr(world.node().history, "_max_changes", 1)
+        monkeypatch.setattr(world.node(node).history, "_max_changes", 1)
     else:
         monkeypatch.setattr(watching, "MAX_POLL_PARTS", 0)
     world.put("other")
     world.put("other")
-    response = Poll(world, f"wait=30s&after={start}").answer()
+    response = Poll(world, f"wait=30s&after={start}", node=node).answer()
     assert response.code == 404
     monkeypatch.undo()
-    assert Poll(world, f"wait=30s&after={response['Minicloud-Revision']}").is_waiting
+    assert Poll(world, f"wait=30s&after={response['Minicloud-Revision']}", node=node).is_waiting
 
 
 def test_an_unchanged_key_is_waited_for_however_old_it_is(world, monkeypatch):

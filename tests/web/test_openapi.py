@@ -55,7 +55,7 @@ class MemoryAdapter(BaseAdapter):
 
 @pytest.mark.thorough(but_first=5)
 @pytest.mark.parametrize("label", OPERATIONS)
-def test_schemathesis_finds_nothing(make_world, label, thorough):
+def test_schemathesis_finds_nothing(make_world, label, node, thorough):
     operation = OPERATIONS[label]
     # Most random timeouts are too long, and a short wait is enough.
     query = {"timeout": "1s"} if "timeout" in {each.name for each in operation.query} else None
@@ -63,7 +63,7 @@ def test_schemathesis_finds_nothing(make_world, label, thorough):
     world = make_world(auth_token=TOKEN, auth_reads=True)
     session = requests.Session()
     session.mount("http://", MemoryAdapter(world))
-    server = f"http://{world.member().http_addr}"
+    server = f"http://{world.member(node).http_addr}"
 
     @settings(derandomize=True, max_examples=100 if thorough else 10)
     @given(valid | invalid)

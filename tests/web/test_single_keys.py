@@ -48,9 +48,9 @@ def test_put_without_a_body_stores_the_empty_value(world):
         "text/plain; charset=latin-1",
     ],
 )
-def test_the_content_type_does_not_change_the_value(world, content_type):
+def test_the_content_type_does_not_change_the_value(world, node, content_type):
     body = b"a=1&b=%20+\r\n--x\r\n"
-    assert world.ask("PUT", "/kv/a", {"Content-Type": content_type}, body).code == 200
+    assert world.ask("PUT", "/kv/a?forward", {"Content-Type": content_type}, body, node=node).code == 200
     assert world.value("a") == body
 
 
@@ -87,10 +87,10 @@ def test_head_of_a_missing_key_returns_404_without_a_body(world):
     assert int(response["Content-Length"]) > 0
 
 
-def test_delete_returns_whether_the_key_existed(world):
+def test_delete_returns_whether_the_key_existed(world, node):
     put = world.put("a")
-    assert world.ask("DELETE", "/kv/a").json == {"key": "a", "revision": put + 1, "deleted": True}
-    assert world.ask("DELETE", "/kv/a").json == {"key": "a", "revision": put + 2, "deleted": False}
+    assert world.ask("DELETE", "/kv/a?forward", node=node).json == {"key": "a", "revision": put + 1, "deleted": True}
+    assert world.ask("DELETE", "/kv/a?forward", node=node).json == {"key": "a", "revision": put + 2, "deleted": False}
     assert world.ask("GET", "/kv/a").code == 404
 
 
@@ -139,9 +139,9 @@ def test_a_write_with_the_current_revision_in_if_match_succeeds(world):
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
-def test_a_write_with_another_revision_in_if_match_returns_the_current_one(world, method):
+def test_a_write_with_another_revision_in_if_match_returns_the_current_one(world, node, method):
     revision = world.put("a")
-    response = world.ask(method, "/kv/a", {"If-Match": f'"{revision - 1}"'}, b"new")
+    response = world.ask(method, "/kv/a?forward", {"If-Match": f'"{revision - 1}"'}, b"new", node=node)
     assert (response.code, response.problem) == (412, "precondition_failed")
     assert response.json["current_revision"] == revision
     assert response["ETag"] == f'"{revision}"'
@@ -149,20 +149,28 @@ def test_a_write_with_another_revision_in_if_match_returns_the_current_one(world
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
-def test_if_match_star_needs_the_key_to_exist(world, method):
-    response = world.ask(method, "/kv/a", {"If-Match": "*"}, b"new")
+def test_if_match_star_needs_the_key_to_exist(world, node, method):
+    response = world.ask(method, "/kv/a?forward", {"If-Match": "*"}, b"new", node=node)
     assert response.problem == "precondition_failed"
     assert response.json["current_revision"] is None
     world.put("a")
-    assert world.ask(method, "/kv/a", {"If-Match": "*"}, b"new").code == 200
+    assert world.ask(method, "/kv/a?forward", {"If-Match": "*"}, b"new", node=node).code == 200
 
 
-def test_if_none_match_star_only_creates_a_key(world):
-    created = world.ask("PUT", "/kv/a", {"If-None-Match": "*"}, b"1")
+def test_if_none_match_star_only_creates_a_key(world, node):
+    created = world.ask("PUT", "/kv/a?forward", {"If-None-Match": "*"}, b"1", node=node)
     assert created.code == 200
-    response = world.ask("PUT", "/kv/a", {"If-None-Match": "*"}, b"2")
+    response = world.ask("PUT", "/kv/a?forward", {"If-None-Match": "*"}, b"2", node=node)
     assert (response.code, response.json["current_revision"]) == (412, created.json["revision"])
     assert world.value("a") == b"1"
+
+
+def test_a_delete_with_if_none_match_star_never_deletes_a_key(world, node):
+    assert world.ask("DELETE", "/kv/a?forward", {"If-None-Match": "*"}, node=node).json["deleted"] is False
+    revision = world.put("a")
+    response = world.ask("DELETE", "/kv/a?forward", {"If-None-Match": "*"}, node=node)
+    assert (response.code, response.problem) == (412, "precondition_failed")
+    assert (response.json["current_revision"], world.value("a")) == (revision, b"value")
 
 
 @pytest.mark.parametrize(

@@ -69,11 +69,13 @@ def test_a_transaction_has_conditions_and_two_branches(world, node):
         ({"revision": "revision", "value": "other"}, False),
     ],
 )
-def test_a_condition_compares_all_its_fields(world, condition, holds):
+def test_a_condition_compares_all_its_fields(world, node, condition, holds):
     known = {"created": world.put("a", b"old"), "revision": world.put("a", b"text")}
     condition = {name: known.get(value, value) for name, value in condition.items()}
-    assert transact(world, {"if": [{"key": "a", **condition}]}).json["succeeded"] is holds
-    assert transact(world, {"if": [{"key": "none", **condition}]}).json["succeeded"] is (condition == {"exists": False})
+    assert transact(world, {"if": [{"key": "a", **condition}]}, node).json["succeeded"] is holds
+    assert transact(world, {"if": [{"key": "none", **condition}]}, node).json["succeeded"] is (
+        condition == {"exists": False}
+    )
 
 
 def test_operations_see_earlier_ones(world, node):
@@ -157,8 +159,8 @@ def test_a_transaction_can_have_1024_operations(world, node):
 
 
 @pytest.mark.parametrize("size", [MAX_TRANSACTION_BYTES, MAX_TRANSACTION_BYTES + 1])
-def test_a_body_has_at_most_8_mib(make_scripted, size):
-    connection = make_scripted().connect()
+def test_a_body_has_at_most_8_mib(make_scripted, node, size):
+    connection = make_scripted(forward_writes=True).connect(node)
     connection.methods.append("POST")
     connection.send(encode_request("POST", "/txn", JSON | {"Content-Length": str(size)}))
     assert [response.code for response in connection.responses] == [413] * (size > 8 * 1024 * 1024)

@@ -9,7 +9,7 @@ from minicloud.kv import history as history_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS
-from tests.sim.stage import elect, isolate, leader_of, rejoin
+from tests.sim.stage import elect, isolate, leader_of, rejoin, settle
 from tests.web.watchers import Watcher
 
 
@@ -162,14 +162,15 @@ def test_after_a_failover_watchers_resume_elsewhere(world):
     assert [data["key"] for _, _, data in watcher.events() + resumed.until(1)] == ["k1", "k2", "k3"]
 
 
-def test_a_node_that_no_longer_knows_the_changes_returns_410_and_another_may_know_them(world, monkeypatch):
+def test_a_node_that_no_longer_knows_the_changes_returns_410_and_another_may_know_them(world, node, monkeypatch):
     start = world.revision()
-    monkeypatch.setattr(world.node().history, "_max_changes", 1)
+    monkeypatch.setattr(world.node(node).history, "_max_changes", 1)
     world.apply(Put("a", b""), Put("b", b""))
-    response = world.ask("GET", f"/watch?from={start}")
+    settle(world.cluster)
+    response = world.ask("GET", f"/watch?from={start}", node=node)
     assert (response.code, response.problem) == (410, "compacted")
     assert response.json["compacted_revision"] == start + 2
-    assert Watcher(world, f"?from={start}", "follower").keys() == [("put", "a"), ("put", "b")]
+    assert Watcher(world, f"?from={start}", "other").keys() == [("put", "a"), ("put", "b")]
 
 
 # The current keys
@@ -225,17 +226,18 @@ def test_a_client_that_pauses_misses_nothing(world, node):
     assert [data["value"] for _, _, data in watcher.until(5)] == list("01234")
 
 
-def test_a_client_that_is_too_slow_is_disconnected_and_learns_why(world, monkeypatch):
-    watcher = Watcher(world)
+def test_a_client_that_is_too_slow_is_disconnected_and_learns_why(world, node, monkeypatch):
+    watcher = Watcher(world, node=node)
     watcher.stop_reading()
-    monkeypatch.setattr(world.node().history, "_max_changes", 2)
+    monkeypatch.setattr(world.node(node).history, "_max_changes", 2)
     for _ in range(4):
         world.apply(Put("k", b""))
+    settle(world.cluster)
     watcher.read_again()
     world.pump()
     assert watcher.blocks[-1].startswith(": compacted: This node knows only the changes after revision")
     assert watcher.received.endswith(b"0\r\n\r\n")
-    assert world.node().watchers == 0
+    assert world.node(node).watchers == 0
 
 
 @pytest.fixture
