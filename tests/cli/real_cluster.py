@@ -24,6 +24,9 @@ class Cluster(cluster.Cluster):
     def followers(self) -> list[str]:
         return self.others(self.leader())
 
+    def server_of(self, role: str) -> str:
+        return self.server(self.leader() if role == "leader" else self.followers()[0])
+
     def cloudctl(self, *arguments: str, server: str = "", **variables: str) -> Any:
         return run(self.folder, CLOUDCTL, *arguments, MINICLOUD_SERVER=server or self.servers, **variables)
 
@@ -37,8 +40,8 @@ class Cluster(cluster.Cluster):
             text = text.replace(f"127.0.0.1:{port}", f"127.0.0.1:{node.http_port}")
         return text
 
-    def document(self, *arguments: str) -> Any:
-        done = self.cloudctl("-o", "json", *arguments)
+    def document(self, *arguments: str, server: str = "") -> Any:
+        done = self.cloudctl("-o", "json", *arguments, server=server)
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 

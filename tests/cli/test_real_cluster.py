@@ -33,6 +33,12 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.fixture(params=["follower", "leader"])
+def role(request: pytest.FixtureRequest) -> str:
+    """The role of the node that gets the request."""
+    return request.param
+
+
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("node_id", ["node1", "node3"])
 def test_the_walkthrough_works_through_every_node(shared: Cluster, node_id: str) -> None:
@@ -84,11 +90,12 @@ def test_an_invalid_key_is_reported(shared: Cluster, key: str, reason: str) -> N
     assert reason in rejected.stderr
 
 
-def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster) -> None:
-    revision = shared.document("put", "once", "1", "--if-absent")["revision"]
-    assert shared.cloudctl("put", "once", "2", "--if-absent").returncode == 4
-    assert shared.cloudctl("put", "once", "2", "--if-revision", str(revision)).returncode == 0
-    late = shared.cloudctl("delete", "once", "--if-revision", str(revision))
+def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster, role: str) -> None:
+    server, key = shared.server_of(role), f"once/{role}"
+    revision = shared.document("put", key, "1", "--if-absent", server=server)["revision"]
+    assert shared.cloudctl("put", key, "2", "--if-absent", server=server).returncode == 4
+    assert shared.cloudctl("put", key, "2", "--if-revision", str(revision), server=server).returncode == 0
+    late = shared.cloudctl("delete", key, "--if-revision", str(revision), server=server)
     assert late.returncode == 4
     assert "the key is at revision" in late.stderr
 
@@ -148,27 +155,30 @@ def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
     assert b"Traceback" not in shown
 
 
-def test_transfer_changes_the_leader(shared: Cluster) -> None:
-    target = shared.followers()[0]
-    moved = shared.cloudctl("transfer", target)
+def test_transfer_changes_the_leader(shared: Cluster, role: str) -> None:
+    target = shared.followers()[1]
+    moved = shared.cloudctl("transfer", target, server=shared.server_of(role))
     assert (moved.returncode, moved.stdout) == (0, f"{target}: leads now\n")
     assert shared.leader() == target
     assert shared.cloudctl("transfer", shared.leader(), "--timeout", "5").returncode in (0, 4)
     assert shared.cloudctl("remove", "nobody").returncode == 3
 
 
-def test_a_node_can_be_added_and_removed(shared: Cluster) -> None:
-    fourth = shared.add("node4")
-    shared.start("node4")
+@pytest.mark.thorough(but_first=1)
+def test_a_node_can_be_added_and_removed(shared: Cluster, role: str) -> None:
+    name = {"follower": "node4", "leader": "node5"}[role]
+    server = shared.server_of(role)
+    fourth = shared.add(name)
+    shared.start(name)
     fourth.wait_for("/livez")
     addresses = (f"127.0.0.1:{fourth.raft_port}", "--http-addr", f"127.0.0.1:{fourth.http_port}")
-    joined = shared.cloudctl("join", "node4", *addresses, server=shared.server("node1"))
+    joined = shared.cloudctl("join", name, *addresses, server=server)
     assert joined.returncode == 0, joined.stderr
-    shared.wait_voters(*NAMES, "node4")
-    assert shared.cloudctl("put", "four", "4", server=shared.server("node4")).returncode == 0
-    assert shared.cloudctl("remove", "node4").returncode == 0
-    shared.kill("node4")
-    del shared.members["node4"]
+    shared.wait_voters(*NAMES, name)
+    assert shared.cloudctl("put", "four", "4", server=shared.server(name)).returncode == 0
+    assert shared.cloudctl("remove", name, server=server).returncode == 0
+    shared.kill(name)
+    del shared.members[name]
     shared.wait_voters(*NAMES)
 
 

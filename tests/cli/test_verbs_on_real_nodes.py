@@ -25,7 +25,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture(params=["follower", "leader"])
 def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
     """A server. The keys below ``test/`` are deleted first."""
-    server = cluster.server(cluster.leader() if request.param == "leader" else cluster.followers()[0])
+    server = cluster.server_of(request.param)
     assert cluster.cloudctl("delete", "--prefix", "test/", server=server).returncode == 0
     return server
 
@@ -74,8 +74,9 @@ class Running:
         assert self._process.stdout is not None
         return self._process.stdout.readline().rstrip("\n")
 
-    def close_stdin(self) -> None:
+    def close_stdin(self, after: str = "") -> None:
         assert self._process.stdin is not None
+        self._process.stdin.write(after)
         self._process.stdin.close()
 
     def rest(self) -> str:
@@ -93,6 +94,27 @@ class Running:
 def test_put_with_a_ttl_stores_a_key_that_expires(cloudctl: Any) -> None:
     cloudctl("put", "test/k", "v", "--ttl", "1h")
     assert 0 < float(json.loads(cloudctl("get", "test/k", "-o", "json"))["expires_in"].removesuffix("s")) <= 3600
+
+
+@usually_through_a_follower
+def test_put_reads_the_value_from_a_file_or_from_stdin(
+    cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
+) -> None:
+    file = tmp_path / "value"
+    file.write_bytes(b"from a file\n")
+    cloudctl("put", "test/file", f"@{file}")
+    with Running(cluster, server, "put", "test/stdin", "-") as put:
+        put.close_stdin(after="from stdin\n")
+        assert put.wait() == 0
+    assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin\n"]
+
+
+@usually_through_a_follower
+def test_shell_runs_each_line_as_a_command(cluster: Cluster, server: str) -> None:
+    with Running(cluster, server, "shell") as shell:
+        shell.close_stdin(after="put test/k 'a value'\nget test/k\n")
+        assert shell.line().startswith("test/k: created, revision ")
+        assert (shell.rest(), shell.wait()) == ("a value", 0)
 
 
 def test_add_counts(cloudctl: Any) -> None:

@@ -7,8 +7,10 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
+from itertools import product
 from math import inf
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -28,6 +30,7 @@ from minicloud.client import (
     NotModified,
     PreconditionFailed,
     PutResult,
+    Unauthorized,
     Unavailable,
 )
 from tests.process.cluster import PATIENCE_S, Cluster, cluster_in
@@ -229,6 +232,21 @@ def test_a_write_with_the_fence_of_a_lost_lock_is_rejected(kv: Any) -> None:
     for write in writes:
         with pytest.raises(LockLost, match="not held"):
             write()
+
+
+def test_both_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
+    def asynchronous(server: str, **options: Any) -> Any:
+        return Synchronous(runner, AsyncClient(server, **options))
+
+    with cluster_in(tmp_path, auth_token="secret") as cluster, asyncio.Runner() as runner:
+        for new_client, node in product((Client, asynchronous), cluster.members.values()):
+            server = f"http://127.0.0.1:{node.http_port}"
+            with closing(new_client(server, token="secret", timeout_s=PATIENCE_S)) as kv:
+                kv.put("a", b"1")
+            with closing(new_client(server, token="wrong", timeout_s=PATIENCE_S)) as kv:
+                with pytest.raises(Unauthorized, match="token is wrong"):
+                    kv.delete("a")
+                assert kv.get("a").value == b"1"
 
 
 # What differs between the two
