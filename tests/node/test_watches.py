@@ -1,5 +1,7 @@
 """Watchers of a node get the changes of their keys: all of them, once and in order, or an error."""
 
+import sys
+
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.logger import capturedLogs
@@ -126,6 +128,36 @@ def test_changes_concern_only_the_watchers_of_their_keys():
         "*": ["a/b", "a"],
     }
     assert readers["b*"].calls == 0
+
+
+def lines_executed_by(function):
+    """Call a function, and return how many lines of the module ``watches`` it executes."""
+    events = []
+
+    def trace(frame, event, argument):
+        events.append(event)
+        return trace if frame.f_code.co_filename == watches_module.__file__ else None
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        function()
+    finally:
+        sys.settrace(previous)
+    return events.count("line")
+
+
+def test_watchers_of_other_keys_add_nothing_to_the_cost_of_a_write():
+    def cost(others):
+        stage = Watched()
+        Reader(stage.watch, K)
+        for number in range(others):
+            for name in ("same", f"{number:04}"):
+                Reader(stage.watch, WatchedKeys(name, is_prefix=False))
+                Reader(stage.watch, WatchedKeys(name, is_prefix=True))
+        return lines_executed_by(lambda: stage.drain(Put("k", b"1"), Put("unwatched", b"1")))
+
+    assert cost(others=1000) == cost(others=1) > 0
 
 
 def test_a_watcher_of_a_prefix_comes_and_goes_without_counting_the_others():
