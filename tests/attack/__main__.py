@@ -17,12 +17,16 @@ def main() -> int:
     parser.add_argument("--only", default="", help="only the floods with this in their name")
     parser.add_argument("--cluster", default="", help="only the clusters with this in their name")
     arguments = parser.parse_args()
+    chosen = [
+        (setup, floods)
+        for setup in SETUPS
+        if arguments.cluster in setup.name and (floods := [name for name in setup.floods if arguments.only in name])
+    ]
+    if not chosen:
+        parser.error("no flood matches --only and --cluster; run it without them to see all names")
     print(f"{'cluster':17} {'flood':19} connections retries     /livez  memory, peak and after")
     passed = True
-    for setup in SETUPS:
-        floods = [name for name in setup.floods if arguments.only in name and arguments.cluster in setup.name]
-        if not floods:
-            continue
+    for setup, floods in chosen:
         with tempfile.TemporaryDirectory() as folder:
             for result in attack(Path(folder), setup, floods, arguments.seconds):
                 print(result, flush=True)

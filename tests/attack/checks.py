@@ -21,6 +21,9 @@ MEMORY_LIMIT_MB = 32
 MEMORY_TIMEOUT_S = 5.0
 """How long a node may take to free its memory."""
 
+REQUEST_TIMEOUT_S = 3.0
+"""How long a steady client retries a request. It is half the length of a flood, so a client that is locked out notices it."""
+
 PAUSE_S = 0.05
 """Between two rounds of a steady client."""
 
@@ -39,6 +42,12 @@ class SteadyClient(threading.Thread):
         self._stopped = threading.Event()
 
     def run(self) -> None:
+        try:
+            self._do_rounds()
+        except Exception as error:
+            self.failures.append(repr(error))
+
+    def _do_rounds(self) -> None:
         self._connection = self._connect()
         while not self._stopped.is_set():
             self.rounds += 1
@@ -61,13 +70,14 @@ class SteadyClient(threading.Thread):
                 self.failures.append(f"{request.method}: {response.status} {response.body!r}")
 
     def _ask(self, request: Request) -> Response:
-        """Send a request, again after retryable errors. They have changed nothing."""
+        """Send a request. Retry it after retryable errors, for up to REQUEST_TIMEOUT_S."""
+        deadline_s = self._node_time_s() + REQUEST_TIMEOUT_S
         while True:
             response = self._connection.ask(request)
             if self._connection.is_ending:
                 self._connection.close()
                 self._connection = self._connect()
-            if response.status == 200 or not response.json()["retryable"]:
+            if response.status == 200 or not response.json()["retryable"] or self._node_time_s() > deadline_s:
                 return response
             self.retries += 1
             time.sleep(PAUSE_S)
