@@ -3,8 +3,9 @@
 import itertools
 
 import pytest
+from twisted.internet.defer import Deferred
 
-from minicloud.http.limits import TURN_BUDGET_S
+from minicloud.http.limits import FEED_BYTES, TURN_BUDGET_S
 from minicloud.http.messages import LazyResponse, Response
 from tests.http.memory import encode_request
 
@@ -97,6 +98,24 @@ def test_a_quick_request_does_not_wait_for_slow_ones(busy):
     busy.turn()
     assert quick.responses[0].body == b"GET /"
     assert len(busy.built) < 50
+
+
+def test_a_body_of_one_byte_chunks_is_read_over_several_turns(busy):
+    chunks, pieces = FEED_BYTES, []
+
+    def read_slowly(piece):
+        busy.clock.rightNow += 10 * TURN_BUDGET_S * len(piece) / chunks
+        pieces.append(piece)
+
+    def begin(request):
+        request.on_body = read_slowly
+
+    busy.echo.begins[b"/import"], busy.echo.routes[b"/import"] = begin, lambda request: Deferred()
+    busy.exchange(encode_request("PUT", "/import", {"Transfer-Encoding": "chunked"}) + b"1\r\na\r\n" * chunks, ["PUT"])
+    assert 0 < len(b"".join(pieces)) < chunks / 4
+    for _ in range(20):
+        busy.turn()
+    assert b"".join(pieces) == b"a" * chunks
 
 
 def test_head_does_not_build_the_body(busy):

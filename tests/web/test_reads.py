@@ -82,6 +82,16 @@ def test_min_revision_waits_for_that_revision(world, node):
     assert connection.answer().body == b"2"
 
 
+@pytest.mark.parametrize("query", ["", "?min_revision=99999&timeout=300s"], ids=["linearizable", "min_revision"])
+def test_48_a_read_stops_waiting_when_its_client_leaves(world, node, query):
+    reads = world.node(node)._driver.reads
+    connection = world.connect(node)
+    connection.request("GET", f"/kv/a{query}")
+    assert any(reads._groups())
+    connection.disconnect()
+    assert not any(reads._groups())
+
+
 def test_min_revision_has_a_timeout(world, node):
     response = world.ask("GET", "/kv/a?min_revision=99999&timeout=500ms", node=node)
     assert (response.code, response.problem, response.json["retryable"]) == (504, "read_timeout", True)
