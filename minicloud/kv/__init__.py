@@ -1,5 +1,5 @@
 """The replicated state machine: commands, and the ordered store that applies them.
 
 Everything here is deterministic: the same commands at the same indexes produce the same store on every member. The package
-does not depend on consensus, files or clocks: a command contains everything that it needs.
+does not depend on consensus, files or clocks.
 """

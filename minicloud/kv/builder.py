@@ -19,7 +19,7 @@ _revision_of = attrgetter("revision")
 
 @define
 class StoreBuilder:
-    """Builds a store from a snapshot's records, in steps that are short enough for the reactor."""
+    """Builds a store from a snapshot's records, in short steps that do not block the reactor."""
 
     _contents: Contents = field(factory=Contents, init=False)
     _last_revision: int = field(default=0, init=False)
@@ -36,7 +36,7 @@ class StoreBuilder:
         self._last_revision = max(self._last_revision, *map(_revision_of, records.values()), 0)
 
     def stage(self, restore_id: str, records: dict[str, Record]) -> None:
-        """Add the next records of a restore in progress. Raises ValueError as :meth:`add`, or if there are two restores."""
+        """Add the next records of a restore in progress. Raises ValueError for unordered keys or a second ``restore_id``."""
         if self._staged is None:
             self._staged = Staged(restore_id)
         if self._staged.restore_id != restore_id:
@@ -54,7 +54,7 @@ class StoreBuilder:
         return chain(self._contents.free_in_steps(), staged, outcomes.free_in_steps())
 
     def finish(self, applied_index: int) -> Store:
-        """Return the store. The builder must not be used after that.
+        """Return the store. Do not use the builder afterwards.
 
         Args:
             applied_index: index of the last log entry that the snapshot covers.

@@ -8,13 +8,13 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 MAX_KEY_BYTES = 1024
-"""Longest key, in bytes of UTF-8. Keys are names, not data, and every listing contains them."""
+"""Longest key, in bytes of UTF-8. Keys must be short because every listing contains them."""
 
 MAX_DELETED_KEYS = 10_000
-"""Limit on the keys that one DeletePrefix deletes. That takes about 15 ms, during which a node does nothing else."""
+"""Limit on the keys that one DeletePrefix deletes. Deleting that many blocks a node for about 15 ms."""
 
 MAX_OPERATIONS = 1024
-"""Limit on the conditions of a transaction, and on the operations of each of its branches."""
+"""Limit on a transaction's conditions, and on the operations in each branch."""
 
 OPERATION_OVERHEAD_BYTES = 64
 """Approximate size of an operation or an imported key in a log entry, without its key and value, in bytes."""
@@ -42,7 +42,7 @@ ALWAYS = Precondition()
 
 
 class Fence(Struct, frozen=True, gc=False, forbid_unknown_fields=True):
-    """A lock that the client must still hold: ``key`` must exist, and have been created at that revision."""
+    """A lock that the client must still hold: ``key`` must exist with this ``create_revision``."""
 
     key: str
     create_revision: int
@@ -53,7 +53,7 @@ class Fence(Struct, frozen=True, gc=False, forbid_unknown_fields=True):
 
 
 class _Command(Struct, frozen=True, gc=False, tag_field="type", omit_defaults=True, forbid_unknown_fields=True):
-    """Base class of the commands. Their fields are encoded as they are, with a tag that names the command."""
+    """Base class of the commands. Each is encoded as its fields plus a ``type`` tag."""
 
 
 # Commands for a single key
@@ -90,12 +90,12 @@ class Delete(_Command, frozen=True, tag="delete"):
 
 
 class Add(_Command, frozen=True, tag="add"):
-    """Add ``by`` to the decimal integer in ``key``. A key that does not exist counts as 0. The key's expiry stays as it is."""
+    """Add ``by`` to the decimal integer in ``key``. A missing key is treated as 0. An existing key keeps its expiry."""
 
     key: str
     by: int
     ttl_ms: int = 0
-    """As in Put. It counts only if this command creates the key."""
+    """See ``Put.ttl_ms``. Ignored if the key already exists."""
     fence: Fence | None = None
 
     def __len__(self) -> int:
@@ -103,7 +103,7 @@ class Add(_Command, frozen=True, tag="add"):
         return len(self.key) + len(self.fence or ())
 
 
-# Commands for many keys. Each is one log entry, so it is applied as a whole or not at all.
+# Commands for many keys. Each is one log entry, so it is applied atomically.
 
 
 class DeletePrefix(_Command, frozen=True, tag="delete_prefix"):
@@ -121,7 +121,7 @@ class PutMany(_Command, frozen=True, tag="put_many"):
     """Set many keys: a batch of an import."""
 
     puts: tuple[tuple[str, bytes, int], ...]
-    """Key, value and ``ttl_ms`` of each. If a key occurs twice, the last one counts."""
+    """Tuples ``(key, value, ttl_ms)``. If a key occurs twice, the last tuple wins."""
     fence: Fence | None = None
 
     def __len__(self) -> int:
@@ -130,7 +130,7 @@ class PutMany(_Command, frozen=True, tag="put_many"):
 
 
 class Get(_Command, frozen=True, tag="get"):
-    """Read ``key``. Only a transaction can have this operation: other reads need no log entry."""
+    """Read ``key``. Only transactions use Get. Other reads need no log entry."""
 
     key: str
 
@@ -157,7 +157,7 @@ class Condition(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknow
 
 
 class Transaction(_Command, frozen=True, tag="transaction"):
-    """Carry out ``then`` if all conditions hold, and ``otherwise`` if not. Operations see the effects of earlier ones."""
+    """Run ``then`` if all conditions hold, else run ``otherwise``. Each operation sees the effects of earlier ones."""
 
     conditions: tuple[Condition, ...] = ()
     then: tuple[Operation, ...] = ()
@@ -178,12 +178,12 @@ Write: TypeAlias = Put | Delete | Add | DeletePrefix | PutMany | Transaction
 
 
 class Keyed(_Command, frozen=True, tag="keyed"):
-    """Apply ``command`` only once, however often a client sends it (``Idempotency-Key``). A repeat gets the first outcome."""
+    """A request with an ``Idempotency-Key``. ``command`` is applied only once, and retries return the first outcome."""
 
     id: str
-    """The client's key for this request."""
+    """The ``Idempotency-Key``."""
     fingerprint: bytes
-    """A hash of the request. The same id with another fingerprint is a mistake of the client, see KeyReused."""
+    """A hash of the request. Reusing an id with a different fingerprint results in KeyReused."""
     command: Put | Delete | Add | DeletePrefix | Transaction
 
     def __len__(self) -> int:
@@ -192,10 +192,10 @@ class Keyed(_Command, frozen=True, tag="keyed"):
 
 
 class Expire(_Command, frozen=True, tag="expire"):
-    """Remove expired keys and old outcomes. Only a leader proposes this: it measures the time, and the store has no clock."""
+    """Remove expired keys and old outcomes. The store has no clock, so the leader decides what has expired."""
 
     keys: tuple[tuple[str, int], ...] = ()
-    """Keys that have expired, each with its ``ttl_revision``. A key that was renewed in the meantime has another one, and stays."""
+    """Pairs ``(key, ttl_revision)``. A key that has since been renewed has a different ``ttl_revision`` and is kept."""
     outcomes_through: int = 0
     """Forget the remembered outcomes of log entries up to this index, see Keyed."""
 
@@ -204,7 +204,7 @@ class Expire(_Command, frozen=True, tag="expire"):
         return sum([len(key) + OPERATION_OVERHEAD_BYTES for key, _ttl_revision in self.keys])
 
 
-# A restore: any number of Stage, then one Restore
+# Restoring a backup: Stage commands, then one Restore
 
 
 class Stage(_Command, frozen=True, tag="stage"):
@@ -212,9 +212,9 @@ class Stage(_Command, frozen=True, tag="stage"):
 
     restore_id: str
     begin: int
-    """Number of keys that this restore has staged before. 0 begins a restore, and drops an unfinished one."""
+    """Number of keys staged so far. If 0, a new restore begins and replaces any unfinished one."""
     puts: tuple[tuple[str, bytes, int], ...]
-    """Key, value and ``ttl_ms`` of each, in key order, and after all keys that were staged before."""
+    """Tuples ``(key, value, ttl_ms)`` in key order. The keys must sort after those already staged."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -261,10 +261,10 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     ttl_ms: int = 0
     """Time after which the key expires, in milliseconds; 0 if it is permanent."""
     ttl_revision: int = 0
-    """Index of the log entry that started the ttl; 0 if the key is permanent. An Add changes ``revision``, but not this."""
+    """Index of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
 
 
-# Outcomes. They are tagged, because the store remembers those of Keyed commands, also in snapshots.
+# Outcomes. They need tags because snapshots store the outcomes of Keyed commands.
 
 
 class _Outcome(Struct, frozen=True, gc=False, tag_field="type", omit_defaults=True, forbid_unknown_fields=True):
@@ -308,7 +308,7 @@ class DeletePrefixDone(_Outcome, frozen=True, tag="delete_prefix"):
     deleted: int
     """Number of keys that were deleted."""
     more: bool
-    """Whether there are more keys with that prefix. Then propose the command again."""
+    """Whether keys with the prefix remain. If so, propose the command again."""
 
 
 class PutManyDone(_Outcome, frozen=True, tag="put_many"):
@@ -344,12 +344,12 @@ class FenceLost(_Outcome, frozen=True, tag="fence_lost"):
 
 
 class NotANumber(_Outcome, frozen=True, tag="not_a_number"):
-    """An Add found something other than a decimal integer, or the sum has more than 64 bits; nothing was changed."""
+    """An Add failed: the value is not a decimal integer, or the sum overflows 64 bits. Nothing was changed."""
 
     current_revision: int
     """Current revision of the key."""
     overflows: bool
-    """Whether the key has a number, but the sum has more than 64 bits."""
+    """True if the sum overflows; False if the value is not a number."""
 
 
 class TransactionDone(_Outcome, frozen=True, tag="transaction"):
@@ -367,7 +367,7 @@ class TransactionFailed(_Outcome, frozen=True, tag="transaction_failed"):
     """An operation of a Transaction failed; nothing was changed."""
 
     operation: int
-    """Its position in the branch that was chosen, from 0."""
+    """Position of the failed operation in its branch, from 0."""
     succeeded: bool
     """Whether the conditions held. If so, the failed operation is in ``then``; if not, it is in ``otherwise``."""
     reason: PreconditionNotMet | FenceLost | NotANumber | ResultsTooLarge
@@ -380,7 +380,7 @@ class ResultsTooLarge(_Outcome, frozen=True, tag="results_too_large"):
 
 
 class KeyReused(_Outcome, frozen=True, tag="key_reused"):
-    """Another request had the same id, see Keyed; nothing was changed."""
+    """A different request used the same ``Keyed.id``; nothing was changed."""
 
     revision: int
     """Index of the log entry with the other request."""
@@ -416,7 +416,7 @@ class RestoreDone(_Outcome, frozen=True, tag="restore"):
 
 
 class RestoreLost(_Outcome, frozen=True, tag="restore_lost"):
-    """The staged keys are not those that the command expects: another restore has begun since, or this one was abandoned."""
+    """A Stage or Restore does not match the staged keys. Its restore was abandoned, or replaced by a newer one."""
 
 
 WriteOutcome: TypeAlias = (
@@ -451,7 +451,7 @@ class Change(Struct, frozen=True, gc=False):
     record: Record | None
     """The new record; None if the key does not exist any longer."""
     previous_revision: int | None
-    """The key's revision before; None if it did not exist."""
+    """The key's previous revision; None if it did not exist."""
 
 
 def key_problem(key: bytes) -> str | None:
@@ -471,8 +471,7 @@ def key_problem(key: bytes) -> str | None:
 def prefix_problem(name: str, text: str) -> str | None:
     """Return what is wrong with a key prefix, or with a start position in a listing; None if it is valid.
 
-    It may be empty. It has at most MAX_KEY_BYTES bytes of UTF-8 and no control characters: otherwise, no key could begin with
-    it. The message calls it ``name``.
+    The rules are the same as for keys, except that ``text`` may be empty. The message refers to ``text`` as ``name``.
     """
     length = len(text.encode("utf-8"))
     if length > MAX_KEY_BYTES:

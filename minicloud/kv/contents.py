@@ -1,4 +1,4 @@
-"""Keys that arrive in order, from a snapshot or a backup, and become the content of a store."""
+"""Collects the keys of a snapshot or a backup, in order, for a new store."""
 
 from __future__ import annotations
 
@@ -49,22 +49,22 @@ class Contents:
 
 @define(eq=False)
 class Staged(Contents):
-    """The keys of a restore in progress. They cannot be read before its Restore is applied.
+    """The keys of a restore in progress. They become readable when the Restore command is applied.
 
-    Staged records have revision 0, because the real one is not known yet. Updating a million records would take too long, so they
-    keep revision 0 after the Restore. Reads fill in the real revision, see :func:`restored`.
+    Staged records have revision 0, because the index of the Restore is not known yet. They keep revision 0 afterwards, because
+    updating a million records would take too long. Reads fill in the real revision, see :func:`restored`.
     """
 
     restore_id: str
 
 
 def restored(record: Record, revision: int) -> Record:
-    """Return a staged record as it is after a Restore at that revision. Other records stay as they are."""
+    """Fill in the revisions of a staged record with ``revision``. Return any other record unchanged."""
     if record.revision:
         return record
     return replace(record, revision=revision, create_revision=revision, ttl_revision=revision if record.ttl_ms else 0)
 
 
 def byte_size(records: Block) -> int:
-    """Return the total size of keys (as UTF-8) and values, in bytes. The loops run in C, which is faster."""
+    """Return the total size of keys (as UTF-8) and values, in bytes. ``join`` and ``map`` are used for speed."""
     return len("".join(records).encode("utf-8")) + sum(map(len, map(_value_of, records.values())))

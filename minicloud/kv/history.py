@@ -11,20 +11,20 @@ from attrs import define, field, frozen
 from minicloud.kv.commands import Change
 
 MAX_CHANGES = 200_000
-"""Limit on the changes in the history. That is six seconds at 30,000 writes a second: enough to elect a leader, and for watchers to
-resume. The changes take up to 60 MB, if most of them replace a small value."""
+"""Limit on the changes in the history. At 30,000 writes a second, the history covers six seconds, so watchers can resume after an
+election. With small values, the history uses up to 60 MB."""
 
 MAX_BYTES = 64 * 1024 * 1024
-"""Limit on their keys and values, in bytes. Current values are shared with the store; replaced and deleted ones exist only here."""
+"""Limit on the keys and values in the history, in bytes. The history keeps replaced and deleted values in memory."""
 
 MAX_PART_CHANGES = 1000
-"""Limit on the changes that are read or dropped at once. That takes less than 0.1 ms."""
+"""Limit on the changes in one part of the history. Reading or dropping a part takes under 0.1 ms."""
 
 MAX_PART_BYTES = 256 * 1024
-"""Limit on their keys and values, in bytes. Encoding them takes a few milliseconds. A larger value is alone in its part."""
+"""Limit on the keys and values in one part, in bytes. Encoding a part takes a few milliseconds. A larger value gets its own part."""
 
 _ALL = 2**31
-"""Higher than the number of any change."""
+"""Higher than any ``Change.number``."""
 
 
 class Position(NamedTuple):
@@ -36,7 +36,7 @@ class Position(NamedTuple):
 
     @property
     def ends_revision(self) -> bool:
-        """Whether this position is known to follow all changes of its revision. False means that more of them may follow."""
+        """Whether this position is known to follow all changes of its revision. If False, the revision may have more changes."""
         return self.number in (0, _ALL)
 
 
@@ -49,7 +49,7 @@ class WatchedKeys:
     is_prefix: bool
 
     def of(self, changes: Sequence[Change]) -> list[Change]:
-        """Return the changes of these keys."""
+        """Return the changes that affect the watched keys."""
         name = self.name
         if self.is_prefix:
             return [change for change in changes if change.key.startswith(name)]
@@ -58,7 +58,7 @@ class WatchedKeys:
 
 @define(eq=False)
 class _Part:
-    """Consecutive changes."""
+    """Consecutive changes that are read or dropped together."""
 
     changes: list[Change] = field(factory=list)
     byte_size: int = 0
@@ -73,7 +73,7 @@ def _end_of(part: _Part) -> Position:
 
 
 class History:
-    """The newest changes, in order. It is kept in parts, so that no step takes long."""
+    """The newest changes, in order. They are split into small parts, so that no call takes long."""
 
     def __init__(self, revision: int, max_changes: int = MAX_CHANGES, max_bytes: int = MAX_BYTES) -> None:
         """Begin an empty history. The first change comes after ``revision``."""
@@ -113,7 +113,7 @@ class History:
         self._byte_size -= oldest.byte_size
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free all changes, a part at each step. Do not use this object after that."""
+        """Free all changes, one part per step. Do not use this object afterwards."""
         while self._parts:
             self._parts.pop()
             yield
@@ -125,8 +125,8 @@ class History:
     def after(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
         """Return the next changes of ``keys`` after ``position``, and the position for the next call.
 
-        The returned position is None at the end of the history. Each call searches only one part, so an empty list does not mean
-        that the end is reached.
+        The returned position is None at the end of the history. Each call searches only one part, so the list may be empty
+        before the end.
         """
         assert self.covers(position), f"{position} is before {self.start}"
         parts = self._parts
@@ -139,10 +139,10 @@ class History:
 
 
 def fits_part(count: int, byte_size: int) -> bool:
-    """Return whether that many changes of that size can be read at once."""
+    """Return whether ``count`` changes of ``byte_size`` bytes fit in one part."""
     return count <= MAX_PART_CHANGES and byte_size <= MAX_PART_BYTES
 
 
 def byte_size_of(changes: Sequence[Change]) -> int:
-    """Return the approximate size of their keys and values, in bytes."""
+    """Return the approximate size of the changes' keys and values, in bytes."""
     return sum([len(change.key) + (0 if change.record is None else len(change.record.value)) for change in changes])

@@ -1,4 +1,4 @@
-"""Counters and transactions, as functions that know nothing of the store."""
+"""Counters and transactions, as functions that do not depend on Store."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from minicloud.kv.commands import (
 )
 
 MAX_RESULT_BYTES = 8 * 1024 * 1024
-"""Limit on the values that a transaction reads, in bytes. They become one response, and one line of a snapshot."""
+"""Limit on the values that a transaction reads, in bytes. They must fit in one response and in one snapshot line."""
 
 _NUMBER = re.compile(rb"-?[0-9]{1,19}")
 _INT64 = range(-(2**63), 2**63)
@@ -57,7 +57,7 @@ def transact(
     """Carry out the operations of a transaction. If one fails, stop: the caller must then undo the earlier ones.
 
     Args:
-        index: log index of its entry.
+        index: the transaction's log index.
         command: the transaction.
         get: returns the record of a key, with the effects of earlier operations.
         write: carries out an operation at once.

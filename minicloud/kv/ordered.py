@@ -1,13 +1,13 @@
 """Records by key, in key order: fast even with ten million keys.
 
-The keys are split into consecutive blocks of a few hundred, each a small dict. Finding a key takes a binary search among
-the blocks' first keys (in C, 0.3 µs at a million keys) and one lookup in a dict.
+The keys are split into consecutive blocks. Each block is a dict of a few hundred keys. Finding a key takes a binary search
+for its block (0.3 µs at a million keys) and one dict lookup.
 
-- **No step takes long.** A single dict would block the reactor for 100 ms when it grows past 1,398,101 keys.
+- **No step takes long.** A single dict would stall the reactor for 100 ms when it grows past 1,398,101 keys.
 - **Writes seldom sort.** The keys of a block are sorted only when a range of them is read, or when the block is split.
 - **A frozen copy is a list of blocks.** The blocks are copy-on-write: after a freeze, the first write to a block copies it.
-- **The garbage collector skips the blocks.** Up to Python 3.13, it does not track a dict of strings and records. Going
-  through a million of them would take it 50 ms.
+- **The garbage collector skips the blocks.** Up to Python 3.13, it does not track a dict of strings and records. Scanning
+  a million records would take 50 ms.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
 
 MAX_BLOCK_KEYS = 681
-"""Limit on the keys in a block. A split makes two blocks of 341 keys. That exactly fills a dict with 512 slots, so no memory
+"""Limit on the keys in a block. A split makes two blocks of 341 keys. A dict with 512 slots holds exactly 341 keys, so no memory
 is wasted."""
 
 Block: TypeAlias = dict[str, Record]
@@ -42,11 +42,11 @@ class OrderedRecords(Generic[R]):
         self._orders: list[tuple[str, ...] | None] = [None]
         """The sorted keys of each block. None if they must be sorted again."""
         self._copied_at = [0]
-        """For each block: the value of ``_freezes`` when it was made. If ``_freezes`` is higher now, a frozen copy may share the block."""
+        """The value of ``_freezes`` when each block was created. Blocks from before the last freeze must be copied on write."""
         self._freezes = 0
         """How many frozen copies were made."""
         self._sought: str | None = None
-        """The key of the last call of ``seek``. None if the blocks were split or merged since."""
+        """The key last passed to ``seek``. Reset to None when blocks are split or merged."""
         self._sought_position = 0
         """Position of the block with that key."""
 
@@ -55,7 +55,7 @@ class OrderedRecords(Generic[R]):
         return self._blocks[bisect_right(self._first_keys, key) - 1].get(key)
 
     def seek(self, key: str) -> R | None:
-        """Return the record of a key, or None. If it is put or removed next, that needs no second search."""
+        """Return the record of a key, or None. Remember its block to speed up a following ``put`` or ``remove``."""
         position = self._sought_position = bisect_right(self._first_keys, key) - 1
         self._sought = key
         return self._blocks[position].get(key)
@@ -97,7 +97,7 @@ class OrderedRecords(Generic[R]):
             position, offset = position + 1, 0
 
     def count_in(self, keys: KeyRange) -> int:
-        """Return the number of keys in a range. This takes a step for each block, not for each key."""
+        """Return the number of keys in a range. The cost is per block, not per key."""
         first, end = self._place(keys.first, after=not keys.includes_first), self._end(keys)
         return sum(map(len, self._blocks[first[0] : end[0]])) + end[1] - first[1] if first < end else 0
 
@@ -116,12 +116,12 @@ class OrderedRecords(Generic[R]):
             self._split(position)
 
     def freeze_range(self, keys: KeyRange) -> list[dict[str, R]]:
-        """Return only the blocks that have keys of a range, as :meth:`freeze` does. The outer ones may have other keys, too."""
+        """Like :meth:`freeze`, but return only the blocks that overlap a range. They may include keys outside the range."""
         end = None if keys.end is None else bisect_left(self._first_keys, keys.end)
         return self.freeze()[bisect_right(self._first_keys, keys.first) - 1 : end]
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free all records, a block at each step: freeing a million at once would take 100 ms. Do not use this object after that."""
+        """Free all records, one block per step. Freeing a million at once would take 100 ms. Do not use this object afterwards."""
         while self._blocks:
             self._blocks.pop()
             self._orders.pop()
@@ -139,7 +139,7 @@ class OrderedRecords(Generic[R]):
         return order
 
     def _place(self, key: str, *, after: bool = False) -> tuple[int, int]:
-        """Return the block of a key, and the number of smaller keys in that block. With ``after``, the key itself counts, too."""
+        """Return the position of a key's block, and the key's offset in it. With ``after``, the offset is just past the key."""
         position = bisect_right(self._first_keys, key) - 1
         return position, (bisect_right if after else bisect_left)(self._order(position), key)
 

@@ -1,4 +1,4 @@
-"""The outcomes of keyed requests, so that a repeated request is not applied again."""
+"""Remembers the outcomes of Keyed requests, so that a retry is not applied again."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from msgspec import Struct
 from minicloud.kv.commands import OPERATION_OVERHEAD_BYTES, GetDone, TransactionDone, WriteOutcome
 
 MAX_REMEMBERED_OUTCOMES = 500_000
-"""Limit on the remembered outcomes: they take about 150 MB. A leader accepts no new keyed requests beyond it."""
+"""Limit on the remembered outcomes (about 150 MB). At the limit, the leader rejects new keyed requests."""
 
 MAX_REMEMBERED_BYTES = 64 * 1024 * 1024
-"""Limit on the results of transactions in these outcomes, in bytes. They may have read large values."""
+"""Limit on the remembered transaction results, in bytes. A result may contain large values."""
 
 MAX_FORGOTTEN_OUTCOMES = 10_000
 """Limit on the outcomes that one Expire forgets. That takes a few milliseconds."""
@@ -45,7 +45,7 @@ class RememberedOutcomes:
     """The outcomes of the newest keyed requests, in the order of their log entries."""
 
     result_bytes: int = 0
-    """Total size of the results of transactions in them, in bytes."""
+    """Total size of the remembered transaction results, in bytes."""
     _in_order: deque[RememberedOutcome] = field(factory=deque)
     _by_id: dict[str, RememberedOutcome] = field(factory=dict)
 
@@ -63,12 +63,12 @@ class RememberedOutcomes:
 
     @property
     def oldest_revision(self) -> int:
-        """Index of the log entry with the oldest request; 0 without any."""
+        """Index of the log entry with the oldest request; 0 if there is none."""
         return self._in_order[0].revision if self._in_order else 0
 
     @property
     def newest_revision(self) -> int:
-        """Index of the log entry with the newest request; 0 without any."""
+        """Index of the log entry with the newest request; 0 if there is none."""
         return self._in_order[-1].revision if self._in_order else 0
 
     def add(self, remembered: Iterable[RememberedOutcome]) -> None:

@@ -1,7 +1,7 @@
-"""Ranges of keys in the store's order: keys with a prefix, from some position on.
+"""Ranges of keys in the store's order.
 
-Keys are ordered by their UTF-8 bytes. That is also the order of their code points (RFC 3629, section 1), by which Python
-compares str. Keys with the same prefix follow each other in this order.
+Keys are ordered by their UTF-8 bytes. Python compares strings by code point, which gives the same order (RFC 3629,
+section 1). Keys with the same prefix are adjacent.
 """
 
 from __future__ import annotations
@@ -12,12 +12,11 @@ _LAST_CHARACTER = "\U0010ffff"
 
 
 def end_of_prefix(prefix: str) -> str | None:
-    """Return the smallest string that comes after every string with that prefix, or None if nothing comes after them.
+    """Return the smallest string that sorts after every string with that prefix, or None if there is none.
 
-    It replaces the last character with the next one. U+10FFFF has no next one, so it is first removed from the end.
+    The result is the prefix with its last character incremented. A trailing U+10FFFF cannot be incremented, so it is removed first.
 
-    Use the result only for comparisons. After U+D7FF comes half a surrogate pair, which no key contains, but which sorts
-    correctly.
+    Use the result only for comparisons. It may end in a lone surrogate, which sorts correctly but is not valid in a key.
     """
     kept = prefix.rstrip(_LAST_CHARACTER)
     return kept[:-1] + chr(ord(kept[-1]) + 1) if kept else None
@@ -25,13 +24,13 @@ def end_of_prefix(prefix: str) -> str | None:
 
 @frozen
 class KeyRange:
-    """Keys with a prefix, from some position on."""
+    """The keys with a prefix, optionally from a start key on."""
 
     prefix: str = ""
     start: str = ""
-    """The range has no key before this one."""
+    """Inclusive lower bound."""
     after: str | None = None
-    """The range begins after this key, at which an earlier page ended."""
+    """Exclusive lower bound: the last key of the previous page."""
 
     @property
     def first(self) -> str:
@@ -45,5 +44,5 @@ class KeyRange:
 
     @property
     def end(self) -> str | None:
-        """The string before which the range ends, or None if it includes the last key."""
+        """The exclusive upper bound, or None if there is none."""
         return end_of_prefix(self.prefix)

@@ -68,11 +68,11 @@ class Store:
     """Total size of all keys (as UTF-8) and values, in bytes."""
     _records: OrderedRecords[Record] = field(factory=OrderedRecords)
     outcomes: RememberedOutcomes = field(factory=RememberedOutcomes)
-    """The outcomes of requests that are applied only once."""
+    """The outcomes of Keyed commands."""
     changes: list[Change] | None = None
-    """The changes for watchers, in order. The node takes them from this list, and a Restore empties it. None if they are not recorded."""
+    """Changes that the node has yet to pass to watchers, in order. A Restore empties the list. None turns recording off."""
     ttl_changes: list[str] = field(factory=list)
-    """Keys whose ttl began, was renewed or ended since the node last emptied this list. Only the node measures time."""
+    """Keys whose ttl may have changed. The node takes them from this list and updates its expiry timers."""
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
     restored_at: int = field(default=0, init=False)
@@ -97,14 +97,14 @@ class Store:
         return ((key, restored(record, at)) for key, record in items) if at else items
 
     def count(self, keys: KeyRange) -> int:
-        """Return the number of keys in a range, without going through them."""
+        """Return the number of keys in a range, without iterating."""
         return self._records.count_in(keys)
 
     def apply(self, index: int, command: Command) -> Outcome:
         """Apply a committed command.
 
         Args:
-            index: log index of its entry, higher than all earlier ones. It becomes the revision of the key.
+            index: the command's log index, above ``applied_index``. It becomes the revision of each written key.
             command: a valid command.
         """
         assert index > self.applied_index, f"entry {index} comes after {self.applied_index} was applied"
@@ -240,7 +240,7 @@ class Store:
         return self._together(lambda: self._write_many(index, command))
 
     def _together(self, change: Callable[[], T]) -> T:
-        """Call a function that may change several keys. Watchers get one change for each key, with its number."""
+        """Call a function that may change several keys. Record one numbered Change per key."""
         if self.changes is None:
             return change()
         begin, self._next_number = len(self.changes), 1

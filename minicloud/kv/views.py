@@ -35,16 +35,16 @@ class FrozenView:
     _outcomes: list[RememberedOutcome] = field(factory=list)
     """Remembered outcomes that were not read yet. The next one is last."""
     _restored_at: int = 0
-    """See Store."""
+    """See ``Store.restored_at``."""
     restore_id: str = ""
-    """Id of the restore in progress at that moment; empty without one."""
+    """Id of the restore in progress at that moment; empty if there is none."""
     staged: FrozenView | None = None
-    """Its keys, with revision 0."""
+    """The keys staged by that restore."""
 
     def next_records(self) -> Block:
         """Return the next records in key order; an empty dict at the end.
 
-        These are at most MAX_BLOCK_KEYS records with at most MAX_SLICE_BYTES of keys and values. A larger record is returned
+        A call returns at most MAX_BLOCK_KEYS records with at most MAX_SLICE_BYTES of keys and values. A larger record is returned
         alone.
         """
         while self._blocks:
@@ -61,7 +61,7 @@ class FrozenView:
     def next_outcomes(self) -> list[RememberedOutcome]:
         """Return the next remembered outcomes in order; an empty list at the end.
 
-        These are at most MAX_SLICE_OUTCOMES, with at most MAX_SLICE_BYTES of results. A larger outcome is returned alone.
+        A call returns at most MAX_SLICE_OUTCOMES, with at most MAX_SLICE_BYTES of results. A larger outcome is returned alone.
         """
         part: list[RememberedOutcome] = []
         size = 0
@@ -73,7 +73,7 @@ class FrozenView:
         return part
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free the rest, a little at each step: freeing a million old records at once would take 100 ms."""
+        """Free the unread data in small steps. Freeing a million old records at once would take 100 ms."""
         while self._blocks:
             self._blocks.pop()
             yield

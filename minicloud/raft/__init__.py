@@ -5,6 +5,6 @@ called *the paper*, and Ongaro's dissertation "Consensus: Bridging Theory and Pr
 
 The driver calls methods of :class:`~minicloud.raft.core.Raft` (``tick``, ``step``, ``propose``, ``read_index``,
 ``change_configuration``, ``transfer_leadership``, …). It then takes one :class:`~minicloud.raft.ready.Ready` at a time,
-carries out its effects, and confirms them with ``advance``. This package reads no clock, draws from no global random
-source, touches no file or socket, and does not log.
+carries out its effects, and confirms them with ``advance``. This package does no I/O or logging. It uses no clock and no
+global random source.
 """

@@ -23,15 +23,15 @@ class Member:
 
     node_id: str
     raft_addr: str
-    """``host:port`` on which it accepts connections of peers."""
+    """``host:port`` that peers connect to."""
     http_addr: str
     """``host:port`` that clients use."""
     suffrage: Suffrage = Suffrage.VOTER
     auto_promote: bool = True
-    """Whether the leader makes a learner a voter once it has caught up."""
+    """Whether the leader promotes this learner once it has caught up."""
     instance_id: str = ""
-    """Random id of the member's data folder. A node that lost its disk has also lost its votes: its new id shows that it is
-    not the old member. Empty until it is known."""
+    """Random id of the member's data folder; empty until it is known. A node that lost its disk has forgotten its votes, so it must
+    be treated as a new member."""
 
 
 def _in_order(members: Iterable[Member]) -> tuple[Member, ...]:
@@ -44,7 +44,7 @@ class Configuration:
 
     members: tuple[Member, ...] = field(default=(), converter=_in_order)
     format: int = 1
-    """Newest format of entries and messages that the cluster may use. Every member understands it. The leader raises it."""
+    """Newest format version that entries and messages may use. The leader increases it once every member supports a newer one."""
 
     @cached_property
     def voters(self) -> tuple[str, ...]:
@@ -65,7 +65,7 @@ class Configuration:
         return member is not None and member.suffrage is Suffrage.VOTER
 
     def names_instance(self, node_id: str, instance_id: str) -> bool:
-        """Return whether that member exists, with that instance id or with none yet."""
+        """Return whether that member exists and its instance id matches or is empty."""
         member = self.get(node_id)
         return member is not None and member.instance_id in ("", instance_id)
 

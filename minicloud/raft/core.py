@@ -1,4 +1,4 @@
-"""The consensus of one server: inputs change its state, and a Ready lists the resulting effects."""
+"""One server's Raft state machine. Inputs change its state, and a Ready lists the resulting effects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from minicloud.raft.state import State
 
 
 def _encoded_later(entries: Sequence[Entry]) -> bytes:
-    """Return nothing: the entries are encoded when they are sent or stored."""
+    """Return no bytes. The entries are encoded later, when they are sent or stored."""
     return b""
 
 
@@ -26,7 +26,7 @@ class Raft(State):
     def catch_up_index(self) -> int | None:
         """The index that this server must apply to catch up with its cluster; None if it is not known yet.
 
-        On a leader, that is the index of its no-op: all entries committed earlier come before it (paper, section 8).
+        On a leader, this is the index of its no-op, which follows all previously committed entries (paper, section 8).
         """
         if self.lead is not None:
             return self.lead.term_start_index
@@ -39,8 +39,8 @@ class Raft(State):
     def tick(self, missed: int = 0) -> None:
         """Advance all timers by one tick.
 
-        ``missed``: how many ticks were skipped before this one, because the process was busy or stopped. They count for heartbeats,
-        which are then overdue, but not for timeouts: a pause of this process says nothing about the others.
+        ``missed`` is the number of ticks skipped while the process was busy or stopped. Missed ticks advance only the heartbeat
+        timer. They cause no timeouts, because a local pause does not mean that peers have failed.
         """
         self.tick_count += 1
         self.leader_elapsed += 1
@@ -54,7 +54,7 @@ class Raft(State):
             election.tick(self)
 
     def step(self, sender: str, message: Message) -> None:
-        """Process a message of the peer ``sender``. Raises ProtocolViolation if no correct peer would send it."""
+        """Process a message from the peer ``sender``. Raises ProtocolViolation if the message breaks the protocol."""
         if terms.accept_term(self, sender, message):
             table.REACTIONS[self.role, type(message)](self, sender, message)
 
@@ -64,7 +64,7 @@ class Raft(State):
         """Append one or more commands; return the index of the first entry, and the term of all of them.
 
         If an entry of another term commits at one of these indexes, that command is lost. ``encode`` encodes the new
-        entries. Raises LeaderOnly, and TransferPending during a leadership transfer.
+        entries. Raises LeaderOnly or TransferPending.
         """
         self._check_leads()
         first, term = self.log.last_index + 1, self.current_term
@@ -75,20 +75,20 @@ class Raft(State):
     def change_configuration(self, configuration: Configuration) -> tuple[int, int]:
         """Append a configuration, which is in force at once; return its index and term (thesis, section 4.1).
 
-        Raises LeaderOnly, TransferPending, ChangePending, and InvalidChange if more than one voter changes or none remains.
+        Raises LeaderOnly, TransferPending, ChangePending or InvalidChange.
         """
         self._check_leads()
         membership.check_change(self, configuration)
         index = self.append(EntryKind.CONFIGURATION, configuration)
         membership.follow_configuration(self, self.leading)
-        # With one voter fewer, the responses to the current ReadIndex round may already be a majority.
+        # If a voter was removed, the current ReadIndex round may now have a quorum.
         reads.confirm(self)
         return index, self.current_term
 
     def read_index(self, request_id: int) -> bool:
         """Ask which index the store must have applied for a linearizable read (thesis, section 6.4).
 
-        ``request_id`` must never be used twice. Returns False if no leader is known. Otherwise, a later Ready holds the id,
+        ``request_id`` must never be used twice. Returns False if no leader is known. Otherwise, a later Ready lists the id
         in ``read_states`` or in ``reads_aborted``.
         """
         return reads.ask(self, request_id)
@@ -96,7 +96,7 @@ class Raft(State):
     def transfer_leadership(self, target: str | None) -> str:
         """Start a leadership transfer to ``target``, or to the most up-to-date voter; return the target (thesis, section 3.10).
 
-        The transfer has ended when ``transfer_target`` is None again. Raises LeaderOnly, TransferPending, and Rejected if the
+        The transfer has ended when ``transfer_target`` is None again. Raises LeaderOnly or TransferPending. Raises Rejected if the
         target cannot lead.
         """
         self._check_leads()
@@ -114,7 +114,7 @@ class Raft(State):
     def link_up(self, node_id: str, has_new_data: bool = False) -> None:
         """Record a new link to that peer. Messages sent over the old one may be lost.
 
-        ``has_new_data``: whether the peer came back with a different data folder. If so, its earlier acknowledgements no longer count.
+        ``has_new_data`` means that the peer now has a different data folder. If so, its earlier acknowledgements are discarded.
         """
         if has_new_data and self.lead is not None:
             self.lead.progress.pop(node_id, None)
@@ -138,10 +138,9 @@ class Raft(State):
             progress.last_ack_tick = self.tick_count
 
     def removal_claimed(self, configuration_index: int) -> bool:
-        """Record that a peer says this server was removed by the configuration at that index; return whether that is new.
+        """Record a peer's claim that the configuration at that index removed this server; return whether the claim is new.
 
-        This server then begins no elections until it hears a leader. It still votes: the peer may be wrong, and the vote may be
-        needed.
+        This server then starts no elections until it hears from a leader. It still votes, because the peer may be wrong.
         """
         if self.is_removal_claimed or configuration_index <= self.log.configuration_index:
             return False
@@ -149,7 +148,7 @@ class Raft(State):
         return True
 
     def message_lost(self, node_id: str) -> None:
-        """Record that a message to that peer could not be sent. Sending pauses until its next response or the next heartbeat."""
+        """Record that a message to that peer could not be sent. Sending pauses until the peer responds or a heartbeat is due."""
         progress = self.progress.get(node_id)
         if progress is not None and progress.mode is not Mode.SNAPSHOT:
             progress.become_probe()
@@ -163,9 +162,9 @@ class Raft(State):
             self.log.compact(compact_through)
 
     def snapshot_received(self, meta: SnapshotMeta) -> bool:
-        """Record that a snapshot of the leader has arrived completely.
+        """Record that a complete snapshot has arrived from the leader.
 
-        Returns whether it replaces the store. If so, a coming Ready installs it, and the log continues after it.
+        Returns whether it replaces the store. If so, a later Ready installs the snapshot.
         """
         return replication.take_snapshot(self, meta)
 
@@ -214,9 +213,9 @@ class Raft(State):
     def ready(self) -> Ready:
         """Return the next effects. ``advance`` or ``retract`` must follow before any other input.
 
-        A leader alternates between two kinds of Ready: first it sends and applies, then it saves. In this order, responses to clients
-        do not wait until newer entries are on disk, and followers write to their disks while the leader writes to its own.
-        A follower saves first, because the leader waits for it.
+        A leader alternates between two kinds of Ready: first it sends and applies, then it saves. Applying first means that
+        responses to clients do not wait for newer entries to be saved. Sending first lets the followers save in parallel with the leader.
+        A follower saves first, because the leader waits for its acknowledgement.
         """
         if self.lead is not None:
             reads.begin_round(self)
@@ -245,7 +244,7 @@ class Raft(State):
         hard_state = HardState(self.current_term, self.voted_for)
         changed = hard_state if hard_state != self._durable else None
         if self._installing is not None:
-            return Ready(hard_state=changed, snapshot=self._installing)  # the entries after it come with a later Ready
+            return Ready(hard_state=changed, snapshot=self._installing)  # a later Ready saves the following entries
         messages, self._messages_after_sync = self._messages_after_sync, []
         chunks, self._chunks = self._chunks, []
         return Ready(
@@ -256,7 +255,7 @@ class Raft(State):
         )
 
     def retract(self, ready: Ready) -> None:
-        """Take back a Ready that could not be saved. None of its messages were sent; a later Ready repeats it."""
+        """Take back a Ready that could not be saved. Its messages were not sent, so a later Ready repeats them."""
         self._messages_after_sync[:0] = ready.messages_after_sync
         self._chunks[:0] = ready.chunks
 
@@ -278,10 +277,10 @@ class Raft(State):
                 replication.commit(self)
             membership.step_down_if_removed(self)
 
-    # Queries of the driver
+    # Queries
 
     def caught_up_learner(self) -> Member | None:
-        """Return a learner that the leader may make a voter now, or None."""
+        """Return a learner that the leader may promote now, or None."""
         return membership.caught_up_learner(self)
 
     def _check_leads(self) -> None:

@@ -27,15 +27,15 @@ def tick(raft: State) -> None:
 
 
 def may_campaign(raft: State) -> bool:
-    """Return whether this server may lead: it is a voter in the newest committed configuration or in a later one.
+    """Return whether this server may lead. It must be a voter in the newest committed configuration or in a later one.
 
-    After a peer has said that this server was removed, it may not lead until it hears a leader.
+    If a peer claims that this server was removed, the result is False until this server hears from a leader.
 
-    Configurations that name an earlier instance of this server do not count. A server that has lost its disk receives the log from the
-    beginning, and an old configuration in that log may name the earlier instance as the only voter.
+    The ``instance_id`` must match, too. A server that lost its disk receives the log again from the start. Without this check, it
+    could elect itself under an old configuration in which it was the only voter.
 
-    A leader that removes itself may be the only server whose log holds the new configuration, and so the only one that can
-    win an election. It leads, without counting itself, until that configuration is committed (thesis, section 4.2.2).
+    A leader that removes itself may campaign until the removal is committed. It may be the only server with the newest entry, and
+    then no other server can win (thesis, section 4.2.2).
     """
     return not raft.is_removal_claimed and any(
         configuration.is_voter(raft.node_id) and configuration.names_instance(raft.node_id, raft.instance_id)
@@ -69,13 +69,13 @@ def begin_election(raft: State, transferred: bool = False) -> None:
 
 
 def count_own_vote(raft: State) -> None:
-    """Count a candidate's vote for itself, which is now on disk: a leader must never act in a term that it could forget."""
+    """Count a candidate's own vote once it is on disk. A server must not lead in a term that a crash could make it forget."""
     if raft.role is Role.CANDIDATE and raft.node_id not in raft.votes:
         _count_vote(raft, raft.node_id, granted=True)
 
 
 def on_pre_vote_request(raft: State, sender: str, message: PreVoteRequest) -> None:
-    """Tell the sender whether this server would vote for it. That promises nothing."""
+    """Tell the sender whether this server would vote for it. The response is not binding."""
     granted = (
         message.term > raft.current_term
         and not terms.has_live_leader(raft)
@@ -91,7 +91,7 @@ def on_pre_vote_reply(raft: State, sender: str, message: PreVoteReply) -> None:
 
 
 def on_vote_request(raft: State, sender: str, message: VoteRequest) -> None:
-    """RequestVote, receiver's part (paper, figure 2): the first candidate whose log is at least as up-to-date gets the vote."""
+    """Handle RequestVote (paper, figure 2). Vote for the first candidate whose log is at least as up-to-date as ours."""
     granted = raft.voted_for in ("", sender) and raft.log.is_up_to_date(message.last_log_index, message.last_log_term)
     granted = granted and raft.role is Role.FOLLOWER and raft.leader_id is None
     if granted:
@@ -106,7 +106,7 @@ def on_vote_reply(raft: State, sender: str, message: VoteReply) -> None:
 
 
 def on_timeout_now(raft: State, sender: str, message: TimeoutNow) -> None:
-    """Start an election at once, if this server may lead. The leader asked, so no pre-vote is needed (thesis, section 3.10)."""
+    """Start an election at once, if this server may lead. A leadership transfer needs no pre-vote (thesis, section 3.10)."""
     if may_campaign(raft):
         begin_election(raft, transferred=True)
 

@@ -44,7 +44,7 @@ class Batch(Struct, frozen=True, gc=False):
     encoded: bytes = b""
     """The entries as they are sent and stored. Empty if they are not encoded yet; they are then encoded when needed."""
     size_bytes: int = 0
-    """Their size for the limits on messages, in bytes, see ``log.entry_bytes``."""
+    """Sum of ``log.entry_bytes`` over the entries."""
 
 
 @frozen
@@ -68,5 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index from which ``configuration`` is in force. Usually, the entry at this index holds the configuration. If a cluster
-    began with a snapshot, its first configuration has no such entry."""
+    """Log index from which ``configuration`` is in force. This is the index of its log entry, unless the cluster began with a
+    snapshot that already contained the configuration."""

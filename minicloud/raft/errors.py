@@ -12,11 +12,11 @@ class LeaderOnly(Rejected):
 
 
 class TransferPending(Rejected):
-    """A leadership transfer is under way: a new entry might not reach the next leader."""
+    """A leadership transfer is under way, so a new entry might not reach the next leader."""
 
 
 class ChangePending(Rejected):
-    """The last configuration, or this term's no-op, is not committed yet (thesis, section 4.1, and its correction)."""
+    """The last configuration, or this term's no-op, is not committed yet (see ``membership.change_is_pending``)."""
 
 
 class InvalidChange(Rejected):

@@ -13,8 +13,8 @@ ENTRY_OVERHEAD_BYTES = 128
 """Approximate size of an entry without its data, in bytes. Flow control and memory limits include it."""
 
 MAX_ENCODED_BYTES = 8 << 20
-"""Limit on the encoded entries that are kept in memory, in bytes. They are the newest ones, for followers that lag a little. Older
-entries are encoded again."""
+"""Limit on the cache of encoded entries, in bytes. The cache holds the newest entries, for followers that lag a little. Older
+entries are encoded again when they are sent."""
 
 MAX_BATCH_ENTRIES = 1000
 """Limit on the entries in a batch for a follower that lags. The follower processes that many in about 5 ms; a megabyte of small
@@ -25,7 +25,7 @@ MAX_FREED_ENTRIES = 2000
 
 
 def entry_bytes(entry: Entry) -> int:
-    """Return the size of an entry for the limits on messages and memory, in bytes."""
+    """Return an entry's approximate size in bytes. Message and memory limits use it."""
     return ENTRY_OVERHEAD_BYTES if entry.data is None else ENTRY_OVERHEAD_BYTES + len(entry.data)
 
 
@@ -44,7 +44,7 @@ class RaftLog:
         self._unfreed = 0
         """Number of compacted entries at the start of ``_entries`` that are not freed yet."""
         self._ends = array("Q")
-        """For each entry: the running total of the sizes up to it, in bytes. The size of a range is the difference of two totals."""
+        """Running totals of ``entry_bytes``, one per entry. The size of a range is the difference of two totals."""
         self._base_bytes = 0
         """The running total at ``base_index``."""
         self._encoded: dict[int, Batch] = {}
@@ -66,7 +66,7 @@ class RaftLog:
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry in memory; in an empty log, of the next entry."""
+        """Index of the oldest entry in memory, or the next index if the log is empty."""
         return self.base_index + 1
 
     @property
@@ -122,9 +122,9 @@ class RaftLog:
         return Batch(entries, size_bytes=self._ends[start + len(entries) - 1] - before if entries else 0)
 
     def last_index_at_or_below(self, index: int, term: int) -> int:
-        """Return the largest index up to ``index`` whose entry has at most that term, or ``base_index`` if none is in memory.
+        """Search backwards from ``index`` for an entry with a term of at most ``term``. Return its index, or else ``base_index``.
 
-        With it, a leader and a follower skip a whole term in one exchange (paper, end of section 5.3).
+        The leader and the follower use this search to skip a whole conflicting term at once (paper, end of section 5.3).
         """
         index = min(index, self.last_index)
         while index > self.base_index and self._entries[self._position(index)].term > term:
@@ -234,7 +234,7 @@ class RaftLog:
     def configuration_at(self, index: int) -> tuple[int, Configuration]:
         """Return the newest configuration entry at or before that index: its index and its configuration.
 
-        If all known ones are later, returns the oldest of them.
+        If there is none, return the oldest known configuration.
         """
         for item in reversed(self._configurations):
             if item[0] <= index:

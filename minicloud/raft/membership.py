@@ -44,7 +44,7 @@ def follow_configuration(raft: State, lead: Leadership) -> None:
 
 
 def caught_up_learner(raft: State) -> Member | None:
-    """Return a learner that can become a voter now, or None: it has caught up and responds, and no change is under way."""
+    """Return a learner that has caught up and responds, or None. Always None during a configuration change or a transfer."""
     if not raft.progress or raft.transfer_target is not None or change_is_pending(raft):
         return None
     for member in raft.configuration.members:
@@ -63,12 +63,11 @@ def caught_up_learner(raft: State) -> Member | None:
 def check_catch_up(raft: State, progress: Progress) -> None:
     """Find out whether a learner has caught up, in rounds (thesis, section 4.2.1).
 
-    A round ends when the learner has the log as it was when the round began. If that took less than an election timeout, the
-    learner has caught up: making it a voter then costs no availability.
+    A round ends when the learner has the log as it was when the round began. If the round took less than an election timeout,
+    the learner has caught up, and promoting it will not stall commits.
 
-    A learner that has the whole log has also caught up. Without this rule, a learner whose first round was slow would need a second
-    round. The end of that round is noticed only when the learner acknowledges the next write. On an idle cluster, that takes long, so
-    the second round would count as slow, too.
+    A learner that has the whole log has also caught up. An idle cluster needs this rule: a round ends only with an
+    acknowledgement, and rare writes would make every round look slow.
     """
     if progress.match_index < progress.catch_up_target:
         return
@@ -80,7 +79,7 @@ def check_catch_up(raft: State, progress: Progress) -> None:
 
 
 def step_down_if_removed(raft: State) -> None:
-    """Stop leading once a configuration without this voter is committed (thesis, section 4.2.2).
+    """Stop leading once a configuration is committed in which this server is not a voter (thesis, section 4.2.2).
 
     If another voter has the whole log, ask it to take over at once, so that the cluster need not wait for an election timeout.
     """

@@ -1,6 +1,6 @@
 """The messages between peers, one frozen class each. The frequent ones are Structs, which are faster to create.
 
-No message names its sender: the authenticated link does. ``term`` is the sender's ``current_term``, except in the two
+Messages have no sender field: the link identifies the sender. ``term`` is the sender's ``current_term``, except in the two
 pre-vote messages.
 """
 
@@ -42,7 +42,7 @@ class VoteRequest:
     last_log_index: int
     last_log_term: int
     transfer: bool = False
-    """Whether the leader asked for this election. If so, voters may grant the vote although they still hear the leader (thesis,
+    """Whether the leader asked for this election. If so, voters may grant the vote although they still hear from the leader (thesis,
     section 4.2.3)."""
 
 
@@ -62,7 +62,7 @@ class AppendEntries(Struct, frozen=True, gc=False):
     prev_log_term: int
     entries: Sequence[Entry]
     commit_index: int
-    """The leader's commit index. The follower commits at most up to the last entry that this message has verified."""
+    """The leader's commit index. The follower caps it at ``prev_log_index + len(entries)``."""
     round: int = 0
     """The leader's newest ReadIndex round, see Heartbeat."""
     encoded: bytes = b""
@@ -75,12 +75,12 @@ class AppendReply(Struct, frozen=True, gc=False):
     term: int
     success: bool
     match_index: int
-    """On success: up to this index, the log agrees with the leader's and is on disk. On failure: the rejected
+    """On success: the follower's log is on disk and matches the leader's up to this index. On failure: the rejected
     ``prev_log_index``."""
     hint_index: int = 0
-    """On failure: the largest index at which this log may still agree with the leader's (paper, section 5.3, fast backup)."""
+    """On failure: the largest index at which the two logs may still agree (paper, section 5.3, fast backup)."""
     hint_term: int = 0
-    """On failure: the term of this log's entry at ``hint_index``."""
+    """On failure: the term of the follower's entry at ``hint_index``."""
     round: int = 0
     """``round`` of the AppendEntries."""
 
@@ -90,7 +90,7 @@ class Heartbeat(Struct, frozen=True, gc=False):
 
     term: int
     commit_index: int
-    """The leader's commit index, but at most the last entry that this follower is known to hold."""
+    """The leader's commit index, capped at this follower's ``match_index``."""
     round: int = 0
     """The leader's newest ReadIndex round (thesis, section 6.4). If a majority echoes it, there was no newer leader when the
     round began."""
@@ -145,7 +145,7 @@ class ReadIndexRequest:
 
 @frozen
 class ReadIndexReply:
-    """Response to a ReadIndexRequest. The leader sends it once a round has confirmed that it still leads; others reject at once."""
+    """Response to a ReadIndexRequest. The leader responds after confirming its leadership. Other servers reject at once."""
 
     term: int
     request_id: int

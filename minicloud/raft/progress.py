@@ -1,4 +1,4 @@
-"""What the leader knows about one follower, and how much it may send to it."""
+"""The leader's replication state and flow control for one follower."""
 
 from __future__ import annotations
 
@@ -31,30 +31,30 @@ class Progress:
     match_index: int = 0
     """Highest entry known to be on the follower's disk. Decreases only if the follower may have lost entries."""
     may_lack_entries: bool = False
-    """Whether the follower must first show that it still has the entries up to ``match_index``. Set when its link closes or is new:
-    the follower may have lost power, and some disks then lose synced data."""
+    """Whether ``match_index`` must be verified again. Set when the follower's link closes or opens. The follower may have lost
+    power, and some disks lose even synced data in a power failure."""
     mode: Mode = Mode.PROBE
     paused: bool = False
-    """In PROBE: a probe was sent. The next one waits for a response or the next heartbeat."""
+    """In PROBE: whether the next probe must wait for a response or for the next heartbeat."""
     inflight: deque[tuple[int, int]] = Factory(deque)
     """In REPLICATE: last index and size in bytes of each unacknowledged message, oldest first."""
     inflight_bytes: int = 0
     last_contact_tick: int = 0
-    """Tick of the follower's last response. Before the first one: when this server became leader, or the follower was added."""
+    """Tick of the follower's last response. Initially, the tick at which this Progress was created."""
     has_responded: bool = False
     last_ack_tick: int = 0
     """Tick at which the leader began to wait for an acknowledgement. Reset by each acknowledgement, and when the link reports that
     entries are still arriving."""
     round_acked: int = 0
-    """Newest ReadIndex round that it has echoed."""
+    """Newest ReadIndex round that the follower has echoed."""
     commit_sent: int = 0
-    """Highest index that it was told to commit."""
+    """Highest commit index sent to the follower."""
     snapshot_index: int = 0
     """In SNAPSHOT: index of the snapshot that is being sent."""
     catch_up_target: int = 0
     """For a learner: the ``match_index`` that ends this round of catching up (thesis, section 4.2.1)."""
     catch_up_since_tick: int = 0
-    """Tick at which this round began."""
+    """Tick at which the catch-up round began."""
     caught_up: bool = False
     """For a learner: whether it has caught up, see ``membership.check_catch_up``."""
 
@@ -91,7 +91,7 @@ class Progress:
         self.next_index = last_index + 1
 
     def acknowledged(self, match_index: int, now_tick: int) -> bool:
-        """Record up to which index the follower's log agrees; return whether that is new."""
+        """Record an acknowledgement; return whether it increased ``match_index``."""
         while self.inflight and self.inflight[0][0] <= match_index:
             self.inflight_bytes -= self.inflight.popleft()[1]
             self.last_ack_tick = now_tick

@@ -1,7 +1,7 @@
 """Linearizable reads without writing to the log: ReadIndex (thesis, section 6.4).
 
 The leader records its commit index, and confirms with one round of heartbeats that it still leads. Any store that has
-applied that index may then serve the read. One round serves all reads that wait when it begins.
+applied that index may then serve the read. All waiting reads share the next round.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def on_request(raft: State, sender: str, message: ReadIndexRequest) -> None:
 
 
 def reject(raft: State, sender: str, message: ReadIndexRequest) -> None:
-    """Reject the read of a follower that wrongly believes that this server leads."""
+    """Reject a follower's read, because this server is not the leader."""
     raft.send(sender, ReadIndexReply(raft.current_term, message.request_id, read_index=0))
 
 
@@ -44,9 +44,10 @@ def on_reply(raft: State, sender: str, message: ReadIndexReply) -> None:
 
 
 def has_work(raft: State) -> bool:
-    """Return whether a round can begin: reads wait for one, no other one is under way, and this term's no-op is committed.
+    """Return whether reads are waiting and a new round can begin.
 
-    Until its no-op is committed, a leader may not know the newest commit index (thesis, section 6.4, step 1).
+    Only one round runs at a time. A new leader must first commit its no-op. Until then, its commit index may be out of date
+    (thesis, section 6.4, step 1).
     """
     lead = raft.leading
     waiting = bool(lead.reads) and lead.reads[-1].round == 0
@@ -64,7 +65,7 @@ def begin_round(raft: State) -> None:
     for voter in raft.configuration.voters:
         if voter != raft.node_id:
             send_heartbeat(raft, voter)
-    confirm(raft)  # a single voter is its own majority
+    confirm(raft)  # a sole voter needs no responses
 
 
 def send_heartbeat(raft: State, node_id: str) -> None:
@@ -76,7 +77,7 @@ def send_heartbeat(raft: State, node_id: str) -> None:
 
 
 def confirm(raft: State) -> None:
-    """Complete the reads whose round a majority has echoed."""
+    """Complete the reads of each round that a majority has echoed."""
     state = raft.reads
     echoed = raft.configuration.quorum_value(
         lambda voter: state.round if voter == raft.node_id else raft.progress[voter].round_acked
@@ -92,7 +93,7 @@ def confirm(raft: State) -> None:
 
 
 def tick(raft: State) -> None:
-    """Abort reads whose response is overdue: the request or the response may be lost. The driver requests them again."""
+    """Abort reads whose response is overdue, because a message may have been lost. The driver retries them."""
     limit = raft.settings.election_timeout_ticks[0]
     overdue = [request_id for request_id, since in raft.reads.asked.items() if raft.tick_count - since >= limit]
     for request_id in overdue:
@@ -101,7 +102,7 @@ def tick(raft: State) -> None:
 
 
 def abort_all(raft: State) -> None:
-    """Abort all reads under way, because the leader that was to confirm them may no longer lead."""
+    """Abort all reads under way, because the leader may have changed."""
     state = raft.reads
     state.aborted.extend(state.asked)
     state.asked = {}

@@ -25,25 +25,25 @@ class ReceivedChunk(Struct, frozen=True, gc=False):
 
 
 class Ready(Struct, frozen=True):
-    """One round of effects: either those that need the disk, or those that do not.
+    """One set of effects. Either all of them need the disk, or none does.
 
     The driver sends, saves and applies in the order of these fields. Then it calls ``advance``, or ``retract`` if the disk
     is full. After ``advance``, it deals with the reads and with ``snapshots_wanted``.
 
-    Invariant: a message that promises something is sent only after the state behind the promise is on disk. A leader's
-    AppendEntries promise nothing, so followers write to their disks while it writes to its own (thesis, section 10.2.1).
+    Invariant: a vote or an acknowledgement is sent only after the state that it reports is on disk. AppendEntries may be sent
+    earlier, so the leader and its followers save in parallel (thesis, section 10.2.1).
     """
 
     messages_before_sync: Sequence[Envelope] = ()
     hard_state: HardState | None = None
-    """To be made durable. None if it is unchanged."""
+    """The term and vote to save; None if unchanged."""
     snapshot: SnapshotMeta | None = None
-    """The received snapshot that replaces the log. The driver announced it with ``snapshot_received``."""
+    """The received snapshot that replaces the log. The driver passed it to ``snapshot_received``."""
     batches: Sequence[Batch] = ()
-    """To be appended and made durable. They replace all entries on disk from their first index on."""
+    """Entries to save. They replace all entries on disk from their first index on."""
     messages_after_sync: Sequence[Envelope] = ()
     committed: Sequence[Entry] = ()
-    """To be applied, in this order. All of them are on disk already."""
+    """Entries to apply, in order. All of them are on disk already."""
     read_states: Sequence[ReadState] = ()
     reads_aborted: Sequence[int] = ()
     """Ids of reads that will not be confirmed. The driver requests them again with a new id."""

@@ -18,18 +18,18 @@ from minicloud.raft.ready import ReceivedChunk
 from minicloud.raft.state import Leadership, State
 
 MAX_INDEX_JUMP = 2**52
-"""How many entries a leader's log may be ahead of our commit index. At a million writes a second, that takes 140 years."""
+"""Limit on how far a leader's log may be ahead of our commit index. A million writes a second reach it in 140 years."""
 
 ANNOUNCEMENT_TIMEOUTS = 4
-"""How long an announced commit index is valid if the leader does not repeat it, as a multiple of the longest election timeout."""
+"""How long a commit index that the leader has announced stays valid, in multiples of the longest election timeout."""
 
 MAX_PROBE_BYTES = 4096
-"""Limit on the entries in a probe, in bytes. A probe is repeated with each heartbeat, and a large one might not arrive before
-the next."""
+"""Limit on the entries in a probe, in bytes. A probe is repeated with each heartbeat, and a large probe might still be
+in transit at the next one."""
 
 LARGE_BATCH_BYTES = 128 * 1024
-"""Encoding a batch of this size takes about a millisecond. After such a batch, the leader sends that follower no more entries until
-the next Ready. Encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
+"""Minimum size of a large batch, which takes about a millisecond to encode. A Ready has at most one large unencoded batch per
+follower, because encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
 
 # The leader
 
@@ -60,8 +60,8 @@ def has_work(raft: State) -> bool:
 def fill(raft: State) -> None:
     """Send each follower the next entries, as far as its limits allow, and the commit index.
 
-    Usually, the next entries carry the commit index. Without new entries, a heartbeat carries it at once, because reads on that
-    follower may wait for it.
+    Usually, AppendEntries carries the commit index. Without new entries, a heartbeat is sent at once, because reads on the
+    follower may be waiting for the commit.
     """
     for node_id, progress in raft.progress.items():
         while _can_send(raft, progress) and _send_entries(raft, node_id, progress):
@@ -88,7 +88,7 @@ def _can_send(raft: State, progress: Progress) -> bool:
 
 
 def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
-    """Send the next batch or a probe (with or without entries), or ask for a snapshot; return whether more may follow at once."""
+    """Send one AppendEntries, or request a snapshot if the entries are compacted. Return whether more may be sent at once."""
     prev_index = progress.next_index - 1
     prev_term = raft.log.term_at(prev_index)
     if prev_term is None:
@@ -108,7 +108,7 @@ def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
 
 
 def _need_snapshot(raft: State, node_id: str, progress: Progress) -> None:
-    """Request the newest snapshot for a follower whose next entries are compacted, if that follower responds."""
+    """Ask the driver to send the newest snapshot, unless the follower is unresponsive."""
     if raft.snapshot is None or not raft.is_active(node_id):
         # Try again at the next heartbeat, which resumes a paused probe.
         progress.become_probe()
@@ -150,8 +150,8 @@ def _record_match(raft: State, sender: str, progress: Progress, match_index: int
         raise ProtocolViolation(f"{sender} acknowledges entry {match_index}, but the log ends at {raft.log.last_index}")
     progress.may_lack_entries = False
     has_advanced = progress.acknowledged(match_index, raft.tick_count)
-    # A follower leaves SNAPSHOT once it has the snapshot or needs no compacted entry. If the log was compacted past that snapshot
-    # in the meantime, ``_send_entries`` then requests a newer one.
+    # A follower leaves SNAPSHOT once it has installed the snapshot or no longer needs one. If the log has since been compacted
+    # further, ``_send_entries`` requests a newer snapshot.
     can_take_entries = match_index >= min(progress.snapshot_index, raft.log.base_index)
     if progress.mode is Mode.PROBE or (progress.mode is Mode.SNAPSHOT and can_take_entries):
         progress.become_replicate()
@@ -165,7 +165,7 @@ def _back_up(raft: State, progress: Progress, message: AppendReply) -> None:
     """Go back to where the logs may agree. The follower's hint skips a whole term at a time (paper, end of section 5.3)."""
     rejected = message.match_index
     if progress.may_lack_entries and progress.mode is Mode.PROBE and rejected == progress.match_index:
-        # The follower has lost entries. A late rejection may look the same, but costs only another probe.
+        # The follower has lost entries. If the rejection was merely delayed, this reset costs only one extra probe.
         progress.match_index = 0
     if progress.mode is Mode.SNAPSHOT or rejected <= progress.match_index:
         return  # an outdated response
@@ -190,7 +190,7 @@ def _record_round(raft: State, sender: str, round_number: int) -> None:
 def commit(raft: State) -> None:
     """Commit up to the newest entry that a majority has on disk, if it is of this term (paper, figure 2 and section 5.4.2).
 
-    Entries of earlier terms commit only with it, never by counting replicas (figure 8). A leader that is not a voter does
+    Entries of earlier terms commit only indirectly, never by counting replicas (figure 8). A leader that is not a voter does
     not count itself.
     """
     index = raft.configuration.quorum_value(
@@ -216,7 +216,7 @@ def on_heartbeat(raft: State, sender: str, message: Heartbeat) -> None:
 
 
 def on_append_entries(raft: State, sender: str, message: AppendEntries) -> None:
-    """AppendEntries, receiver's part (paper, figure 2)."""
+    """Handle AppendEntries (paper, figure 2)."""
     _check_index_jump(raft, sender, max(message.commit_index, message.prev_log_index))
     terms.record_leader_contact(raft, sender)
     _record_announcement(raft, message.commit_index)
@@ -260,16 +260,16 @@ def _check_index_jump(raft: State, sender: str, index: int) -> None:
 
 
 def _record_announcement(raft: State, index: int) -> None:
-    """Record the commit index that a leader announces, unless a higher one was announced lately."""
+    """Record the commit index that a leader announces, unless a higher one was announced recently."""
     if index >= announced_commit_index(raft):
         raft.leader_commit_index, raft.leader_commit_tick = index, raft.tick_count
 
 
 def announced_commit_index(raft: State) -> int:
-    """Return the highest commit index that a leader has announced lately, or 0.
+    """Return the highest commit index that a leader has announced recently, or 0.
 
-    While this log lacks entries, the leader repeats its commit index in every AppendEntries. If an announcement is
-    never repeated, it was wrong, and this server must not wait for those entries for ever.
+    Announcements expire, so that a false one cannot keep this server waiting for ever. A true one stays valid, because the leader
+    repeats it in every AppendEntries.
     """
     is_recent = (
         raft.tick_count - raft.leader_commit_tick < ANNOUNCEMENT_TIMEOUTS * raft.settings.election_timeout_ticks[1]
@@ -285,7 +285,7 @@ def on_install_snapshot(raft: State, sender: str, message: InstallSnapshot) -> N
     """Pass a chunk to the driver, unless this log already covers the snapshot (paper, figure 13)."""
     _check_index_jump(raft, sender, message.snapshot.index)
     terms.record_leader_contact(raft, sender)
-    # If a higher commit index was announced before, each chunk renews that announcement: receiving a snapshot may take long.
+    # Receiving a snapshot may take long. Each chunk renews the announced commit index, so that it does not expire.
     _record_announcement(raft, max(message.snapshot.index, raft.leader_commit_index))
     if message.snapshot.index <= raft.commit_index:
         raft.send(sender, AppendReply(raft.current_term, True, raft.commit_index))

@@ -8,7 +8,7 @@ from attrs import field, frozen, validators
 
 
 class RandomSource(Protocol):
-    """The part of ``random.Random`` that consensus draws from."""
+    """The subset of ``random.Random`` that consensus uses."""
 
     def randint(self, a: int, b: int) -> int:
         """Return a number from ``a`` to ``b``, both included."""
@@ -24,18 +24,18 @@ class RaftSettings:
     """Times are in ticks. The driver chooses the length of a tick."""
 
     election_timeout_ticks: tuple[int, int] = field(default=(50, 100), validator=_is_range)
-    """Range from which each election timeout is drawn (paper, section 5.2). The lower end has two more uses. A leader steps
-    down if no majority responds for that long. A voter rejects candidates for that long after each message from the leader."""
+    """Range from which each election timeout is drawn (paper, section 5.2). A leader steps down if no majority responds
+    within the shortest timeout. A voter rejects candidates for the shortest timeout after each message from the leader."""
     heartbeat_ticks: int = field(default=10, validator=validators.ge(1))
     """Interval between heartbeats. Well below the election timeout, so that one lost heartbeat causes no election."""
     link_loss_delay_ticks: tuple[int, int] = field(default=(1, 12), validator=_is_range)
-    """Delay between the loss of a link to the leader and a pre-vote. It is random, so that two followers that lose the same
-    leader at the same moment seldom split the vote."""
+    """Delay between the loss of a link to the leader and a pre-vote. All followers may lose the leader at the same moment,
+    so the delay is random to avoid split votes."""
     max_append_bytes: int = field(default=1 << 20, validator=validators.ge(1))
     """Limit on the entries in one AppendEntries, in bytes, so that no message takes long. A larger entry is sent alone."""
     max_inflight_bytes: int = field(default=8 << 20, validator=validators.ge(1))
     """Limit on the unacknowledged entries sent to one follower, in bytes, so that a slow follower does not fill the memory."""
     max_inflight_messages: int = field(default=256, validator=validators.ge(1))
-    """The same limit as a number of messages. Small messages reach this one first."""
+    """Limit on the number of unacknowledged AppendEntries per follower. Small messages reach this limit first."""
     max_apply_entries: int = field(default=1024, validator=validators.ge(1))
     """Limit on the committed entries in one Ready, so that applying them does not block the node for long."""

@@ -24,8 +24,8 @@ from minicloud.raft.role import Role
 from minicloud.raft.settings import RaftSettings, RandomSource
 
 _PROMISES_NOTHING = (AppendEntries, Heartbeat, PreVoteRequest, ReadIndexRequest, TimeoutNow)
-"""Messages that may be sent before this server's state is on disk. They promise nothing that a crash could undo: no vote
-and no stored entry. A leader's term is on disk before it leads (thesis, section 10.2.1)."""
+"""Messages that may be sent before this server's state is on disk. They contain no vote or acknowledgement that a crash
+could undo. A leader has already saved its term (thesis, section 10.2.1)."""
 
 
 @define
@@ -45,7 +45,7 @@ class ReadRounds:
     round: int = 0
     """Newest round of this process. It never decreases, so a late response of an earlier term cannot confirm a new round."""
     confirmed_round: int = 0
-    """Newest round that a majority has echoed, or that was aborted."""
+    """Newest finished round: echoed by a majority, or aborted."""
     asked: dict[int, int] = Factory(dict)
     """On a follower: the tick at which each request was sent to the leader, by id."""
     done: list[ReadState] = Factory(list)
@@ -117,17 +117,17 @@ class State:
         self.leader_id: str | None = None
         self.log = RaftLog(snapshot, entries)
         self.snapshot = snapshot
-        """Newest snapshot. It is on disk, or a coming Ready installs it."""
+        """Newest snapshot. It is on disk, or a later Ready installs it."""
         self.commit_index = snapshot.index if snapshot else 0
         self.last_applied = self.commit_index
 
         self.tick_count = 0
         self.election_elapsed = 0
-        """Ticks since the election timer was reset: by the leader, a granted vote, a new term or a new election."""
+        """Ticks since the election timer was last reset."""
         self.election_timeout = 0
         """Ticks after which the election timer expires. Drawn again at each reset."""
         self.leader_elapsed = 0
-        """Ticks since the last message of the leader; 0 on the leader itself."""
+        """Ticks since the last message from the leader; 0 on the leader itself."""
         self.has_heard_leader = False
         """Whether this server has known a leader since it started."""
         self.leader_commit_index = 0
@@ -138,7 +138,7 @@ class State:
         self.is_removal_claimed = False
         """Whether a peer says that this server was removed, see ``Raft.removal_claimed``."""
         self.leader_link_lost = False
-        """Whether a link to the leader has closed and the leader was not heard since. Its process has probably died."""
+        """Set when a link to the leader closes, which suggests that the leader has died. Cleared by the leader's next message."""
         self.votes: dict[str, bool] = {}
         """On a candidate or pre-candidate: whether each voter that responded granted the vote."""
 
@@ -150,7 +150,7 @@ class State:
         self._messages_before_sync: list[Envelope] = []
         """Messages that may be sent at once."""
         self._messages_after_sync: list[Envelope] = []
-        """Messages that must wait until all earlier decisions are on disk."""
+        """Messages that must wait until the term, vote and log are on disk."""
         self._chunks: list[ReceivedChunk] = []
         self._snapshots_wanted: list[str] = []
         self._installing: SnapshotMeta | None = None
@@ -194,7 +194,7 @@ class State:
     def is_active(self, node_id: str) -> bool:
         """Return whether that member has responded to this leader within the shortest election timeout.
 
-        A new leader, or a new member, gets that much time for the first response.
+        Before the first response, the time is measured from the election, or from when the member was added.
         """
         if node_id == self.node_id:
             return True
@@ -205,7 +205,7 @@ class State:
         )
 
     def is_healthy(self, node_id: str) -> bool | None:
-        """Return whether that member responds to this leader; None if it has not responded yet, but still has time."""
+        """Return whether that member responds to this leader; None if its first response is not overdue yet."""
         if not self.is_active(node_id):
             return False
         return True if node_id == self.node_id or self.progress[node_id].has_responded else None
@@ -215,7 +215,7 @@ class State:
         self.election_elapsed = 0
         self.election_timeout = self.random.randint(*self.settings.election_timeout_ticks)
 
-    # Shared by the parts of consensus
+    # Helpers for the other modules
 
     def send(self, to: str, message: Message) -> None:
         """Queue a message for the driver to send."""

@@ -1,4 +1,4 @@
-"""Terms and their leaders: how every server treats every message (paper, figure 2, "Rules for Servers")."""
+"""Rules about terms and leaders that apply to every message (paper, figure 2, "Rules for Servers")."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ from minicloud.raft.role import Role
 from minicloud.raft.state import State
 
 _FROM_LEADER = (AppendEntries, Heartbeat, InstallSnapshot, TimeoutNow)
-"""Messages that only the leader of their term sends. ReadIndexReply is not one: other servers send it to reject a request."""
+"""Messages that only the leader of their term sends. ReadIndexReply is omitted, because other servers send it as a rejection."""
 
 MAX_TERM_JUMP = 2**40
-"""How many terms a peer may be ahead. Even with an election every millisecond, that takes 35 years, so a node that was away for
-years still accepts the others' term. Without a limit, one message with a term near 2**63 could use up all terms."""
+"""How many terms a peer may be ahead. Without a limit, one message with a term near 2**63 could use up all terms. A real cluster
+stays below the limit for 35 years, even with an election every millisecond."""
 
 
 def accept_term(raft: State, sender: str, message: Message) -> bool:
     """Compare a message's term with ours, and adopt a newer one; return whether to process the message."""
     if isinstance(message, PreVoteRequest) or (isinstance(message, PreVoteReply) and message.granted):
-        return True  # this term has not begun yet
+        return True  # the message's term is only proposed
     if message.term > raft.current_term:
         _check_term_jump(raft, sender, message.term)
         if isinstance(message, VoteRequest) and not message.transfer and has_live_leader(raft):
@@ -47,11 +47,11 @@ def accept_term(raft: State, sender: str, message: Message) -> bool:
 def _check_term_jump(raft: State, sender: str, term: int) -> None:
     """Raise ProtocolViolation if the term is so far ahead that no cluster can have held that many elections.
 
-    A jump beyond MAX_TERM_JUMP is still accepted with probability MAX_TERM_JUMP / jump: half the time for twice the limit, and once in
-    8 million times for a term near 2**63.
-
     A hard limit could lock a node out. Suppose that the node accepts a false term just within the limit, and then starts an election.
     Its new term is beyond the limit for all other nodes, so they would reject its messages for ever.
+
+    A jump beyond the limit is therefore accepted with probability MAX_TERM_JUMP / jump. A term just beyond the limit almost always
+    passes, and a term near 2**63 almost never does.
     """
     jump = term - raft.current_term
     if jump > MAX_TERM_JUMP and raft.random.randint(1, jump) > MAX_TERM_JUMP:
@@ -111,9 +111,9 @@ def leader_may_be_dead(raft: State) -> None:
 
 
 def has_live_leader(raft: State) -> bool:
-    """Return whether this server hears a live leader. If so, it rejects candidates, unless the leader asked for the election.
+    """Return whether the leader seems alive. If so, this server rejects candidates, except in a leadership transfer.
 
-    A leader hears itself. It steps down when it no longer hears a majority (check-quorum).
+    Always True on a leader, because a leader steps down when no majority responds (check-quorum).
     """
     if raft.role is Role.LEADER:
         return True
