@@ -12,13 +12,13 @@ The data folder::
     snapshots/<index>-<term>.snapshot
     *.tmp                    unfinished; removed at the next start
 
-Because of four rules, a crash at any moment does no harm:
+Four rules make a crash harmless at any moment:
 
-- A file gets its final name only when it is complete: it is written as ``.tmp``, synced and renamed, and the folder is
-  synced. After that, only the newest segment of the log is written to, and only at its end.
+- A file is written as ``.tmp`` and synced. Only then is it renamed, and its folder synced. A renamed file does not change,
+  except that records are appended to the newest log segment.
 - Every record has a checksum over its bytes *and its position*, so a record that the disk wrote to the wrong place is
   detected.
-- Each log record says how much of the segment was on disk when it was written. This distinguishes damage from a torn
-  write, which was never acknowledged: see :mod:`minicloud.storage.segment`.
+- Each log record stores how much of its segment was already synced. A restart uses this number to tell damage from a torn
+  write: see :mod:`minicloud.storage.segment`.
 - Old files go once their replacement is durable. Segments of the log go in order, the oldest first.
 """

@@ -26,7 +26,7 @@ class FolderInUse(StorageError):
 
 
 class UnsafeFolder(StorageError):
-    """Another user of the machine can change the data folder, or a symbolic link is in it."""
+    """The data folder is writable by other users, or contains a symbolic link."""
 
 
 class ForeignFolder(StorageError):
@@ -43,7 +43,7 @@ class Damaged(StorageError):
 
     def __init__(self, file: str, offset: int, reason: str) -> None:
         self.problem = f"{file} is damaged at byte {offset}: {reason}"
-        """The message without the advice, for damage that the node repairs by itself."""
+        """The message without REBUILD_ADVICE. Used if the node repairs the damage itself."""
         super().__init__(f"{self.problem}; {REBUILD_ADVICE}")
         self.file = file
         self.offset = offset
@@ -62,7 +62,7 @@ class UnsupportedFormat(StorageError):
 
 
 class BadSnapshot(StorageError):
-    """A peer did not send the snapshot that it announced. Nothing was changed; the transfer is aborted."""
+    """A received snapshot is invalid, or not as announced. Nothing was changed; the transfer is aborted."""
 
 
 class DiskFull(StorageError):

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 KEPT_DAMAGED = 3
-"""How many folders of damaged data are kept, so that a bad disk does not fill up with them. The oldest one is removed first."""
+"""How many folders of damaged data are kept. Older ones are removed, so that they do not fill the disk."""
 
 _ASIDE = re.compile(r"damaged-([0-9]{1,9})")
 
@@ -23,12 +23,12 @@ class AppendFile(Protocol):
         """Append all of ``data``, in one system call if possible. After an error, any part of it may have been written."""
 
     def write_at(self, offset: int, data: bytes) -> None:
-        """Write ``data`` at ``offset``, over the existing bytes and beyond the end. Otherwise as :meth:`write`."""
+        """Like :meth:`write`, but at ``offset``. Overwrites existing bytes, and extends the file if necessary."""
 
     def sync(self) -> None:
         """Return when everything written so far is on disk, together with the file's size.
 
-        After an error it is unknown how much of it is on disk.
+        After an error, any part of the data may be on disk.
         """
 
     def truncate(self, size: int) -> None:
@@ -65,13 +65,13 @@ class Files(Protocol):
         """Return the path as messages show it, with the data folder in front."""
 
     def make_dir(self, path: str) -> None:
-        """Create a folder, readable by its owner only; with ``""`` also create missing parents. It may exist already.
+        """Create a folder that only its owner can read, unless it exists. The folder is on disk on return.
 
-        The new folder is on disk on return.
+        For the data folder (``""``), also create missing parents.
         """
 
     def check_private(self) -> None:
-        """Raise UnsafeFolder if another user can change the content of the folder, or if a symbolic link is in it."""
+        """Raise UnsafeFolder if another user can change the folder's content, or if it contains a symbolic link."""
 
     def lock(self, path: str) -> Lock | None:
         """Lock a file, and create it if it is missing. Returns None if this process or another one holds the lock."""
@@ -98,7 +98,7 @@ class Files(Protocol):
         """Open a file for reading."""
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a file atomically, replacing a file that already has the new name. Neither may be open."""
+        """Rename a file atomically, replacing ``new`` if it exists. Both files must be closed."""
 
     def remove(self, path: str) -> None:
         """Remove a file, which must not be open."""
@@ -107,9 +107,9 @@ class Files(Protocol):
         """Return when all creations, renames and removals in that folder are on disk."""
 
     def set_aside(self, names: Sequence[str]) -> str:
-        """Move these files and folders into a new folder ``damaged-<number>``; return its path. Missing ones are skipped.
+        """Move these files and folders into a new folder ``damaged-<number>``; return its path. Skips missing names.
 
-        The change is on disk on return. Only the newest KEPT_DAMAGED such folders are kept. None of the files may be open.
+        The change is on disk on return. The files must be closed. At most KEPT_DAMAGED such folders are kept.
         """
 
 

@@ -1,4 +1,4 @@
-"""Opens a data folder: locks it, reads and checks everything, and creates it if it is new. Reading changes nothing."""
+"""Opens a data folder: locks it, then reads and checks its content, or creates it. Reading changes nothing."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class FoundFolder:
 
     @property
     def snapshot_meta(self) -> SnapshotMeta | None:
-        """The newest snapshot's last index, its term and its configuration."""
+        """The metadata of the newest snapshot."""
         return self.snapshot.meta if self.snapshot is not None else None
 
     @property
@@ -46,7 +46,7 @@ class FoundFolder:
 
     @property
     def entries(self) -> tuple[Entry, ...]:
-        """The entries of the log, unless the snapshot replaces it."""
+        """The log entries; empty if the snapshot replaces the log."""
         return () if self.is_log_superseded else tuple(self.log.entries)
 
     @property
@@ -96,7 +96,7 @@ def _check_unused(files: Files) -> None:
     """Check that a folder without an identity holds no state: it is new, or a crash interrupted its creation.
 
     Raises:
-        Damaged: it holds state, so its identity was lost. If the node started with a new one, it would forget its vote and its log.
+        Damaged: the folder holds state, so its identity was lost. Treating it as new would erase the node's vote and log.
     """
     used = [HARD_STATE_FILE] if not _is_missing_or_has(files, HARD_STATE_FILE, encode_hard_state(HardState())) else []
     with contextlib.suppress(FileNotFoundError):
@@ -119,7 +119,7 @@ def _is_missing_or_has(files: Files, path: str, content: bytes) -> bool:
 
 
 def make_folder(files: Files, node_id: str, instance_id: str, cluster_id: str = "") -> FoundFolder:
-    """Create a data folder. The identity is written last: a folder without one does not count as created.
+    """Create a data folder. The identity is written last, to mark the folder as complete.
 
     Raises:
         DiskFull, OSError: the folder was not created; the next start tries again.

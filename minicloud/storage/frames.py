@@ -11,7 +11,7 @@ length     payload
 The salt and the offset are not stored, but the checksum covers them. So a record is invalid if the disk wrote it to the wrong
 place.
 
-A file begins with a line that names its kind and version, for people and for later versions.
+A file begins with a line of text that names its kind and format version.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from attrs import frozen
 from minicloud.storage.errors import Damaged, UnsupportedFormat
 
 MAX_PAYLOAD_BYTES = 2**24 - 1
-"""Longest payload. It holds an entry with the largest value allowed (8 MiB, in base64), and limits how much readers buffer."""
+"""Longest payload, to bound the buffers of readers. Enough for an entry with the largest value (8 MiB) in base64."""
 
 HEADER_BYTES = 8
 """Size of the length and the checksum."""
@@ -61,13 +61,13 @@ def check_magic(data: Buffer, kind: str, file: str, version: int = 1) -> int:
 
 
 def checksum(salt: int, offset: int, length: int, payload_start: Buffer, payload_rest: Buffer = b"") -> int:
-    """Return the checksum of a record whose payload is given in two parts."""
+    """Return the checksum of a record with the payload ``payload_start + payload_rest``."""
     crc = zlib.crc32(payload_start, zlib.crc32(_PLACE.pack(salt, offset, length)))
     return zlib.crc32(payload_rest, crc) if payload_rest else crc
 
 
 def frame(salt: int, offset: int, start: bytes, rest: bytes = b"") -> bytes:
-    """Return the record of a payload, given in two parts, for ``offset`` of its file.
+    """Encode the payload ``start + rest`` as a record to be written at ``offset``.
 
     Raises:
         ValueError: the payload is too long.
@@ -88,7 +88,7 @@ class BadFrame:
 
 
 def parse_frame(data: Buffer, position: int, salt: int, offset: int) -> memoryview | BadFrame:
-    """Return the payload of the record that begins at ``data[position]``. ``offset`` is where that record begins in its file."""
+    """Return the payload of the record at ``data[position]``. ``offset`` is the record's offset in its file."""
     if len(data) - position < HEADER_BYTES:
         return BadFrame("a record's header is cut short", is_short=True)
     length, crc = _HEADER.unpack_from(data, position)

@@ -11,17 +11,17 @@ SLICE_BYTES = 4 * 1024 * 1024
 """How much of a file is removed in one step; this takes about a millisecond."""
 
 RETRY_STEPS = 100
-"""How many calls of ``Garbage.step`` are skipped after a removal fails, so that retries do not cost a system call each time."""
+"""How many calls of ``Garbage.step`` are skipped after a failed removal, to save system calls."""
 
 
 class Garbage:
     """Obsolete files, removed in the order in which they were added.
 
-    If a file cannot be removed, the node tries again later: Windows refuses to remove a file while a virus scanner or a backup
-    reads it. After a restart, the node recognizes obsolete files that were not removed yet.
+    A failed removal is retried later, because Windows refuses to remove a file while a virus scanner or a backup tool reads it.
+    After a restart, the node finds the remaining obsolete files again.
 
-    ``in_slices``: whether files may be removed in slices and out of order. A restart can deal with that for snapshots, but not for
-    log segments.
+    ``in_slices``: whether files may be removed in slices and out of order. This is safe only for snapshots: after a crash, a
+    truncated or missing log segment would look like damage.
     """
 
     def __init__(self, files: Files, *, in_slices: bool) -> None:

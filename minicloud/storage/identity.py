@@ -16,7 +16,7 @@ IDENTITY_FILE = "identity.json"
 _FORMAT = 1
 
 RECOVERY_CHARACTERS = 8
-"""Random characters that a recovery adds to the id of a cluster, so that two nodes recovered separately get different ones."""
+"""Length of the random suffix that ``cloudctl recover`` adds to the cluster id, so that separate recoveries get different ids."""
 
 
 @frozen
@@ -26,13 +26,13 @@ class Identity:
     node_id: str
     """The node's name, from its settings."""
     instance_id: str
-    """Random id of the data folder. It distinguishes the folder from earlier ones of the same node."""
+    """Random id that distinguishes this data folder from the node's earlier folders."""
     cluster_id: str
-    """The cluster that the node belongs to; empty until it belongs to one."""
+    """Empty until the node belongs to a cluster."""
 
 
 def recovered_id(cluster_id: str, random_id: str) -> str:
-    """Return the id for a cluster recovered from this one. Each recovery adds a suffix; a valid id has room for three of them."""
+    """Return the cluster id after a recovery: the old id plus a random suffix. The length limit of ids allows three recoveries."""
     return f"{cluster_id}.{random_id[:RECOVERY_CHARACTERS]}"
 
 

@@ -1,4 +1,4 @@
-"""The log of a running node: append, sync, start new segments, remove old ones, restart the log."""
+"""The log of a running node: appends and syncs entries, starts new segments and removes old ones."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from minicloud.storage.whole_files import prepare, publish, replace_whole, room_
 FIRST_SEGMENT = 1
 
 AHEAD_BYTES = 256 * 1024
-"""How much space is preallocated at a time, by writing zeros after the last record. This takes up to 2 ms and slows down the next
-sync, but happens only once in about 1,500 small writes."""
+"""How much space is preallocated at a time, by writing zeros after the last record. It lasts for about 1,500 small writes.
+Writing the zeros takes up to 2 ms and slows down the next sync."""
 
 _MARK = b""
-"""Payload of a mark, see :mod:`minicloud.storage.segment`."""
+"""Payload of a mark: the empty record that a clean close writes, see :mod:`minicloud.storage.segment`."""
 
 
 def first_segment_content() -> bytes:
@@ -67,11 +67,11 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """The highest proven offset in the newest segment (see :mod:`minicloud.storage.segment`)."""
+        """How much of the newest segment is synced according to its own records, see :mod:`minicloud.storage.segment`."""
         self._zeroed = 0
-        """Size of the newest segment, including the zeros that were written ahead."""
+        """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None
-        """The content of the newest segment, if that segment must not be written to. The first append then starts a new one."""
+        """The content of the newest segment, set only if that segment is read-only. The next append starts a new segment."""
 
     # At the start
 
@@ -81,8 +81,8 @@ class Log:
         if newest.torn or self._has_unproven_entries(newest):
             self._carry_over(newest)
         elif newest.end > newest.proven or content.newest_version < LOG_VERSION:
-            # The segment ends with the mark of a clean close, or an older version wrote it. We do not append to such a segment.
-            # All its entries are proven, so nothing needs to be copied now. The first append starts a new segment.
+            # The segment ends with the mark of a clean close, or an older version wrote it. The first append starts a new segment.
+            # Nothing needs to be copied now, because all entries are known to be on disk.
             self._closed_content = newest
             self._synced = self._proven = self._segments[-1].size
         else:
@@ -94,7 +94,7 @@ class Log:
         return bisect_left(newest.offsets, newest.proven) < len(newest.offsets)
 
     def _carry_over(self, newest: SegmentContent) -> None:
-        """Copy the records that may be only in the system's cache to a new segment, which is synced."""
+        """Start a new, synced segment with a copy of the records that may be only in the page cache."""
         split = bisect_left(newest.offsets, newest.proven)
         indexes = [first for first, _last in newest.indexes[split:]] or [self.next_index]
         carried = [bytes(payload) for payload in newest.payloads[split:]]
@@ -116,7 +116,7 @@ class Log:
         self._begin(new)
         self._discard(old_paths)
 
-    # While it runs
+    # While running
 
     @property
     def next_index(self) -> int:
@@ -131,7 +131,7 @@ class Log:
         """Write entries as one record, in one system call. They are on disk after :meth:`sync`.
 
         Args:
-            entries: without gaps. The first one follows the last entry of the log, or replaces an existing entry.
+            entries: consecutive entries. The first one follows the end of the log, or replaces an existing entry.
             encoded: the same entries, encoded by encode_entries.
 
         Raises:
@@ -147,7 +147,7 @@ class Log:
         self._note(entries)
 
     def _write(self, newest: Segment, data: bytes) -> None:
-        """Write a record after the last one. When the zeros written ahead run out, write more zeros if the disk has room."""
+        """Append a record. If the preallocated space runs out and the disk has room, preallocate more."""
         end = newest.size + len(data)
         ahead = 0 if end <= self._zeroed else max(0, min(AHEAD_BYTES, self._segment_bytes - end))
         try:
@@ -195,12 +195,12 @@ class Log:
                 self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
 
     def compact(self, through_index: int) -> None:
-        """Remove the oldest segments that hold only entries up to that index."""
+        """Remove the oldest segments that hold no entries after ``through_index``."""
         while len(self._segments) > 1 and self._segments[0].last_index <= through_index:
             self._discard([self._segments.pop(0).path])
 
     def prepare_restart(self, next_index: int) -> Segment:
-        """Prepare an empty log that starts at that index, so that :meth:`restart` needs no disk space. Return its segment.
+        """Write and return the first segment of a new, empty log. Doing this first means that :meth:`restart` needs no disk space.
 
         Raises:
             DiskFull: nothing changed.
@@ -208,7 +208,7 @@ class Log:
         return self._prepare(SegmentHeader(next_index, starts_log=True))
 
     def restart(self, new: Segment) -> None:
-        """Replace the log atomically with the empty one that was prepared. On disk on return."""
+        """Replace the log atomically with the result of :meth:`prepare_restart`. On disk on return."""
         old, self._segments = self._segments, []
         self._begin(new)
         self._terms = TermRuns(new.first_index)
@@ -219,12 +219,12 @@ class Log:
             self._garbage.add(path)
 
     def close(self) -> None:
-        """Mark the synced records as proven, so that later damage to them is detected, and close the file."""
+        """Write a mark and close the file. With the mark, a restart can tell damage to the last records from a torn write."""
         newest = self._segments[-1]
         if self._file is None:
             return
         if self._proven < self._synced == newest.size:
-            with contextlib.suppress(OSError):  # nothing depends on it
+            with contextlib.suppress(OSError):  # the mark is optional
                 mark = encode_records(newest.number, newest.size, self._synced, [_MARK])
                 self._file.write_at(newest.size, mark)
                 self._file.truncate(newest.size + len(mark))

@@ -33,7 +33,7 @@ class LogContent:
     first_index: int
     """Index of the first entry, or of the next one if the log is empty."""
     entries: list[Entry] = Factory(list)
-    """Without gaps from ``first_index``."""
+    """Consecutive entries, starting at ``first_index``."""
     segments: list[Segment] = Factory(list)
     """The segments in use, the oldest first."""
     obsolete_paths: list[str] = Factory(list)
@@ -75,7 +75,7 @@ def read_log(files: Files, snapshot: SnapshotMeta | None) -> LogContent:
 
     Args:
         files: the data folder.
-        snapshot: the newest durable snapshot. The log must reach back to its end.
+        snapshot: the newest durable snapshot. No entry may be missing between it and the log.
 
     Raises:
         Damaged: data that was on disk is missing or differs from what was written.
@@ -101,7 +101,7 @@ def read_log(files: Files, snapshot: SnapshotMeta | None) -> LogContent:
 
 
 def _read_headers(files: Files, numbers: list[int]) -> dict[int, tuple[SegmentHeader, int]]:
-    """Read the headers from the newest segment back to the one that starts the log; older segments are obsolete."""
+    """Read the segment headers, newest first, until one has ``starts_log``. Older segments are obsolete."""
     headers: dict[int, tuple[SegmentHeader, int]] = {}
     for number in reversed(numbers):
         headers[number] = read_header(files, number)

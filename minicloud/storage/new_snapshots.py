@@ -12,7 +12,7 @@ from minicloud.storage.whole_files import room_for
 from minicloud.wire.snapshots import SnapshotHeader
 
 SYNC_BYTES = 1024 * 1024
-"""How much of a snapshot is written between two syncs. A sync then takes about a millisecond and does not stall the reactor."""
+"""How much of a snapshot is written between two syncs. Syncing this much takes about 1 ms and does not stall the reactor."""
 
 
 class UnfinishedFile:
@@ -39,7 +39,7 @@ class UnfinishedFile:
             self.sync()
 
     def sync(self) -> None:
-        """Return when all of it is on disk."""
+        """Return when the file is on disk."""
         self._open_file().sync()
         self._unsynced = 0
 
@@ -55,13 +55,13 @@ class UnfinishedFile:
             self._file = None
 
     def take(self) -> str:
-        """Close the file and return its path. The caller owns it from now on."""
+        """Close the file and return its path. The caller now owns the file."""
         self.close()
         self._exists = False
         return self._path
 
     def discard(self) -> None:
-        """Close and remove the file. Does nothing if it was already removed or taken."""
+        """Close and remove the file. Does nothing if called again, or after :meth:`take`."""
         self.close()
         if self._exists:
             self._exists = False
@@ -75,7 +75,7 @@ class SnapshotWriter:
         folder: adopts the snapshot when it is complete.
         files: the data folder.
         fail_stop: guards the disk.
-        header: of the snapshot.
+        header: the snapshot's header.
     """
 
     def __init__(self, folder: SnapshotFolder, files: Files, fail_stop: FailStop, header: SnapshotHeader) -> None:
@@ -113,7 +113,7 @@ class SnapshotWriter:
         """Make this the newest snapshot; on disk on return. The previous one is removed.
 
         Returns:
-            False if the leader has sent a newer snapshot in the meantime. Then this one is removed.
+            False if the leader has sent a newer snapshot in the meantime. The file is then removed.
 
         Raises:
             DiskFull, StorageFailed: as :meth:`write`.
@@ -140,10 +140,10 @@ class IncomingSnapshot:
         files: the data folder.
         fail_stop: guards the disk.
         expected: the header that the snapshot must have.
-        total_bytes: its size, as announced.
+        total_bytes: the announced size.
 
     Raises:
-        DiskFull: it does not fit on the disk.
+        DiskFull: the disk has no room for the snapshot.
     """
 
     def __init__(
@@ -162,17 +162,17 @@ class IncomingSnapshot:
 
     @property
     def header(self) -> SnapshotHeader:
-        """The header as announced. A complete snapshot has this header."""
+        """The announced header. The received header must match it."""
         return self._expected
 
     @property
     def meta(self) -> SnapshotMeta:
-        """Its last index, the term there and the configuration."""
+        """The snapshot's metadata."""
         return self._expected.meta
 
     @property
     def total_bytes(self) -> int:
-        """Its size, as announced."""
+        """The announced size."""
         return self._total_bytes
 
     @property
@@ -189,7 +189,7 @@ class IncomingSnapshot:
         """Add a chunk and return the payloads that it completes. A chunk that does not begin at ``received_bytes`` is ignored.
 
         Args:
-            offset: of the chunk, in bytes from the start.
+            offset: the chunk's offset in the snapshot.
             data: about 256 KiB.
 
         Raises:
@@ -227,7 +227,7 @@ class IncomingSnapshot:
         return payloads
 
     def take(self) -> str:
-        """Return the path of the file. The caller owns it from now on."""
+        """Return the file's path. The caller now owns the file."""
         self._has_ended = True
         return self._unfinished.take()
 

@@ -39,10 +39,10 @@ _RENAME_PAUSES_S = tuple(0.001 * 2**attempt for attempt in range(10))
 Windows does not let us rename it in the meantime."""
 
 _DESCRIPTOR_PAUSE_S = 0.01
-"""Pause before the next attempt to get a file descriptor. It is short, because other processes compete for them."""
+"""Pause between attempts to get a file descriptor. It is short, because other processes compete for free descriptors."""
 
 RESERVED_FILES = 8
-"""File descriptors that are reserved for the data folder, so that client connections cannot take them all. They are enough for
+"""How many file descriptors are reserved for the data folder, so that client connections cannot use them all. Enough for
 two log segments and for the snapshots that are being written, received and sent."""
 
 
@@ -66,9 +66,9 @@ class _Descriptors:
                 return descriptor
 
     def open_or_wait(self, path: Path, flags: int) -> int:
-        """Open a file in the middle of a change that cannot be undone. Block while the whole system has no descriptor left.
+        """Like :meth:`open`, but block while the whole system is out of descriptors. Use it during a change that cannot be undone.
 
-        To the cluster, this looks like a disk that hangs. If only this process is at its limit, the reserve is enough.
+        To the cluster, the wait looks like a hung disk. If only this process is at its limit, it uses the reserve.
         """
         while True:
             try:
@@ -97,7 +97,7 @@ _descriptors = _Descriptors()
 def _sync_descriptor(descriptor: int) -> None:
     """Write a file's content and size to disk, with the cheapest call that does so."""
     if sys.platform == "darwin":  # pragma: no cover (the tests run on Linux)
-        fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)  # fsync stops at the drive's volatile cache there
+        fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)  # on macOS, fsync does not flush the drive's cache
     elif hasattr(os, "fdatasync"):
         os.fdatasync(descriptor)
     else:
@@ -170,7 +170,7 @@ class _RealLock:
     def release(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
-            os.close(descriptor)  # which unlocks
+            os.close(descriptor)  # releases the lock
 
 
 def _try_lock(descriptor: int) -> bool:
@@ -196,7 +196,7 @@ def _sync_folder(folder: Path) -> None:
         else:
             os.fsync(descriptor)
     except OSError as error:
-        if error.errno not in _CANNOT_SYNC_FOLDER_ERRNOS:  # some network file systems cannot do this
+        if error.errno not in _CANNOT_SYNC_FOLDER_ERRNOS:  # some network file systems cannot sync a folder
             raise
     finally:
         _descriptors.close(descriptor)
@@ -260,7 +260,7 @@ class RealFiles:
                 _sync_folder(new.parent)
 
     def check_private(self) -> None:
-        """See Files. The group that owns a folder is trusted: often it is the user's own group, or one made for a volume.
+        """See Files. The group may have write access, because it is often private to the user or to a volume.
 
         ``data_dir`` itself may be a symbolic link. On Windows, only links are checked, because file modes do not show who has access.
         """

@@ -6,7 +6,7 @@ A segment consists of a line with its kind and version, a header record, and log
 bytes      what
 =========  ============================================================================================
 8          length and checksum (:mod:`minicloud.storage.frames`; the salt is the segment's number)
-4          the *proven* offset: how much of this segment was on disk when this record was written
+4          the *proven* offset: how much of this segment was synced when this record was written
 the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; empty in a *mark*
 =========  ============================================================================================
 
@@ -16,24 +16,24 @@ the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; em
   acknowledged, so the log ends at X.
 - *Damaged*: it was synced, and corrupted later. The whole log is then unusable.
 
-Later records decide which it is. If one of them has a proven offset above X, the record at X was synced, so it is damaged.
-Otherwise, everything from X on was part of one sync that may not have finished. The disk writes sectors in any order, and
-those that it did not write still hold zeros. There are two cases:
+If a later record has a proven offset above X, the record at X was synced, so it is damaged. Otherwise, everything from X on
+was part of one sync that may not have finished. The disk writes sectors in any order, and unwritten sectors still hold zeros.
+There are two cases:
 
 - A valid record follows. If a sector between X and that record is all zeros, the record at X is torn. If not, the disk wrote
   all of these sectors, so the record at X is damaged.
-- No valid record follows. The record at X counts as torn, although it may have been synced and damaged later. To detect such
-  damage after a clean close, the log writes a *mark* after its last record when it is closed.
+- No valid record follows. The record at X is treated as torn, although it may be damaged. To make such damage detectable, a
+  clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records.
 
-**Zeros.** The newest segment is written over zeros that are on disk already. A sync then takes half the time, because it
-does not have to write a new file size. If only zeros follow the last record, nothing is torn.
+**Zeros.** Space in the newest segment is preallocated with zeros. This halves the time of a sync, because the file size
+does not change. If only zeros follow the last record, nothing is torn.
 
 **Replacement.** Valid records are never changed on disk. A record may begin at an index that the log already has. It then
 replaces the entry at that index and all entries after it, including those in earlier segments.
 
-**Restart.** Records after the newest proven offset may be only in the system's cache. Syncing them again is not enough: if an
+**Restart.** Records after the highest proven offset may be only in the page cache. Syncing them again is not enough: if an
 earlier sync failed, the system treats their pages as written and skips them. So a restart copies these records to a new segment,
-which is synced before it is renamed. The header of the new segment says how much of the previous one is valid.
+which is synced before it is renamed. The new header says how much of the previous segment is valid.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ from minicloud.wire.limits import MAX_MANY_BYTES
 LOG_FOLDER = "log"
 
 LOG_VERSION = 2
-"""Version of new segments. In version 1 each record holds one entry, and no zeros are written ahead."""
+"""Version of new segments. In version 1 each record holds one entry, and no space is preallocated."""
 
 _KIND = "log"
 _PROVEN_BYTES = 4
@@ -60,12 +60,12 @@ _NO_HEADER = bytes(HEADER_BYTES)
 _SECTOR_BYTES = 512
 """The smallest unit that a disk writes completely or not at all; larger sectors are multiples of it."""
 _HEADER_READ_BYTES = 4096
-"""More than the first line and the header need."""
+"""Upper bound on the size of the first line plus the header."""
 _ENTRY_FRAME_BYTES = 2048
 """Upper bound on the size of an encoded entry without its command."""
 _NAME = re.compile(r"([0-9]{16})\.log")
 _POSSIBLE_RECORD = re.compile(rb"\x00(?!\x00{11})")
-"""Where a record can begin: the first byte of its length is zero, and its first twelve bytes are not all zeros."""
+"""Matches where a record can begin: its first byte is zero, but its first twelve bytes are not all zero."""
 
 assert MAX_MANY_BYTES + _ENTRY_FRAME_BYTES + _PROVEN_BYTES <= MAX_PAYLOAD_BYTES, "the largest entry fits"
 
@@ -75,11 +75,11 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """The log's next index when the segment was created. If entries were copied to the segment, the index of the first one instead."""
+    """Index of the first entry that was copied to this segment. If none was copied, the log's next index at creation."""
     previous_bytes: int = 0
-    """How much of the previous segment is valid; the records after that were copied to this segment, or were torn."""
+    """How many bytes of the previous segment are valid. Its later records were torn, or were copied to this segment."""
     carried_bytes: int = 0
-    """Size of the records that were copied to this segment. They were on disk before it was renamed."""
+    """Size of the records that were copied to this segment. They were synced when it was created."""
     starts_log: bool = False
     """Whether the log starts here, at ``next_index``. Earlier segments are then obsolete."""
     version: int = LOG_VERSION
@@ -96,7 +96,7 @@ class Segment:
     first_index: int
     """The index at which the log will begin when all older segments have been removed."""
     last_index: int
-    """Index of the entry that was written last to this segment. Entries in it with a higher index have been replaced."""
+    """Index of the last entry written to this segment. If the segment holds higher indexes, those entries were replaced."""
 
     @property
     def path(self) -> str:
@@ -134,11 +134,11 @@ def segment_numbers(files: Files) -> list[int]:
 
 
 def new_segment(number: int, header: SegmentHeader, carried: Iterable[bytes] = ()) -> tuple[bytes, int]:
-    """Return the content of a new segment, and the number of bytes before its records.
+    """Return the content of a new segment, and the offset of its first log record.
 
     Args:
-        number: of the segment.
-        header: of the segment; its ``carried_bytes`` is computed from ``carried``.
+        number: the segment's number.
+        header: the header to write; ``carried_bytes`` is computed from ``carried``.
         carried: payloads of the records that are copied from the previous segment.
     """
     payloads = list(carried)
@@ -155,13 +155,9 @@ def new_segment(number: int, header: SegmentHeader, carried: Iterable[bytes] = (
 
 
 def encode_records(number: int, offset: int, proven: int, payloads: Iterable[bytes]) -> bytes:
-    """Encode payloads as records for ``offset`` of a segment.
+    """Encode payloads as records to be written at ``offset`` of segment ``number``. An empty payload makes a mark.
 
-    Args:
-        number: of the segment.
-        offset: in bytes from its start.
-        proven: how many of its bytes are on disk now.
-        payloads: an empty one is a mark.
+    ``proven`` is how many bytes of the segment are synced now.
     """
     proven_field = proven.to_bytes(_PROVEN_BYTES, "big")
     records: list[bytes] = []
@@ -176,7 +172,7 @@ def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
     """Return a segment's header, and where its records begin.
 
     Raises:
-        Damaged, UnsupportedFormat: it cannot be read. A crash is never the reason: only a complete segment gets its name.
+        Damaged, UnsupportedFormat: the header is unreadable. A crash cannot cause this: segments are synced before the rename.
     """
     path = segment_path(number)
     file = files.open_read(path)
@@ -194,16 +190,16 @@ def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
 
 
 def read_older_segment(files: Files, number: int, start: int, size: int) -> SegmentContent:
-    """Return the content of a segment that is not the newest. Its valid part was on disk before the next one was created.
+    """Return the content of an older segment. It cannot be torn: its valid bytes were synced before the next segment was created.
 
     Args:
         files: the data folder.
-        number: of the segment.
-        start: where its records begin.
-        size: how much of it is valid.
+        number: the segment's number.
+        start: offset of the first log record.
+        size: number of valid bytes.
 
     Raises:
-        Damaged: that part differs from what was written.
+        Damaged: these bytes differ from what was written.
     """
     path = segment_path(number)
     data = memoryview(read_all(files, path))[:size]
@@ -236,7 +232,7 @@ def read_newest_segment(files: Files, number: int, header: SegmentHeader, start:
 
 
 def _read_records(data: memoryview, number: int, content: SegmentContent) -> BadFrame | None:
-    """Read the records from ``content.end`` on; return why the first invalid one is invalid, or None if all are valid."""
+    """Read the records from ``content.end`` on; return the first error, or None if all records are valid."""
     position = content.end
     while position < len(data):
         if data[position : position + HEADER_BYTES] == _NO_HEADER and not bytes(data[position:]).strip(b"\0"):
@@ -260,7 +256,7 @@ def _proven(payload: memoryview) -> int:
 
 
 def _is_torn(data: memoryview, number: int, bad: int) -> bool:
-    """Return whether the invalid record at that offset can be a torn write (see the top of this file)."""
+    """Return whether the invalid record at offset ``bad`` can be a torn write (see the top of this file)."""
     first_later = 0
     for position, payload in _later_records(data, number, bad):
         if _proven(payload) > bad:
@@ -268,8 +264,8 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
         first_later = first_later or position
     if not first_later:
         return True
-    # Skip the leading zeros of the record's 4-byte length: at the end of a sector, they would look like an unwritten sector.
-    # We cannot trust the length itself, so we count the leading zeros of its upper bound: the distance to the next valid record.
+    # A record's 4-byte length begins with zero bytes. Skip them: at the end of a sector, they would look like an unwritten sector.
+    # The stored length may be corrupt, so count the zero bytes of an upper bound instead: the distance to the next valid record.
     leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 
@@ -289,7 +285,7 @@ def _later_records(data: memoryview, number: int, bad: int) -> Iterator[tuple[in
 def _plausible_record(data: memoryview, position: int, number: int) -> memoryview | None:
     proven_at = position + HEADER_BYTES
     if int.from_bytes(data[proven_at : proven_at + _PROVEN_BYTES], "big") > position:
-        return None  # rejects most random bytes without computing a checksum
+        return None  # a proven offset never exceeds the record's own offset; this check is cheaper than a checksum
     payload = parse_frame(data, position, number, position)
     return None if isinstance(payload, BadFrame) or len(payload) < _PROVEN_BYTES else payload
 

@@ -1,8 +1,8 @@
 """The format of snapshot files. Peers send each other the same bytes.
 
 A snapshot consists of a line with kind and version, a header record (:class:`minicloud.wire.snapshots.SnapshotHeader`),
-one record for each payload, and an empty record at the end. :mod:`minicloud.storage.frames` describes the records; their salt
-is 0. Their checksums cover their offsets, so a missing record is detected.
+one record for each payload, and an empty record at the end. :mod:`minicloud.storage.frames` describes the records. The salt
+is 0. Each checksum covers the record's offset, so a missing record is detected.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def snapshot_start(cluster_id: str, meta: SnapshotMeta) -> bytes:
 
 
 def snapshot_record(offset: int, payload: bytes) -> bytes:
-    """Return the record of a payload for ``offset`` of the file; an empty payload ends the snapshot.
+    """Encode a payload as a record to be written at ``offset``. An empty payload ends the snapshot.
 
     Raises:
         ValueError: the payload is too long.
@@ -59,8 +59,8 @@ class SnapshotParser:
         """Parse the next bytes and return the payloads that they complete.
 
         Raises:
-            Damaged: they are not part of a valid snapshot.
-            UnsupportedFormat: a later version wrote them.
+            Damaged: the snapshot is invalid.
+            UnsupportedFormat: a later version wrote it.
         """
         self._pending += data
         if self._offset == 0:
@@ -86,7 +86,7 @@ class SnapshotParser:
         self._consume(position)
 
     def _take(self, payload: bytes, offset: int) -> bytes:
-        """Process a record; return its payload, or nothing if it is the header or the end."""
+        """Process a record; return its payload, or empty bytes for the header and the end record."""
         if self.header is not None:
             self.is_complete = not payload
             return payload
@@ -114,7 +114,7 @@ def checked_payloads(file: ReadFile, name: str) -> Iterator[bytes]:
 
     Args:
         file: the snapshot.
-        name: of the file, for errors.
+        name: the file name, for errors.
 
     Raises:
         Damaged, UnsupportedFormat: see SnapshotParser.

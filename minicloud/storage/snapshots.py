@@ -33,7 +33,7 @@ class DurableSnapshot:
 
     @property
     def meta(self) -> SnapshotMeta:
-        """Its last index, the term there and the configuration."""
+        """The snapshot's metadata."""
         return self.header.meta
 
 
@@ -50,7 +50,7 @@ def snapshot_paths(files: Files) -> list[str]:
 def read_newest_snapshot(files: Files, cluster_id: str) -> DurableSnapshot | None:
     """Find the newest snapshot and check every byte of it.
 
-    Skips a snapshot that an interrupted recovery left behind, see Storage.recover.
+    Skips a snapshot left by an interrupted ``cloudctl recover``, see Storage.recover.
 
     Raises:
         Damaged: it differs from what was written, or belongs to another cluster.
@@ -85,7 +85,7 @@ def _read_snapshot(files: Files, path: str, cluster_id: str) -> DurableSnapshot 
 
 
 class SnapshotFolder:
-    """Keeps the newest snapshot, counts the readers of each one, and removes older ones.
+    """Keeps the newest snapshot, and removes older ones once they have no readers.
 
     Args:
         files: the data folder.
@@ -110,9 +110,9 @@ class SnapshotFolder:
         return self._newest
 
     def is_newer(self, meta: SnapshotMeta) -> bool:
-        """Return whether that snapshot may replace the one on disk.
+        """Return whether a snapshot with ``meta`` may replace the snapshot on disk.
 
-        It needs a higher index. If the one on disk is damaged, the same index and term are enough.
+        It needs a higher index. To replace a damaged snapshot, the same index and term are enough.
         """
         if self._newest is None or meta.index > self._newest.meta.index:
             return True
@@ -143,7 +143,7 @@ class SnapshotFolder:
             self._garbage.add(older.path)
 
     def open_newest(self) -> SnapshotSource | None:
-        """Open the newest snapshot for reading; return None without one, or if it is damaged."""
+        """Open the newest snapshot for reading; return None if it is missing or damaged."""
         if self._newest is None or self.is_damaged:
             return None
         source = SnapshotSource(self, self._files, self._fail_stop, self._newest)
@@ -155,7 +155,7 @@ class SnapshotFolder:
         self.is_damaged = self.is_damaged or snapshot is self._newest
 
     def release(self, path: str) -> None:
-        """Record that a reader is done. An older snapshot is removed after its last reader."""
+        """Record that a reader is done. An obsolete snapshot is removed once it has no readers."""
         self._readers[path] -= 1
         if self._readers[path]:
             return
@@ -180,7 +180,7 @@ class SnapshotSource:
 
     @property
     def meta(self) -> SnapshotMeta:
-        """Its last index, the term there and the configuration."""
+        """The snapshot's metadata."""
         return self._snapshot.meta
 
     @property
@@ -196,8 +196,8 @@ class SnapshotSource:
     def read(self, offset: int, length: int) -> bytes:
         """Return a part of the file, to be sent to a peer.
 
-        Sequential reads from offset 0 are checked, in every transfer: the disk may have damaged the file since it was written.
-        A snapshot that is found to be damaged cannot be opened any more.
+        The file may have been damaged since it was written, so each sequential pass from offset 0 verifies the checksums.
+        If that check fails, the snapshot cannot be opened again.
 
         Args:
             offset: from the start of the file, in bytes.
@@ -232,7 +232,7 @@ class SnapshotSource:
         """Read the file in slices and yield the payloads between header and end, each one checked.
 
         Raises:
-            Damaged: they differ from what was written.
+            Damaged: the file differs from what was written.
             StorageFailed: a system call failed.
         """
         with self._fail_stop:

@@ -1,4 +1,4 @@
-"""The interface of this package: one data folder, which is locked, checked, and written so that it survives a crash."""
+"""The interface of this package: crash-safe access to one data folder."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Recovered:
     snapshot: SnapshotMeta | None
     """The newest snapshot; open_snapshot reads it."""
     entries: tuple[Entry, ...]
-    """Without gaps. The first one is at most one index after the snapshot."""
+    """Consecutive entries. They may overlap the snapshot, but leave no gap after it."""
     notes: tuple[str, ...]
     """Messages for the operator, one line each, such as where a torn record was cut off."""
 
@@ -41,12 +41,12 @@ class Recovered:
 class Storage:
     """One node's data on disk. Not thread-safe. Every call blocks until the disk operation is complete.
 
-    If a system call fails, the method raises StorageFailed, and so does every later call: the process must end, and a restart finds
-    out what is on disk. DiskFull is not fatal: nothing was changed, and the call may be retried.
+    If a system call fails, the method raises StorageFailed, and so does every later call. The process must then end.
+    DiskFull is not fatal: nothing was changed, and the call may be retried.
     """
 
     def __init__(self, files: Files, fail_stop: FailStop, lock: Lock, segment_bytes: int, found: FoundFolder) -> None:
-        """Use a folder that was read already. Call :meth:`open` instead."""
+        """Do not call this directly; use :meth:`open`."""
         self._files = files
         self._fail_stop = fail_stop
         self._lock = lock
@@ -59,7 +59,7 @@ class Storage:
         self.is_new = found.is_new
         """Whether the data folder was created just now."""
         self.recovered = Recovered(found.hard_state, found.snapshot_meta, found.entries, found.notes)
-        """The state that was on disk, see also :meth:`forget_recovered`."""
+        """The state on disk at the start. See also :meth:`forget_recovered`."""
 
     @classmethod
     def open(
@@ -80,7 +80,7 @@ class Storage:
 
         Raises:
             FolderInUse: another process uses it.
-            UnsafeFolder: other users can change it, or a symbolic link is in it. Nothing was changed.
+            UnsafeFolder: it is writable by other users, or contains a symbolic link. Nothing was changed.
             ForeignFolder: it belongs to another node.
             Damaged: data is missing or differs from what was written. Nothing was changed.
             UnsupportedFormat: a later version wrote it. Nothing was changed.
@@ -128,7 +128,7 @@ class Storage:
         """Record the cluster that this node belongs to; on disk on return.
 
         Raises:
-            ValueError: it already belongs to another cluster.
+            ValueError: the node already belongs to another cluster.
             DiskFull, StorageFailed: see the class.
         """
         if self._identity.cluster_id == cluster_id:
@@ -141,9 +141,9 @@ class Storage:
         self._identity = identity
 
     def create_cluster(self, first: Entry, cluster_id: str) -> None:
-        """Start the log of a new cluster with that entry; on disk on return.
+        """Start the log of a new cluster with the entry ``first``; on disk on return.
 
-        The cluster id is written last: without it the entry does not count, see :meth:`leave_cluster`.
+        The cluster id is written last. If the node crashes before that, its next start must call :meth:`leave_cluster`.
         Raises DiskFull, StorageFailed: see the class.
         """
         self.append([first])
@@ -152,9 +152,9 @@ class Storage:
         self.recovered = evolve(self.recovered, entries=(first,))
 
     def leave_cluster(self) -> None:
-        """Leave the cluster and empty the log. Allowed only without a snapshot, and if the cluster has never stored any data.
+        """Leave the cluster and empty the log. Allowed only if the node has no snapshot and the cluster never stored data.
 
-        After a crash there may be entries, but no cluster id; then call this again.
+        A crash during this call may leave entries without a cluster id. In that case, call it again.
         Raises DiskFull, StorageFailed: see the class.
         """
         assert self.snapshot is None, "there is data"
@@ -169,12 +169,12 @@ class Storage:
     def recover(self, cluster_id: str, meta: SnapshotMeta, payloads: Iterable[bytes]) -> None:
         """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster, atomically. On disk on return.
 
-        The identity is written last: the old content counts until then, and the new content afterwards. Close the folder after this
-        call, because the obsolete content is removed only at the next start.
+        The new content takes effect when the identity is written, which is the last step. Close the folder after this call,
+        because the old content is removed only at the next start.
 
         Args:
-            cluster_id: of the new cluster, see recovered_id.
-            meta: of the snapshot. Its index must be higher than that of any entry here.
+            cluster_id: the new id, see recovered_id.
+            meta: the snapshot's metadata. Its index must be higher than the log's last index.
             payloads: see SnapshotWriter.write.
 
         Raises DiskFull, StorageFailed: see the class.
@@ -213,12 +213,11 @@ class Storage:
         """Write entries. They are on disk after :meth:`sync`.
 
         Args:
-            entries: without gaps. The first one follows the last entry of the log, or replaces an existing entry; then all
-                entries after that one are removed, too.
+            entries: consecutive entries. If the log already has the first index, its entries from that index on are replaced.
             encoded: the same entries, encoded by encode_entries; empty if they are not encoded yet.
 
         Raises:
-            ValueError: they leave a gap, replace entries that the snapshot covers, or are too large.
+            ValueError: the entries are too large, leave a gap, or overlap the snapshot.
             DiskFull, StorageFailed: see the class.
         """
         if not entries:
@@ -251,7 +250,7 @@ class Storage:
             self._remove_obsolete_files()
 
     def compact(self, through_index: int) -> None:
-        """Remove the segments that hold only entries up to that index, if the newest snapshot covers these entries.
+        """Remove the segments that hold no entries after ``through_index``, if the newest snapshot covers them.
 
         The files are removed one by one, now and in later syncs. Raises StorageFailed.
         """
@@ -265,7 +264,7 @@ class Storage:
     def _remove_obsolete_files(self) -> None:
         """Remove a few obsolete files.
 
-        Methods other than :meth:`sync` must call this, too: there are no syncs while the disk is full, or while only snapshots arrive.
+        Calling this from :meth:`sync` is not enough: the log is not synced while the disk is full, or while only snapshots arrive.
         """
         self._old_segments.step()
         self._old_snapshots.step()
@@ -279,7 +278,7 @@ class Storage:
 
     @property
     def is_snapshot_damaged(self) -> bool:
-        """Whether the newest snapshot was found to be damaged. It must then be replaced by one with the same or a higher index."""
+        """Whether the newest snapshot was found to be damaged. Its replacement needs the same or a higher index."""
         return self._snapshots.is_damaged
 
     @property
@@ -294,8 +293,7 @@ class Storage:
         replaced by one that ends at the same entry.
 
         Args:
-            meta: the last entry that the new snapshot covers, and the configuration there. That entry must be in the log, or be
-                covered by the snapshot on disk.
+            meta: the new snapshot's metadata. Its last entry must be in the log, or be covered by the snapshot on disk.
 
         Raises:
             ValueError: the log does not hold that entry, or the cluster is not known yet.
@@ -310,8 +308,8 @@ class Storage:
         """Begin to receive a snapshot.
 
         Args:
-            meta: as the leader announced it.
-            total_bytes: its size, as announced.
+            meta: the announced metadata.
+            total_bytes: the announced size.
 
         Raises:
             ValueError: the cluster is not known yet.
@@ -328,15 +326,15 @@ class Storage:
         return SnapshotHeader(self._identity.cluster_id, meta)
 
     def install_snapshot(self, incoming: IncomingSnapshot) -> bool:
-        """Install a received snapshot: on disk on return, or not at all.
+        """Install a received snapshot atomically; on disk on return.
 
-        If the log holds the snapshot's last entry, the log is kept. Otherwise, an empty one replaces it (paper, figure 13).
+        If the log holds the snapshot's last entry, the log is kept. Otherwise, the log is emptied (paper, figure 13).
 
         Returns:
-            False if this node already has that snapshot or a newer one. Then nothing changes, and the received one is removed.
+            False if this node already has that snapshot or a newer one. The received file is then removed.
 
         Raises:
-            ValueError: it is not complete.
+            ValueError: the snapshot is incomplete.
             DiskFull, StorageFailed: see the class.
         """
         if not incoming.is_complete:
@@ -353,7 +351,7 @@ class Storage:
         return True
 
     def install_first_snapshot(self, first: IncomingSnapshot) -> None:
-        """Install the keys of a backup as the first snapshot of a new cluster, before the driver loads it.
+        """Install the keys of a backup as the first snapshot of a new cluster. Call this before the node loads its state.
 
         Raises as :meth:`install_snapshot`.
         """
@@ -361,5 +359,5 @@ class Storage:
         self.recovered = Recovered(self._hard_state, self.snapshot, (), ())
 
     def open_snapshot(self) -> SnapshotSource | None:
-        """Open the newest snapshot for reading; return None without one, or if it is damaged. Raises DiskFull or StorageFailed."""
+        """Open the newest snapshot for reading; return None if it is missing or damaged. Raises DiskFull or StorageFailed."""
         return self._snapshots.open_newest()

@@ -61,7 +61,7 @@ def replace_whole(files: Files, path: str, data: bytes) -> None:
 
     Raises:
         DiskFull: there is not enough room; the file is unchanged.
-        OSError: a system call failed; a restart finds the old content or the new.
+        OSError: a system call failed; the file has either its old or its new content.
     """
     prepare(files, path, data)
     publish(files, path)

@@ -46,7 +46,7 @@ from minicloud.wire.limits import (
 
 
 def check_command(command: Command) -> None:
-    """Raise WireError if the command is invalid: every member would reject an entry with it."""
+    """Raise WireError if the command is invalid. Members run the same check when they decode an entry."""
     if type(command) is not Put:
         _CHECKS[type(command)](command)
         return
@@ -62,7 +62,7 @@ def check_command(command: Command) -> None:
 
 
 def check_size(command: Command) -> None:
-    """Raise WireError if a command for many keys is too large for one log entry. This encodes it, so check it only once."""
+    """Raise WireError if a multi-key command is too large for one log entry. Costly, because it encodes the command."""
     inner = command.command if isinstance(command, Keyed) else command
     if isinstance(inner, PutMany | Transaction | Stage) and len(ENCODER.encode(inner)) > MAX_MANY_BYTES:
         raise WireError(f"the encoded command has more than {MAX_MANY_BYTES} bytes")

@@ -1,7 +1,7 @@
 """Log entries as a JSON array, both in log records and in AppendEntries lines.
 
 A command entry is ``{"term":3,"index":17,"data":{"type":"put",…}}``; entries of other kinds have the field ``kind``. A leader
-encodes the commands of a reactor turn in one call. It writes these bytes to its log and sends them to the followers, which
+encodes all commands of one reactor turn together. It writes these bytes to its log and sends them to the followers, which
 write them to their logs unchanged.
 """
 
@@ -24,7 +24,7 @@ _COMMAND = EntryKind.COMMAND  # looked up once, because every entry needs it
 
 
 class CommandEntry(Entry, frozen=True, forbid_unknown_fields=True):
-    """An Entry with a command, for decoding: the same fields, with narrower types."""
+    """The type that command entries are decoded into: an Entry with narrower field types."""
 
     term: Positive
     index: Positive
@@ -46,7 +46,7 @@ _LINES = msgspec.json.Decoder(list[EntryLine])
 
 
 def encode_entries(entries: Sequence[Entry]) -> bytes:
-    """Return entries as a JSON array without a newline. Their commands were checked when they were proposed."""
+    """Return entries as a JSON array without a newline. Commands are not checked again here."""
     others = [entry for entry in entries if entry.kind is not _COMMAND]
     encoded = ENCODER.encode([_line(entry) for entry in entries] if others else entries)
     assert len(encoded) <= MAX_LINE_BYTES, (

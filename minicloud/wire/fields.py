@@ -25,7 +25,7 @@ Id: TypeAlias = Annotated[str, Meta(pattern=rf"\A{ID_PATTERN}\Z")]
 """A node, instance or cluster id."""
 
 OptionalId: TypeAlias = Annotated[str, Meta(pattern=rf"\A(?:{ID_PATTERN})?\Z")]
-"""The same, or empty if the id is not known yet."""
+"""An Id, or empty if the id is not known yet."""
 
 HostPort: TypeAlias = Annotated[str, Meta(pattern=rf"\A{_HOST}:{_PORT}\Z", max_length=MAX_ADDRESS_CHARACTERS)]
 """``host:port`` with a host name, an IPv4 address, or an IPv6 address in brackets; port 1 to 65535."""
@@ -33,27 +33,27 @@ HostPort: TypeAlias = Annotated[str, Meta(pattern=rf"\A{_HOST}:{_PORT}\Z", max_l
 T = TypeVar("T")
 
 _MAX_REASON_CHARACTERS = 200
-"""Longest reason in an error. It may quote the input, and log lines must stay readable."""
+"""Longest reason in a WireError. A reason may quote the input, so it is cut to keep log lines readable."""
 
 
 class Line(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
-    """Base of the structs that mirror JSON, except those of the handshake. ``gc=False``: they never form reference cycles."""
+    """Base of all JSON structs outside the handshake. They never form reference cycles, so ``gc=False`` is safe."""
 
 
 class TaggedLine(Line, frozen=True, tag_field="type"):
-    """Base of the structs whose field ``type`` names them."""
+    """Base of the structs that are identified by a ``type`` field."""
 
 
 ENCODER = msgspec.json.Encoder()
 
 
 def is_id(text: str) -> bool:
-    """Return whether that is a valid id: 1 to 64 letters, digits, ``.``, ``_`` and ``-``."""
+    """Return whether ``text`` is a valid id: 1 to 64 letters, digits, ``.``, ``_`` and ``-``."""
     return re.fullmatch(ID_PATTERN, text) is not None
 
 
 def is_host_port(text: str) -> bool:
-    """Return whether that is a valid address, see HostPort."""
+    """Return whether ``text`` is a valid address, see HostPort."""
     return len(text) <= MAX_ADDRESS_CHARACTERS and re.fullmatch(f"{_HOST}:{_PORT}", text) is not None
 
 
@@ -61,7 +61,7 @@ def decode_line(decoder: msgspec.json.Decoder[T], data: bytes | memoryview, limi
     """Decode one JSON value into the decoder's type.
 
     Args:
-        decoder: for the expected type.
+        decoder: the decoder of the expected type.
         data: the value, without a newline.
         limit_bytes: the longest ``data`` that is accepted.
         what: the kind of line, for the error.

@@ -11,8 +11,7 @@
 Instead of any of these responses, either side may send Rejection and close the link. Both nonces are fresh, so a recorded proof
 cannot be replayed. The package ``peer`` computes the proofs.
 
-Unlike messages, these lines may have unknown fields, so that a later version's Hello can still be read and rejected with a
-reason.
+Unlike messages, these lines may have unknown fields. So a node can read a later version's Hello and reject it with a reason.
 """
 
 from __future__ import annotations
@@ -30,18 +29,18 @@ PROTOCOL_VERSION = 1
 
 FORMAT = 3
 """The newest format of log entries and messages that this version understands. Unlike PROTOCOL_VERSION, it may differ between two
-nodes: each sends only what the other one understands. A peer is rejected only if it does not understand the format that the
-cluster uses."""
+nodes: each sends only formats that its peer understands. A peer is rejected only if it does not understand the cluster's
+format."""
 
 FIRST_FORMAT = 1
 """The format of version 0.1, whose handshake has no ``format``."""
 
 COMMANDS_FORMAT = 3
-"""This format added ttls, fences, and all commands except Put and Delete. Format 2 added the control lines of a link, such as
+"""The format that added ttls, fences, and all commands except Put and Delete. Format 2 added the control lines of a link, such as
 MemberList, see ``peer.link``."""
 
 NONCE_BYTES = 16
-"""128 random bits, so that no nonce occurs twice. Sent as 32 hex digits."""
+"""Size of a nonce. With 128 random bits, none repeats. Sent as 32 hex digits."""
 
 Nonce: TypeAlias = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]
 ProofDigits: TypeAlias = Annotated[str, Meta(pattern=r"\A(?:[0-9a-f]{64})?\Z")]
@@ -64,8 +63,8 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     """Identifies the dialler's data folder."""
     nonce: Nonce
     configuration_index: Count = 0
-    """Log index of the newest configuration in the dialler's log, committed or not. An acceptor that lags behind it may
-    not know the dialler as a member yet."""
+    """Log index of the newest configuration in the dialler's log, committed or not. If the acceptor's log ends before this
+    index, the acceptor may not know yet that the dialler is a member."""
     format: Positive = FIRST_FORMAT
     """The dialler's FORMAT."""
     to_instance_id: OptionalId = ""
@@ -104,13 +103,13 @@ class Rejection(HandshakeLine, frozen=True, tag="refused"):
     detail: Annotated[str, Meta(pattern=rf"\A[ -~]{{0,{MAX_DETAIL_CHARACTERS}}}\Z")] = ""
     """An explanation for the other side's log. It is printable ASCII, so that it stays one harmless line."""
     configuration_index: Count = 0
-    """Set if the dialler is rejected as a non-member: the log index of the committed configuration that does not include the dialler."""
+    """Log index of a committed configuration without the dialler. Set only if the dialler is rejected as a non-member."""
 
 
 class MemberList(Struct, frozen=True, gc=False):
     """The members in the newest configuration of the sender's log, committed or not. Sent on an open link.
 
-    It lets the receiver accept a leader that is not in the receiver's own log yet.
+    With it, the receiver can accept a leader that its own log does not list yet.
     """
 
     configuration_index: Positive

@@ -34,7 +34,7 @@ class ConfigurationLine(Line, frozen=True):
     format: Positive = FIRST_FORMAT
 
     def __post_init__(self) -> None:
-        """Reject two members with the same node id: it would be unclear how many votes are a majority."""
+        """Reject two members with the same node id, because the quorum would be ambiguous."""
         if len({member.node_id for member in self.members}) != len(self.members):
             raise ValueError("two members have the same node id")
 
@@ -54,7 +54,7 @@ class SnapshotMetaLine(Line, frozen=True):
 
 
 def configuration_line(configuration: Configuration) -> ConfigurationLine:
-    """Return the line for a configuration. Asserts what every member checks when it decodes the line."""
+    """Return the line for a configuration. Asserts that other members can decode it."""
     assert len(configuration.members) <= MAX_MEMBERS, f"a configuration of {len(configuration.members)} members"
     return ConfigurationLine(tuple(_member_line(member) for member in configuration.members), configuration.format)
 

@@ -1,7 +1,7 @@
 """One struct for each kind of message. :mod:`minicloud.wire.messages` encodes and decodes them.
 
-The fields have the same order as in the mirrored class, except that large data comes last. ``__post_init__`` checks what the type
-of a single field cannot express.
+The fields have the same order as in the mirrored class, except that large data comes last. ``__post_init__`` checks the rules that
+involve several fields.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class AppendEntriesLine(TaggedLine, frozen=True, tag="append_entries"):
     commit_index: Count
     round: Count = 0
     entries: Raw = NO_ENTRIES
-    """Still encoded: they are decoded separately, and stored in this form."""
+    """The encoded entries. They are decoded separately; the log stores these bytes."""
 
     def __post_init__(self) -> None:
         """Check ``prev_log_index`` and ``prev_log_term``."""

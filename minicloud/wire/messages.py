@@ -1,7 +1,7 @@
 """Messages between peers, one JSON line each. See minicloud.raft.messages for their meaning.
 
-The structs in message_lines mirror those classes field by field; ``type`` names the class. A line with impossible values is rejected
-here, and the link is closed. Consensus checks only what depends on its own state, see ProtocolViolation.
+Each message class has a mirror struct in message_lines; ``type`` names the class. A line with impossible values is rejected
+here, and the link is closed. ``raft`` does only the checks that need its state, see ProtocolViolation.
 """
 
 from __future__ import annotations
@@ -36,13 +36,10 @@ def encode_message(message: Message) -> bytes:
 
 
 def decode_message(line: bytes | memoryview) -> Message:
-    """Decode a message. An AppendEntries message also keeps its entries in encoded form.
-
-    Args:
-        line: without the newline.
+    """Decode a line without its newline. An AppendEntries message also keeps its entries in encoded form.
 
     Raises:
-        WireError: a correct peer never sends such a line.
+        WireError: the line is invalid.
     """
     decoded = decode_line(_DECODER, line, MAX_LINE_BYTES, "message")
     message: Message = _FROM_LINE[type(decoded)](decoded)

@@ -1,10 +1,10 @@
 """The payloads of a snapshot: a header, the content in any number of parts, and a footer.
 
-The content is the keys in order, the remembered outcomes, and the staged keys of a restore in progress. Each payload is one
-JSON value with a ``type``, so that a later version can add other payloads between header and footer.
+The content is the keys in order, the remembered outcomes of idempotent requests, and the staged keys of a restore in progress.
+Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
 An item is ``[key, value in base64, revision, create_revision, version]``. Keys that expire are also in ``ttls``. Older versions
-cannot read ttls, outcomes or staged keys, but a cluster has none of these while a member runs such a version.
+cannot read ttls, outcomes or staged keys. A cluster uses these features only after all its members support them.
 
 A snapshot can have millions of keys, so the work for each key is done in C where possible.
 """
@@ -41,12 +41,12 @@ TtlLine: TypeAlias = tuple[Positive, Positive]
 """``ttl_ms`` and ``ttl_revision``."""
 
 _SHORT_KEY_CHARACTERS = MAX_KEY_BYTES // 4
-"""Keys of at most this many characters need no check of their size: a character has at most four bytes in UTF-8."""
+"""Key length in characters up to which no size check is needed. A character has at most four bytes in UTF-8."""
 
 
 @frozen
 class SnapshotHeader:
-    """The first payload: the cluster that the snapshot belongs to, and the part of the log that it replaces."""
+    """The first payload: the snapshot's cluster and metadata."""
 
     cluster_id: str
     meta: SnapshotMeta
@@ -70,7 +70,7 @@ class SnapshotOutcomes:
 
 @frozen
 class SnapshotStaged:
-    """A part of the keys of a restore in progress. There is at least one such payload, even if no key has arrived yet."""
+    """A part of the keys of a restore in progress. A restore without keys still gets one such payload."""
 
     restore_id: str
     records: dict[str, Record]
@@ -143,7 +143,7 @@ def encode_items(records: Mapping[str, Record]) -> bytes:
     """Return a part of the store as one JSON value without a newline.
 
     Args:
-        records: in key order; either a single one of any size, or at most 1000 with at most 8 MiB of values in total.
+        records: in key order. At most 1000 records with 8 MiB of values in total, or a single record of any size.
     """
     items = [
         (key, record.value, record.revision, record.create_revision, record.version) for key, record in records.items()
@@ -158,7 +158,7 @@ def encode_outcomes(outcomes: list[RememberedOutcome]) -> bytes:
     """Return a part of the remembered outcomes as one JSON value without a newline.
 
     Args:
-        outcomes: in order; either a single one of any size, or at most 1000 with at most 256 KiB of results in total.
+        outcomes: in log order. At most 1000 outcomes with 256 KiB of results in total, or a single outcome of any size.
     """
     encoded = ENCODER.encode(OutcomesLine(outcomes))
     assert len(encoded) <= MAX_LINE_BYTES, f"too many outcomes for one payload: {len(encoded)} bytes"
@@ -166,7 +166,7 @@ def encode_outcomes(outcomes: list[RememberedOutcome]) -> bytes:
 
 
 def encode_staged(restore_id: str, records: Mapping[str, Record]) -> bytes:
-    """Return a part of the keys of a restore in progress as one JSON value without a newline. ``records`` as in encode_items."""
+    """Return staged keys as one JSON value without a newline. The limits of encode_items apply to ``records``."""
     items = [(key, record.value, record.ttl_ms) for key, record in records.items()]
     encoded = ENCODER.encode(StagedPartLine(restore_id, items))
     assert len(encoded) <= MAX_LINE_BYTES, f"too many staged keys for one payload: {len(encoded)} bytes"
@@ -231,7 +231,7 @@ def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
 
 
 def _read_staged(line: StagedPartLine, payload_bytes: int) -> SnapshotStaged:
-    """Return a part of the staged keys. Duplicates need no check here: the total in the footer would not match."""
+    """Return a part of the staged keys. A duplicate key is detected later, by the total in the footer."""
     records = {key: Record(value, 0, 0, 1, ttl_ms) for key, value, ttl_ms in line.items}
     _check_records(records, payload_bytes)
     return SnapshotStaged(line.restore_id, records)
