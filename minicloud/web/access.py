@@ -11,13 +11,13 @@ from minicloud.web.routes import Access
 from minicloud.web.settings import WebSettings
 
 MEMBER_PROOF = "minicloud-member-proof"
-"""Header of a forwarded request, see WebSettings.member_proof."""
+"""This header proves that a member forwarded the request, see WebSettings.member_proof."""
 
 _OWN_SITES = frozenset((b"same-origin", b"none"))
 """Values of Sec-Fetch-Site for our own pages, and for an address typed into the browser."""
 
 _MAX_KNOWN_HOSTS = 64
-"""How many accepted values of ``Host`` are kept, so that they are not parsed again. Clients use only a few."""
+"""Size of the cache of accepted ``Host`` values. Clients use only a few."""
 
 _MAX_SHOWN_CHARACTERS = 100
 """How much of a rejected host the error message shows."""
@@ -40,14 +40,14 @@ def _is_ip_address(host: str) -> bool:
 
 
 class AccessControl:
-    """The checks of one site. Those named ``check_…`` raise Problem."""
+    """Checks requests. The ``check_…`` methods raise Problem."""
 
     def __init__(self, settings: WebSettings) -> None:
         self._token = settings.auth_token.encode("utf-8")
         self._member_proof = settings.member_proof.encode("ascii")
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()
-        """Routes with this access need the token."""
+        """The access levels that need the token."""
         self._unguarded = tuple(access for access in Access if access not in (*self.guarded, Access.CLOSED))
         names = ("localhost", host_of(settings.advertise_addr), *(host_of(name) for name in settings.allowed_hosts))
         self._names = frozenset(name for name in names if name)
@@ -87,7 +87,7 @@ class AccessControl:
             raise _foreign_origin("Origin is another site")
 
     def is_member_proof(self, proof: bytes) -> bool:
-        """Return whether that value of MEMBER_PROOF comes from a member."""
+        """Return whether a value of the MEMBER_PROOF header is valid."""
         return bool(self._member_proof) and hmac.compare_digest(proof, self._member_proof)
 
     def check_access(self, access: Access, headers: Headers) -> None:

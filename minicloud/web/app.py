@@ -76,7 +76,7 @@ class Site(Services):
         return Description(self._routes, self.access_control.guarded).encode()
 
     def begin(self, request: KvRequest) -> Response | None:
-        """Check the header of a request. Return a response if its body is not needed, else None. Raises Problem."""
+        """Check the header of a request. Return a response if the request's body is not needed, else None. Raises Problem."""
         if request.target[0] != _SLASH:
             _use_origin_form(request)
         if _HASH in request.target:
@@ -147,8 +147,8 @@ def make_server(
     - ``operations`` and ``on_requests`` count requests for the metrics.
     - ``rates`` holds the rates that ``/events`` shows. Applied writes are counted only if the caller reports them to ``rates.applied``.
     - ``sender`` sends requests to other members; by default it has its own connections.
-    - ``request_id_prefix`` starts the ids of requests that came without one; by default it is random.
-    - ``wall_clock`` returns the time shown in the Date header and in events. Nothing is measured with it.
+    - ``request_id_prefix`` is the prefix of generated request ids; by default it is random.
+    - ``wall_clock`` returns the time shown in the Date header and in events. It is not used for durations.
 
     Raises OSError or ValueError if the static folder cannot be read.
     """

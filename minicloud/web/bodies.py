@@ -1,4 +1,4 @@
-"""Bodies of requests: their content type, and what they contain as JSON."""
+"""Checks the content type of request bodies, and decodes JSON."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def has_body(request: KvRequest) -> bool:
 
 
 def require_type(request: KvRequest, content_type: str) -> None:
-    """Raise Problem (415) for another content type. This blocks forms on other sites, because a form cannot declare a JSON type."""
+    """Raise Problem (415) for any other content type. This prevents CSRF, because an HTML form cannot send a JSON type."""
     sent = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
     if sent != content_type.encode("ascii"):
         detail = f"This needs Content-Type: {content_type}."

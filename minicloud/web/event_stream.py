@@ -10,12 +10,12 @@ from minicloud.http.output import Stream
 from minicloud.web.limits import STREAM_RETRY_MS
 
 _LINES = NO_STORE + b"X-Accel-Buffering: no\r\n"
-"""The second line tells nginx not to buffer events."""
+"""X-Accel-Buffering tells nginx not to buffer events."""
 
 EVENTS_TYPE = b"text/event-stream; charset=utf-8"
 
 RETRY_LINE = b"retry: %d\n" % STREAM_RETRY_MS
-"""Belongs in the first block of a stream."""
+"""Sets the client's reconnection delay. Send it at the start of a stream."""
 
 
 def event_stream(begin: Callable[[Stream], object], header_lines: bytes = b"") -> StreamedResponse:
@@ -24,10 +24,10 @@ def event_stream(begin: Callable[[Stream], object], header_lines: bytes = b"") -
 
 
 def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -> bytes:
-    """Return one event. After a lost connection, the client sends the last id that it got."""
+    """Return one event. A client that reconnects sends the last ``event_id`` it received."""
     id_line = b"id: %b\n" % event_id if event_id else b""
     return b"event: %b\n%bdata: %b\n" % (
         name,
         id_line,
         json_line(document),
-    )  # json_line adds the first of two line ends
+    )  # an event ends with two newlines; json_line adds the first

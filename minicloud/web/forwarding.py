@@ -1,4 +1,4 @@
-"""Redirects or forwards a request that only the leader can serve. It is forwarded at most once, and never retried."""
+"""Redirects or forwards requests that need the leader. A request is forwarded at most once, and never retried."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Forwarder:
         self._settings = settings
         self._in_flight = 0
         self._logged: tuple[Member, str] | None = None
-        """The leader and the reason of the last failure that was logged."""
+        """The last logged failure, as (leader, reason)."""
 
     def try_leader(
         self, failure: Failure, request: KvRequest, forward: bool, timeout_s: float
@@ -64,9 +64,9 @@ class Forwarder:
         return self._forward(request, leader, timeout_s) if forward else self._redirect(request, leader)
 
     def forward_stream(self, request: KvRequest, timeout_s: float) -> Deferred[Response] | None:
-        """Forward a request to the leader while its body arrives; return None if no other node is known to lead.
+        """Forward a request to the leader while its body arrives; return None if ``other_leader`` is None.
 
-        ``timeout_s`` is the leader's timeout in seconds. It starts again with each piece of the body. Raises Problem.
+        ``timeout_s`` is the leader's timeout in seconds. Each piece of the body resets it. Raises Problem.
         """
         leader = self.other_leader()
         if leader is None:
@@ -85,7 +85,7 @@ class Forwarder:
         return None if _FORWARDED_FROM in request.headers else self._redirect(request, leader)
 
     def _redirect(self, request: KvRequest, leader: Member) -> Response:
-        """Return a 307: the client then sends the same method and body (RFC 9110, section 15.4.8)."""
+        """Return a 307, which preserves the method and body (RFC 9110, section 15.4.8)."""
         location = self._origin(leader).encode("ascii") + request.target
         document = {
             "detail": "Nothing was written. Follow the redirect to the leader (curl -L), or add ?forward.",
@@ -112,12 +112,12 @@ class Forwarder:
             return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
         body = ArrivingBody(request.pause_body)
         request.on_body = partial(self._pass_on, body)
-        # The client may take its time between two pieces.
+        # The client may pause between two pieces of the body.
         silence_s = TIMEOUTS_S[Phase.BODY] + total_s
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
-        """Send the next piece of a body to the leader. Raises Problem if this process was paused: the client may have retried since."""
+        """Send the next piece of a body to the leader. Raises Problem after a process pause, because the client may have retried."""
         try:
             self._node.check_age(has_begun=True)
         except NodeError as error:
@@ -161,7 +161,7 @@ class Forwarder:
         return self._response(received)
 
     def _check_member(self, leader: Member) -> None:
-        """Raise Problem if the leader's address is not committed: the token must not be sent there."""
+        """Raise Problem unless the leader's address is in the committed configuration. No other address may get the token."""
         member = self._node.status().committed_configuration.get(leader.node_id)
         if member is None or member.http_addr != leader.http_addr:
             detail = "The leader's address is not committed yet, so the token is not sent there."
@@ -178,7 +178,7 @@ class Forwarder:
         )
 
     def _log_failure(self, leader: Member, reason: str) -> None:
-        """Log why forwarding failed, unless the last logged failure was the same: many requests fail for one reason."""
+        """Log why forwarding failed. Skip repeats, because many requests fail for the same reason."""
         if self._logged != (leader, reason):
             self._logged = (leader, reason)
             self._log.warn(

@@ -1,15 +1,14 @@
-"""Every limit and timeout of the routes, with its unit and its reason. Those of HTTP itself are in ``http.limits``."""
+"""Every limit and timeout of the routes, with its unit and its reason. The HTTP server's limits are in ``http.limits``."""
 
 from __future__ import annotations
 
 # Requests
 
 MAX_QUERY_BYTES = 8192
-"""Longest query string. Prefix and start of a listing may be as long as a key, 1,024 bytes, or three times that when they are
-percent-encoded. A cursor has up to 1,380 bytes."""
+"""Longest query string. It has room for a listing's ``prefix`` and ``start`` (3 KiB each, percent-encoded) and cursor (1,380 bytes)."""
 
 KEPT_QUERIES = 64
-"""How many parsed query strings are kept, so that common ones, such as ``stale``, are parsed once."""
+"""Size of the cache of parsed query strings. Common queries, such as ``stale``, are parsed only once."""
 
 MAX_CONDITION_TAGS = 64
 """How many revisions the If-Match of a write may name."""
@@ -23,27 +22,25 @@ MAX_SEARCHED_KEYS = 10_000
 """How many keys a listing with ``contains`` searches per page. That takes 5 ms. The client continues with the cursor."""
 
 MAX_DELIMITER_BYTES = 16
-"""Longest ``delimiter`` of a listing, in bytes of UTF-8: a character or a short word between the parts of a key. It fits into the query
-string together with prefix, start and cursor."""
+"""Longest ``delimiter`` of a listing, in bytes of UTF-8. Enough for a short word, and small enough to stay within MAX_QUERY_BYTES."""
 
 MAX_PAGE_BYTES = 2 * 1024 * 1024
-"""Bytes of JSON after which a page ends early, unless it has only one item. Encoding that much blocks the reactor for at most 10 ms.
-A thousand values of 1 KiB fit, and so does a value of the default ``max_value_bytes`` in base64."""
+"""Largest page, in bytes of JSON; only a page with a single item may be larger. Encoding a full page blocks the reactor for at most 10 ms.
+A page holds a thousand values of 1 KiB, or one 1 MiB value in base64."""
 
 MAX_EXPORTS = 8
-"""Concurrent exports. An export keeps the old values in memory for keys that change while it runs."""
+"""Limit on concurrent exports. Each export pins the old values of changed keys in memory."""
 
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that streams of changes may use. Unlike idle connections, they are not closed to make room for others."""
+"""Share of all connections that ``/watch`` streams may use. Unlike idle connections, streams are never evicted."""
 
 HEARTBEAT_S = 2.0
-"""Time between two heartbeats on a stream of changes. Each brings a new id from which the client can resume, even if no watched key has
-changed."""
+"""Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""If its key is missing, a long poll searches the history for the deletion. It reads at most this many parts: up to 20,000 changes, which
+"""How many parts of the history a long poll searches for the deletion of a missing key. A part has up to 1,000 changes. The whole search
 takes about a millisecond."""
 
 # Transactions
@@ -54,19 +51,19 @@ MAX_TRANSACTION_BYTES = 8 * 1024 * 1024
 # Imports
 
 MAX_IMPORTS = 8
-"""Concurrent imports of a node. Each may need memory for several batches, plus one line of the maximum length."""
+"""Limit on concurrent imports. Each may need memory for several batches, plus one line of the maximum length."""
 
 MAX_IMPORTED_KEYS = 1000
-"""How many keys one batch of an import may have. Such a batch takes a few milliseconds per step: read, replicate, apply."""
+"""How many keys one batch of an import may have. Parsing, replicating and applying a batch take a few milliseconds each."""
 
 MAX_IMPORTED_BYTES = 256 * 1024
-"""A batch ends once its lines reach this many bytes, so its last line may take it over the limit."""
+"""Target size of an import batch, in bytes. The batch's last line may exceed it."""
 
 LONGEST_ESCAPE = 6
 """Characters that JSON may need for one byte of a value, such as ``\\u0000``."""
 
 MAX_LINE_FRAME_BYTES = 16 * 1024
-"""Room in a line for everything but the value: the key takes at most 6 KiB."""
+"""Bytes allowed in a line besides the value. An escaped key needs at most 6 KiB."""
 
 MAX_LINES_AHEAD_BYTES = 2 * MAX_IMPORTED_BYTES
 """How much of an import is read ahead while a batch is written. Beyond this, the client waits."""
@@ -77,50 +74,50 @@ FORWARD_MARGIN_S = 2.0
 """A follower adds this to the timeout of a forwarded request, so that the leader's response arrives before the follower gives up."""
 
 MAX_FORWARD_RESPONSE_BYTES = 64 * 1024 * 1024
-"""Longest response that a follower relays from the leader. Most have a few hundred bytes, but a transaction may read values of 8 MiB, and
-JSON makes them up to six times as long."""
+"""Longest response that a follower relays from the leader. A transaction may read 8 MiB of values, and JSON escapes can make them six
+times as long."""
 
 # Events
 
 MAX_STREAMS = 64
-"""Concurrent event streams: one for each open dashboard. Each takes a connection and a few kilobytes. More get a 503."""
+"""Limit on ``/events`` streams; further clients get a 503. Each open dashboard needs one stream: a connection and a few kilobytes."""
 
 STREAM_RETRY_MS = 1000
 """How long a browser waits before it reconnects a lost stream: about as long as an election takes."""
 
 CHECK_INTERVAL_S = 0.2
-"""Time between two checks of the node for changes, which must be shown within 250 ms."""
+"""How often ``/events`` checks the node for changes. A change must be shown within 250 ms."""
 
 CLUSTER_INTERVAL_S = 1.0
-"""Longest time between two ``cluster`` events on a stream. A page that gets none for longer knows that it is disconnected."""
+"""Longest time between two ``cluster`` events on a stream. The dashboard treats a longer silence as a disconnect."""
 
 SAMPLE_INTERVAL_S = 1.0
 """Time between two samples of the rates."""
 
 SHORTEST_SAMPLE_S = SAMPLE_INTERVAL_S / 2
-"""Shortest time that a sample may cover. After a late timer, the next sample could cover a few milliseconds: a few requests would then show
-as thousands per second, and distort the scale of the plots."""
+"""Shortest time that a sample may cover. If a timer fires late, the next sample may cover only milliseconds. Its rates would be inflated,
+and distort the plots."""
 
 KEPT_SAMPLES = 300
 """How many samples are kept: five minutes, so that a newly opened page has plots to show. They take some 100 kB."""
 
 KEPT_CHANGES = 100
-"""How many changes are kept: more than a page shows, and enough for hours of elections."""
+"""How many cluster changes, such as elections, are kept: more than the dashboard shows."""
 
 SAMPLE_LATENCIES = 1024
 """How many latencies per HTTP method are kept for one sample: enough to estimate the 99th percentile."""
 
 FAILURE_LOG_INTERVAL_S = 60.0
-"""Shortest time between two logged errors of a repeated task, which may fail five times a second."""
+"""Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
 
 WATCH_S = 5.0
-"""How long a client counts as watching after its last request: longer than a page takes to reload, or to poll again."""
+"""How long the other members are still polled after the last ``/events`` client has left. This bridges a page reload."""
 
 POLL_INTERVAL_S = 0.5
 """Time between two status requests to another member, while a client is watching."""
 
 POLL_TIMEOUT_S = 1.0
-"""Timeout of a status request, including the connection: a member can respond at once."""
+"""Timeout of a status request, including connection setup. A healthy member responds at once."""
 
 MAX_STATUS_BYTES = 16 * 1024
 """Longest status that is accepted from a member. Real ones have 500 bytes."""

@@ -42,7 +42,7 @@ class StoreInterface(Protocol):
         """Return the number of keys in a range."""
 
     def freeze_range(self, keys: KeyRange) -> FrozenView:
-        """Return a view that never changes, with the keys of a range. It may also have a few keys outside the range."""
+        """Return an immutable view of a range of keys. It may include a few keys outside the range."""
 
 
 class NodeInterface(Protocol):
@@ -65,7 +65,7 @@ class NodeInterface(Protocol):
         """The replicated state that this node has applied."""
 
     def expires_in(self, key: str, record: Record) -> float | None:
-        """Return how long a key of the store has left, in seconds; None if it is permanent."""
+        """Return the seconds until a key expires; None if it is permanent."""
 
     def propose(self, command: Command, timeout_s: float) -> Deferred[Outcome]:
         """Replicate and apply a command."""
@@ -74,7 +74,7 @@ class NodeInterface(Protocol):
         """Replicate and apply a command, without a Deferred."""
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if this process was paused just now: the request may have waited so long that its client has given up.
+        """Raise Suspended if this process has just resumed from a pause, because the request's client may have given up.
 
         Set ``has_begun`` for a request that is already in progress. Short pauses are then ignored.
         """
@@ -90,7 +90,7 @@ class NodeInterface(Protocol):
         """The newest changes of the store."""
 
     def watch(self, keys: WatchedKeys, on_changes: Callable[[], object], after: Position | None = None) -> Watch:
-        """Watch some keys. ``after`` must have been applied here."""
+        """Watch some keys. This node must have applied the position ``after``."""
 
     def status(self) -> NodeStatus:
         """Return the status of this node."""

@@ -29,7 +29,7 @@ _ALWAYS = (
     "500 internal_error",
     "503 overloaded",
 )
-"""Every route can return these."""
+"""The errors that every route can return."""
 
 
 class ProblemDocument(msgspec.Struct):
@@ -87,7 +87,7 @@ class Description:
         self._schemas: dict[str, Any] = {}
 
     def encode(self) -> bytes:
-        """Return the description as JSON. Its texts are Markdown, with one backtick where our docstrings have two."""
+        """Return the description as JSON. Double backticks from docstrings become single ones, for Markdown."""
         return json_line(self.document()).replace(b"``", b"`")
 
     def document(self) -> dict[str, Any]:
@@ -144,7 +144,7 @@ class Description:
         return responses
 
     def _implied(self, declared: Declaration) -> Iterator[str]:
-        """Yield the responses that follow from the rest of a declaration."""
+        """Yield the errors that a route can return without listing them in ``otherwise``."""
         yield from _ALWAYS
         if declared.access in self._guarded:
             yield "401 unauthorized"

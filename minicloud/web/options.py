@@ -1,7 +1,7 @@
 """The parameters of a query string. A route declares them as the fields of a subclass of :class:`QueryOptions`, see :func:`option`.
 
-The declaration parses them and describes them in ``/openapi.json``. An unknown parameter is an error: otherwise, a guarantee that a client
-asks for could be silently ignored.
+The fields drive both the parsing and ``/openapi.json``. An unknown parameter is an error. Otherwise, a client could ask for a guarantee
+and silently not get it.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from minicloud.wire.limits import MAX_INT
 
 @frozen
 class OptionKind:
-    """A kind of value."""
+    """The type of a parameter."""
 
     expected: str
-    """Describes valid values in messages. It fits after the word "expected"."""
+    """Describes valid values in error messages, after the word "expected"."""
     parse: Callable[[str], Any]
     """Returns the value, or None if the text is invalid. May raise ``ValueError`` with a reason."""
     schema: Mapping[str, Any]
@@ -37,16 +37,16 @@ def option(kind: OptionKind, description: str, default: Any = NOTHING, *, name: 
     """Declare a field as a parameter.
 
     Args:
-        kind: the kind of the value.
-        description: for ``/openapi.json``.
-        default: for a request without the parameter. A parameter without a default is required.
-        name: of the parameter, if that is not the name of the field.
+        kind: the parameter's type.
+        description: the text in ``/openapi.json``.
+        default: the default value. A parameter without a default is required.
+        name: the parameter's name, if it differs from the field's name.
     """
     return field(default=default, kw_only=True, metadata={"kind": kind, "description": description, "name": name})
 
 
 def options_of(declared: type[QueryOptions]) -> dict[str, Attribute[Any]]:
-    """Return the fields of a class by the names of their parameters."""
+    """Return the fields of a class, keyed by parameter name."""
     return {each.metadata["name"] or each.name: each for each in fields(declared)}
 
 
@@ -54,7 +54,7 @@ def options_of(declared: type[QueryOptions]) -> dict[str, Attribute[Any]]:
 def parse_options(declared: type[QueryOptions], query: bytes) -> Any:
     """Return the options in a query string. ``?flag`` without ``=`` is the same as an empty value.
 
-    Raises Problem (400) for unknown, repeated, missing and invalid parameters, for broken escapes and for bytes that are not UTF-8.
+    Raises Problem (400) for a badly encoded query, and for unknown, repeated, missing or invalid parameters.
     """
     if len(query) > MAX_QUERY_BYTES:
         raise bad_parameter(f"a query string has at most {MAX_QUERY_BYTES} bytes")
@@ -75,7 +75,7 @@ def parse_options(declared: type[QueryOptions], query: bytes) -> Any:
 
 
 def convert(name: str, kind: OptionKind, text: str) -> Any:
-    """Return the value that a text stands for. Raises Problem (400), which names the parameter."""
+    """Parse the value of the parameter ``name``. Raises Problem (400)."""
     try:
         value = kind.parse(text)
     except ValueError as error:
@@ -101,12 +101,12 @@ _INTEGER = re.compile(r"-?[0-9]{1,19}")
 
 
 def matching(pattern: str, **further: Any) -> dict[str, Any]:
-    """Return the schema of texts that match a regular expression as a whole."""
+    """Return a JSON schema for strings that fully match ``pattern``."""
     return {"type": "string", "pattern": f"^({pattern})$", **further}
 
 
 def integer(low: int, high: int) -> OptionKind:
-    """Return the kind of integers from ``low`` to ``high``, both included."""
+    """Return an OptionKind for integers from ``low`` to ``high``, inclusive."""
 
     def parse(text: str) -> int | None:
         return int(text) if _INTEGER.fullmatch(text) and low <= int(text) <= high else None

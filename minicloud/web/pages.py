@@ -1,4 +1,4 @@
-"""The routes of the dashboard, whose files are served from memory, and of the metrics."""
+"""Serves the metrics and the dashboard. The dashboard's files are kept in memory."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _TYPES = {
     ".txt": b"text/plain; charset=utf-8",
     ".woff2": b"font/woff2",
 }
-"""Listed here because the results of the mimetypes module depend on the machine: on Windows, it reads the registry."""
+"""Content types by file suffix. The mimetypes module is not used, because its results depend on the machine."""
 
 _POLICY = (
     b"Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
@@ -41,7 +41,7 @@ _POLICY = (
 """Allows only files from this node, and no inline scripts. So a hostile key or value on a page cannot run code."""
 
 _IMMUTABLE = b"Cache-Control: max-age=31536000, immutable\r\n"
-"""A browser keeps the file for a year without asking again. Only for URLs that change with the content."""
+"""Lets a browser cache a file for a year. Use it only for URLs that change with the content."""
 
 
 @frozen
@@ -54,7 +54,7 @@ class StaticFile:
 
 
 def read_folder(folder: Path) -> dict[bytes, StaticFile]:
-    """Return all files below a folder, by their relative path in UTF-8, with slashes.
+    """Return all files below a folder, keyed by their relative POSIX path in UTF-8.
 
     Hidden files, links out of the folder and files of unknown type are skipped. Only the returned files are ever served: no
     file path is built from a request. Raises OSError, and ValueError for too many or too large files.
@@ -83,7 +83,7 @@ def _digest(content: bytes) -> bytes:
 class Pages:
     """The dashboard's files.
 
-    The page loads them from ``static/@<digest of all files>/``, so browsers keep them until one of them changes.
+    The page loads them from ``static/@<digest of all files>/``, so browsers can cache them until any file changes.
     All URLs are relative, so the dashboard works behind a proxy that adds a path prefix.
     """
 
@@ -130,7 +130,7 @@ def static(site: HasPages, request: KvRequest) -> Response:
     pages, name = site.pages, unquote_to_bytes(request.rest)
     if not name.startswith(b"@"):
         return _send(pages.files.get(name), request, REVALIDATE)
-    # During an upgrade, a proxy may send us requests from a page of another version.
+    # During an upgrade, the page may come from a node with another version. Our file is then not marked immutable.
     version, _, name = name.partition(b"/")
     return _send(pages.files.get(name), request, _IMMUTABLE if version == pages.version else REVALIDATE)
 

@@ -23,14 +23,14 @@ from minicloud.raft.configuration import Member
 CLUSTER_PROBLEMS = tuple(
     f"503 {code}" for code in ("no_leader", "not_leader", "removed", "starting", "stopping", "suspended")
 )
-"""Any request that needs the cluster can get these."""
+"""The errors of any request that needs the cluster."""
 
 CHANGE_PROBLEMS = (
     *CLUSTER_PROBLEMS,
     *(f"503 {code}" for code in ("leader_unconfirmed", "leader_unreachable", "proposal_lost", "upgrade_needed")),
     "504 outcome_unknown",
 )
-"""Any request that changes something can get these."""
+"""The errors of any write or membership change."""
 
 
 def bad_parameter(detail: str) -> Problem:
@@ -39,7 +39,7 @@ def bad_parameter(detail: str) -> Problem:
 
 
 def unavailable(code: str, title: str, detail: str, leader: Member | None = None) -> Problem:
-    """Return a 503: nothing was changed, and the request may succeed soon. ``leader`` is where to send it, if that is known."""
+    """Return a 503: nothing was changed, and the request may succeed soon. ``leader`` tells the client where to retry."""
     extra = {} if leader is None else {"leader": leader.node_id, "leader_http": leader.http_addr}
     return Problem(503, code, title, detail, retryable=True, header_lines=RETRY_SOON, extra=extra)
 
@@ -65,7 +65,7 @@ def outcome_unknown(detail: str) -> Problem:
 
 
 def rejected(outcome: Outcome | ResultsTooLarge) -> Problem:
-    """Return the problem for a command that was committed, but that the store rejected."""
+    """Return the problem for a committed command that the store rejected."""
     match outcome:
         case PreconditionNotMet():
             return condition_failed(outcome.current_revision)
@@ -94,7 +94,7 @@ def rejected(outcome: Outcome | ResultsTooLarge) -> Problem:
 
 
 def with_progress(error: Exception, **done: int) -> Exception:
-    """Return the problem for an error, and add what the request had done before, such as ``written=1000``."""
+    """Return the problem for an error, with the request's progress so far, such as ``written=1000``."""
     problem = explain(error)
     return error if problem is None else evolve(problem, extra={**problem.extra, **done})
 

@@ -32,7 +32,7 @@ class Access(enum.Enum):
 
 
 _declarations: dict[tuple[str, str], Declaration] = {}
-"""By method and template."""
+"""All declarations, keyed by method and path template."""
 app = Klein()
 
 _Function = TypeVar("_Function", bound=Callable[[Any, Any], Result])
@@ -40,7 +40,7 @@ _Function = TypeVar("_Function", bound=Callable[[Any, Any], Result])
 
 @frozen
 class Header:
-    """A header of requests that a route reads."""
+    """A request header that a route reads."""
 
     name: str
     description: str
@@ -66,19 +66,19 @@ class Declaration:
     """Declares the parameters of the query string. Without it, the route ignores them."""
     headers: tuple[Header, ...] = ()
     body: Any = None
-    """Type of the JSON in the request's body, or the content type of another body. ``X | None`` means that it may be empty."""
+    """The request body: a Python type for JSON, otherwise a content type. ``X | None`` means that the body is optional."""
     returns: Any = None
     """The body of a successful response: a Python type for JSON, otherwise a content type. A tuple lists alternatives; None means a 204."""
     otherwise: tuple[str, ...] = ()
-    """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Responses that the rest of
-    the declaration implies, such as ``401 unauthorized``, need not be listed."""
+    """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Omit responses that other
+    fields imply, such as ``401 unauthorized``."""
     is_vital: bool = False
-    """Whether the route may use the reserved connections when all others are in use. Set for health checks, status, metrics and joins."""
+    """Whether the route may use reserved connections when the server is full. Set for health checks, status, metrics and joins."""
     begin: Callable[[Any, KvRequest], Response | None] | None = None
     """Called with the site and the request before its body is read. It may set limits for the request, or respond early."""
     defaults: Any = field(init=False)
-    """The options for an empty query string, so that most requests need no parsing. None if the route has a required parameter, or no
-    options."""
+    """The options for an empty query string, so that most requests need no parsing. None if ``options`` is None or has a required
+    parameter."""
 
     @defaults.default
     def _defaults(self) -> Any:

@@ -16,7 +16,7 @@ from minicloud.web.settings import Operations, WebSettings
 
 
 class Services:
-    """One node, and what its routes need. ``reactor`` provides monotonic time, ``wall_clock`` the time to show."""
+    """The state shared by a node's routes. ``reactor`` provides monotonic time; ``wall_clock`` is only for display."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class Services:
         self.now: Callable[[], float] = reactor.seconds
         self.wall_clock = wall_clock
         self.started_at = self.now()
-        """When this node finished loading its data. The process began earlier."""
+        """When this node finished loading its data."""
         self.exports = 0
         """Number of exports in progress."""
         self.imports = 0
@@ -45,20 +45,20 @@ class Services:
         self.polls: dict[Deferred[bool], None] = {}
         """Requests that wait for a key to change."""
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
-        """The changes that were sent last, and their events. Clients that watch the same keys get the same bytes."""
+        """Cache of the last changes sent, with their encoded events. Clients that watch the same keys share it."""
         self.is_stopping = False
         self._leader: Member | None = None
         self._own_line = b"Minicloud-Node: %b\r\n" % node.node_id.encode("ascii")
         self._node_lines = self._own_line
 
     def stop(self) -> None:
-        """End the requests that wait for a key to change: they would delay the stop. The server ends the streams."""
+        """End the long polls, because they would delay the shutdown. The server ends the streams."""
         self.is_stopping = True
         for poll in list(self.polls):
             poll.errback(NodeStopping())
 
     def identity_lines(self, revision: int | None = None) -> bytes:
-        """Return the header lines with this node's id, the leader's id and a revision, by default the last one applied here."""
+        """Return the header lines with this node's id, the leader's id and a revision (default: the applied index)."""
         leader = self.node.leader
         if leader is not self._leader:
             self._leader = leader

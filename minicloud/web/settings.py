@@ -25,7 +25,7 @@ class WebSettings:
     auth_token: str = ""
     """Bearer token for writes and admin requests. If empty, they need none."""
     member_proof: str = ""
-    """Proves to other members that a forwarded request comes from a member. If empty, no request counts as one from a member."""
+    """Proves to other members that a forwarded request comes from a member. If empty, no proof is accepted."""
     auth_reads: bool = False
     """Whether reading keys also needs the token."""
     allowed_hosts: tuple[str, ...] = ()
@@ -35,7 +35,7 @@ class WebSettings:
     max_value_bytes: int = DEFAULT_MAX_VALUE_BYTES
     """Largest value, in bytes."""
     tls: bool = False
-    """Whether this cluster uses HTTPS, also for redirects and forwarded requests."""
+    """Whether this cluster uses HTTPS. Redirects and forwarding use the same scheme."""
     tls_ca: bytes = b""
     """Certificate (PEM) of the authority that signed the members' certificates. If empty, the system's authorities are trusted."""
     max_connections: int = DEFAULT_CONNECTIONS
@@ -51,14 +51,14 @@ class WebSettings:
 
 @define
 class Operations:
-    """Operations on keys that this node has served since its start. A forwarded one counts only on the leader."""
+    """Operations on keys that this node has served since its start. Only the leader counts a forwarded operation."""
 
     puts: int = 0
-    """Puts and adds that were applied, also in transactions and imports."""
+    """Applied puts and adds, including those in transactions and imports."""
     gets: int = 0
-    """Reads of a key, found or not, also in transactions."""
+    """Reads of a key, including misses and reads in transactions."""
     deletes: int = 0
-    """Deletes that were applied, also in transactions. Deleting a prefix counts once for each key."""
+    """Applied deletes, including those in transactions. A prefix delete counts each key."""
 
 
 _Arguments = ParamSpec("_Arguments")

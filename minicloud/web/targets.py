@@ -9,7 +9,7 @@ from minicloud.http.messages import Problem, bad_request
 from minicloud.kv.commands import MAX_KEY_BYTES, key_problem
 
 _PLAIN_KEY = re.compile(rb"[ -$&-~]{1,%d}" % MAX_KEY_BYTES)
-"""Printable ASCII without a percent sign, like most keys. Such a key is valid as it is."""
+"""Matches printable ASCII without a percent sign. Most keys match, and need no decoding or further checks."""
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 
 

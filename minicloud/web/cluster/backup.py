@@ -53,7 +53,7 @@ class _Backup:
         return next(self._pieces, None)
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free the rest."""
+        """Free the unsent keys."""
         return self._lines.free_in_steps()
 
 
@@ -73,7 +73,7 @@ class BackupKeys:
         return 0 if self._backup.start is None else self._backup.start.revision
 
     def add(self, lines: Iterable[bytes]) -> list[tuple[str, bytes, int]]:
-        """Add the next lines, and return the key, value and ``ttl_ms`` of each. Raises BadBackup.
+        """Parse the next lines, and return the key, value and ``ttl_ms`` of each. Raises BadBackup.
 
         The newest line is held back until the next call, because it may be the line with the checksum.
         """
@@ -91,5 +91,5 @@ class BackupKeys:
         return puts
 
     def finish(self) -> BackupStart:
-        """End the backup, and return its first line. Raises BadBackup if it is cut or damaged."""
+        """End the backup, and return its first line. Raises BadBackup if it is truncated or damaged."""
         return self._backup.finish()

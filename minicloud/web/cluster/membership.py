@@ -133,7 +133,7 @@ def _address(name: str, text: str) -> str:
 
 
 def _default_http_addr(site: Services, node_id: str, raft_addr: str) -> str:
-    """Return the ``http_addr`` for a join that names none: the member's current one, or one derived from ``raft_addr``."""
+    """Return the default ``http_addr`` of a join: the member's current one, or else an address derived from ``raft_addr``."""
     member = site.node.status().configuration.get(node_id)
     if member is not None and member.raft_addr == raft_addr and member.http_addr:
         return member.http_addr

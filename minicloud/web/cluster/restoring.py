@@ -1,7 +1,7 @@
 """``POST /raft/restore``: replaces all keys by those of a backup.
 
-The leader checks the backup while it arrives. It proposes the keys in parts, which every member stages beside its store. If the
-checksum is right, the staged keys replace the store. A follower passes the body on to the leader as it arrives.
+The leader checks the backup as it arrives, and proposes the keys in batches. Every member stages them outside its store. If the
+checksum is right, the staged keys replace the store. A follower streams the body to the leader.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class RestoreDocument(msgspec.Struct):
 
 
 class _RestoreRequest:
-    """A request to the leader that restores a backup."""
+    """One restore, running on the leader."""
 
     def __init__(self, site: Services, request: KvRequest, timeout_s: float) -> None:
         self._site = site
@@ -57,7 +57,7 @@ class _RestoreRequest:
             outcome = await self._site.node.propose(Restore(self._id, self._staged), self._timeout_s)
             if not isinstance(outcome, RestoreDone):
                 raise rejected(outcome)
-        except Exception:  # also if the client has left
+        except Exception:  # includes a client disconnect
             self._site.node.propose(Abandon(self._id), self._timeout_s).addErrback(_ignore_node_error)
             raise
         finally:
@@ -86,7 +86,7 @@ class _RestoreRequest:
 
 
 def _ignore_node_error(failure: Failure) -> None:
-    """Ignore a NodeError. The leader drops the staged keys later, when no more keys arrive."""
+    """Ignore a NodeError. The leader drops the staged keys anyway, after a timeout."""
     failure.trap(NodeError)
 
 
@@ -97,7 +97,7 @@ def _begin(site: Services, request: KvRequest) -> None:
         raise bad_request("A restore takes no Idempotency-Key: to repeat it, send the same backup again.")
     if site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
-    site.node.check_age()  # an old restore would overwrite what was written since
+    site.node.check_age()  # a restore delayed by a pause of this process could overwrite newer writes
     # Setting on_body makes the server stream the body. The real callback is set before the first piece arrives.
     request.on_body = request.add_to_body
 

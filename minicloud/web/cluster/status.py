@@ -27,7 +27,7 @@ class RaftStatusDocument(msgspec.Struct):
     state: str
     is_leader: bool
     leader: str | None
-    """Its Raft address."""
+    """The leader's Raft address."""
     leader_id: str | None
     leader_http: str | None
     term: int

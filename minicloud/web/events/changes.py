@@ -1,7 +1,7 @@
 """Changes of the cluster, as seen by this node: elections, membership changes, and members that become unreachable or reachable.
 
-Clients get them as ``changes`` events. They are found by checking the node at short intervals, so the node's own code needs no hooks.
-Changes that are undone between two checks are missed.
+Clients get them as ``changes`` events. ChangeLog polls the node, so the node's own code needs no hooks. A change is missed if it is
+undone between two polls.
 """
 
 from __future__ import annotations
@@ -47,8 +47,7 @@ class _Reachability:
     def update(self, healthy: bool | None, responds: bool | None) -> str | None:
         """Record the current state. Return "unreachable" or "reachable" if the member went down or came back, else None.
 
-        ``responds`` is None while it is uncertain whether the member responds. If ``healthy`` changes during that time, the stored
-        ``responds`` is outdated, and is discarded.
+        If ``healthy`` changes while ``responds`` is unknown, the stored ``responds`` is outdated, and is discarded.
         """
         was_down = self.is_down
         if responds is None and healthy is not None and healthy is not self.healthy:
@@ -72,8 +71,7 @@ class _Reachability:
 class ChangeLog:
     """Checks a node for changes, and keeps the newest ones.
 
-    ``responds`` returns whether another member responds, or None if that is uncertain; ``wall_clock`` returns the time in seconds
-    since the epoch.
+    ``responds`` returns whether another member responds, or None if uncertain. ``wall_clock`` returns Unix time.
     """
 
     def __init__(
@@ -90,7 +88,7 @@ class ChangeLog:
         self._reachability: dict[str, _Reachability] = {}
 
     def begin(self) -> None:
-        """Record the initial state. The first change is the start of this node."""
+        """Record the initial state. Add ``started`` as the first change."""
         status = self._node.status()
         self._term = status.term
         self._configuration = status.configuration
@@ -113,7 +111,7 @@ class ChangeLog:
         self.items.add(ClusterChange(self.items.count + 1, at, kind, node_id, term, suffrage and suffrage.value))
 
     def _check_election(self, status: NodeStatus) -> None:
-        """Record an election if this node is a candidate or has won. A candidate without a new term is only in a pre-vote."""
+        """Record an election if this node is a candidate or has won. Ignore pre-votes, which do not raise the term."""
         is_electing = status.state in ("Candidate", "Leader")
         if is_electing and status.term > self._term:
             self._add("election", node_id=status.node_id, term=status.term)

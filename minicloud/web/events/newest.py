@@ -1,4 +1,4 @@
-"""The newest of many numbered items."""
+"""A ring buffer of numbered items."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Newest(Generic[T]):
     def __init__(self, limit: int) -> None:
         self._items: deque[T] = deque(maxlen=limit)
         self.count = 0
-        """How many items were ever added. This is also the number of the newest one: they count up from 1."""
+        """How many items were ever added. Items are numbered from 1, so ``count`` is the newest item's number."""
 
     def add(self, item: T) -> None:
         """Add an item, and drop the oldest if there are too many."""
@@ -23,6 +23,6 @@ class Newest(Generic[T]):
         self.count += 1
 
     def after(self, number: int) -> list[T]:
-        """Return the kept items after the one with this number, oldest first; with 0, return all."""
+        """Return the kept items whose number is greater than ``number``, oldest first."""
         oldest = self.count - len(self._items)
         return list(islice(self._items, max(0, number - oldest), None))

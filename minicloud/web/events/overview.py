@@ -68,8 +68,7 @@ def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
 def _is_up(status: MemberStatus, polled: PollResult) -> bool | None:
     """Return whether a member is up; None if unknown.
 
-    A member is up if the leader is in contact with it, because only such members can form a quorum. If that is unknown, it is up if it
-    responds over HTTP.
+    "Up" means in contact with the leader, because only such members form a quorum. The HTTP poll is only a fallback.
     """
     return polled.responds if status.healthy is None else status.healthy
 

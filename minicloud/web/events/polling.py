@@ -18,7 +18,7 @@ _PATH = "/raft/status"
 
 
 class PolledStatus(msgspec.Struct):
-    """The status of a member: the part of its ``GET /raft/status`` that is shown."""
+    """The fields of a member's ``GET /raft/status`` that ``/events`` shows."""
 
     state: str
     term: int
@@ -38,14 +38,14 @@ class _StatusSender(msgspec.Struct):
 
 @frozen
 class PollResult:
-    """What the status requests to one member have shown."""
+    """The result of polling one member."""
 
     responds: bool | None = None
     """Whether it responded to the last request; None before the first result."""
     response_age_ms: int | None = None
     """Age of its last response, in milliseconds."""
     status: PolledStatus | None = None
-    """The status in that response; None once it is old."""
+    """Its last status; None after STATUS_FRESH_S."""
 
 
 @define
@@ -55,16 +55,15 @@ class _LastPoll:
     http_addr: str
     responds: bool
     is_certain: bool = True
-    """False after a single timeout, which proves nothing: a node does not respond while it waits for its disk."""
+    """False after a single timeout, because the member may only be waiting for its disk."""
     responded_at: float | None = None
     status: PolledStatus | None = None
 
 
 class MemberPoller:
-    """Polls the status of each other member while a client is watching, with one request to each at a time.
+    """Polls the other members while a client is watching. Each member has at most one request in flight.
 
-    ``reactor`` provides the time; ``sender`` sends the requests; ``scheme`` is the cluster's, ``http`` or ``https``. The requests carry no
-    token, because a status needs none.
+    ``scheme`` is ``http`` or ``https``. The requests carry no token, because ``/raft/status`` is open.
     """
 
     def __init__(self, node: NodeInterface, reactor: Any, sender: Sender, scheme: str) -> None:
@@ -78,7 +77,7 @@ class MemberPoller:
         self._task = RepeatingTask(self._poll_all, POLL_INTERVAL_S, "polling the other members", reactor)
 
     def watch(self) -> None:
-        """Record that a client is watching. It counts as watching for WATCH_S."""
+        """Keep polling for the next WATCH_S, because a client is watching."""
         self._watched_until = self._reactor.seconds() + WATCH_S
         if not self._task.is_running:
             self._task.start(now=True)
@@ -102,7 +101,7 @@ class MemberPoller:
         return PollResult(last.responds, round(age_s * 1000), status)
 
     def certainly_responds(self, member: Member) -> bool | None:
-        """Return whether another member responds; None if that is unknown, or after a single timeout."""
+        """Return whether another member responds. Return None before the first result, and after a single timeout."""
         last = self._last(member)
         return last.responds if last is not None and last.is_certain else None
 
@@ -133,7 +132,7 @@ class MemberPoller:
         def done(_: object) -> None:
             del self._in_flight[member.node_id]
 
-        # Added last, because it runs at once if the request has failed already.
+        # If the request has already failed, ``done`` runs at once. So ``_in_flight`` must be set first.
         request.addBoth(done)
 
     async def _request_status(self, member: Member) -> None:
@@ -155,7 +154,7 @@ class MemberPoller:
     def _record_failure(self, member: Member, is_late: bool) -> None:
         """Record that a request got no response from the member.
 
-        A refused connection proves that the member does not respond. A timeout does so only if the previous request failed, too.
+        A refused connection proves that the member does not respond. A timeout is proof only if the previous request failed, too.
         """
         previous = self._last(member)
         if previous is None:

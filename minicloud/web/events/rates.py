@@ -14,11 +14,11 @@ from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE
 
 _REDIRECTED = 307
 _NO_WORK = frozenset((CLIENT_GONE, _REDIRECTED))
-"""Not counted as operations: a client that disconnected got no response, and a redirected write is carried out by the leader."""
+"""Statuses that are not counted as operations. A disconnected client got no response, and the leader counts a redirected write."""
 
 
 class Sample(msgspec.Struct, frozen=True):
-    """One second of this node. A latency is None if there was no such request."""
+    """This node's rates and latencies in one second. A latency is None if there was no such request."""
 
     number: int
     """Counts up from 1. Starts again after a restart."""
@@ -75,7 +75,7 @@ class Rates:
         self._applied += commands
 
     def sample(self) -> None:
-        """Make a sample of the counts since the last one. If that was less than SHORTEST_SAMPLE_S ago, continue counting."""
+        """Turn the counts into a sample. Do nothing if they cover less than SHORTEST_SAMPLE_S."""
         elapsed_s = self._now() - self._begun_at
         if elapsed_s < SHORTEST_SAMPLE_S:
             return

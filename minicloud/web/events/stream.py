@@ -1,7 +1,7 @@
 """``GET /events``: live information about the cluster, as server-sent events (the HTML standard, section 9.2) or as a single JSON document.
 
-Clients have no queues. A stream records which of the kept samples and changes it has sent, and sends the new ones when the client reads.
-While the client does not read, ``cluster`` events are skipped: only the newest one matters.
+There is no queue per client. Each stream remembers the last sample and change it sent, and continues from there when the client reads.
+While the client does not read, ``cluster`` events are skipped, because only the newest one matters.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 
 _NUMBER = integer(0, 10**12 - 1)
-"""At one sample a second, 12 digits are enough for 30,000 years."""
+"""The number of a sample or change. At one a second, 12 digits last 30,000 years."""
 
 
 @define(eq=False)
@@ -51,8 +51,7 @@ class _Watcher:
 class Events:
     """Serves ``/events``. One task checks the node for changes, another samples the rates.
 
-    ``reactor`` provides the time. The tasks are repeated from ``start`` to ``stop`` even without clients, so that a newly opened page
-    has something to show. ``report_requests`` updates the rates.
+    The tasks run even without clients, so that a newly opened page has something to show. ``report_requests`` updates the rates.
     """
 
     def __init__(
@@ -105,7 +104,7 @@ class Events:
         return event_stream(self._begin)
 
     def document(self, samples_after: int, changes_after: int) -> dict[str, Any]:
-        """Return the same information as a single JSON document."""
+        """Return the stream's content as a single JSON document."""
         self._poller.watch()
         return {
             "cluster": self._overview.document(),
@@ -132,7 +131,7 @@ class Events:
     def _check(self) -> None:
         try:
             self._changes.check()
-        finally:  # an error in the changes must not stop the other events
+        finally:  # send the other events even if the check raises
             self._send_to_all()
 
     def _send_to_all(self) -> None:
@@ -214,7 +213,7 @@ class EventsOptions(QueryOptions):
 def get_events(site: HasEvents, request: KvRequest) -> Response:
     """Return a stream of events, or a single document with ``format=json``."""
     if site.events.is_stopping:
-        raise NodeStopping  # a new stream would delay the stop
+        raise NodeStopping  # a new stream would delay the shutdown
     options: EventsOptions = request.options
     if options.as_json:
         return json_response(site.events.document(options.samples_after or 0, options.changes_after or 0))
@@ -222,5 +221,5 @@ def get_events(site: HasEvents, request: KvRequest) -> Response:
 
 
 def _after(number: int, newest: Newest[T]) -> list[T]:
-    """Return the items after a number. If it is too high, it is from before a restart of this node; then return all."""
+    """Return the items after ``number``. A number that is too high dates from before a restart, so return all items for it."""
     return newest.after(number if number <= newest.count else 0)

@@ -47,6 +47,6 @@ def _event(node: NodeInterface, change: Change) -> bytes:
 
 
 def encode_current(node: NodeInterface, records: dict[str, Record]) -> bytes:
-    """Return an event for each key as it is now. They have no ids: a client cannot resume among them."""
+    """Return an event for each key's current state. The events have no ids, because a client cannot resume from them."""
     shown = [to_builtins(item(node, key, record)) | {"previous_revision": None} for key, record in records.items()]
     return b"".join([encode_event(b"put", each) for each in shown])

@@ -1,4 +1,4 @@
-"""Conditional requests (RFC 9110, section 13). The entity tag of a key is strong: its revision in decimal digits."""
+"""Conditional requests (RFC 9110, section 13). A key's ETag is its revision, as a strong tag."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _MUST_NOT_EXIST = Precondition(exists=False)
 def write_precondition(headers: Headers) -> Precondition:
     """Return the precondition from ``If-Match`` or ``If-None-Match`` of a PUT or DELETE.
 
-    A tag that can never match, such as a weak one, is a 400 and not a failed condition.
+    A tag that can never match, such as a weak tag, raises a 400 rather than a 412.
     """
     match = headers.get(b"if-match")
     none_match = headers.get(b"if-none-match")
@@ -52,7 +52,7 @@ def write_precondition(headers: Headers) -> Precondition:
 
 
 def reject_conditions(headers: Headers) -> None:
-    """Raise Problem (400) if the request has a condition. For writes that do not support conditions."""
+    """Raise Problem (400) if the request has ``If-Match`` or ``If-None-Match``."""
     if b"if-match" in headers or b"if-none-match" in headers:
         raise _bad_condition("only PUT and DELETE of a single key support If-Match and If-None-Match")
 

@@ -1,4 +1,4 @@
-"""The consistency of reads, of single keys and of listings."""
+"""Read consistency, for single keys and listings."""
 
 from __future__ import annotations
 
@@ -40,15 +40,15 @@ class ReadOptions(ClusterOptions):
             object.__setattr__(self, "stale", True)  # the instance is already frozen
 
     def at_least(self, revision: int) -> ReadOptions:
-        """Return the options for a client that continues after a revision: this node must have it, but need not ask the leader."""
+        """Return options that wait until this node has applied ``revision``, without asking the leader."""
         return ReadOptions(min_revision=max(revision, self.min_revision or 0), timeout_s=self.timeout_s)
 
 
 def read(node: NodeInterface, request: Request, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
     """Respond from the node's store as soon as it is consistent enough.
 
-    ``respond`` is called at that moment, and may read the store then or later. Its argument is the header line
-    ``Minicloud-Last-Contact-Ms`` for a stale read, if that time is known; otherwise it is empty.
+    ``respond`` builds the response, and may read the store at once or later. Its argument contains extra header lines:
+    ``Minicloud-Last-Contact-Ms`` for a stale read if the value is known, otherwise nothing.
 
     Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
     """

@@ -1,8 +1,8 @@
 """Cursors: opaque strings that say where the next page of a listing starts.
 
-A cursor contains the last key of the page, or the last rolled-up prefix, and the length of the listing's prefix. So it works on any node,
-even if that key has been deleted, and nodes keep no state for it. The checksum detects accidents, such as a truncated cursor. It is not for
-security: a forged cursor only gives a listing from another key.
+A cursor contains the page's last entry (see ``Place``) and the length of the listing's prefix. Nodes keep no state, so a cursor works on
+any node, even if that entry has been deleted. A checksum detects accidents, such as truncation. Forging a cursor is harmless: the listing
+just starts at another key.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ class Place:
     """The last entry of a page. The listing continues after it."""
 
     name: str
-    """A key, or a rolled-up prefix."""
+    """A key, or a rolled-up prefix (see ``rollup``)."""
     rolled_up: bool = False
     """Whether the name is a rolled-up prefix. The listing then continues after all keys that begin with it."""
 
 
 def make_cursor(prefix: str, place: Place) -> str:
-    """Return the cursor for a place, whose name begins with ``prefix``. It needs no encoding in a URL."""
+    """Return a URL-safe cursor for a place. The place's name must begin with ``prefix``."""
     length = len(prefix.encode("utf-8")).to_bytes(_LENGTH_BYTES, "big")
     content = (_AFTER_ROLLED_UP if place.rolled_up else _AFTER_KEY) + length + place.name.encode("utf-8")
     checksum = crc32(content).to_bytes(_CHECKSUM_BYTES, "big")
@@ -43,7 +43,7 @@ def make_cursor(prefix: str, place: Place) -> str:
 def place_of_cursor(cursor: str, prefix: str) -> Place:
     """Return the place after which a listing of ``prefix`` continues.
 
-    Raises Problem (400) if the cursor is invalid, or for another prefix.
+    Raises Problem (400) if the cursor is invalid or belongs to another prefix.
     """
     own_prefix, place = _decode(cursor)
     # Base64 decoders ignore some errors. So encode the result again, and compare; this also verifies the checksum.

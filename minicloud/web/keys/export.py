@@ -22,14 +22,14 @@ _encode_lines = msgspec.json.Encoder().encode_lines
 
 
 def export(site: Services, keys: KeyRange, contains: str, keys_only: bool, header_lines: bytes) -> Response:
-    """Return a stream of all keys of a range that contain a text. Raises Problem (503)."""
+    """Stream the keys of a range, filtered by ``contains``. Raises Problem (503)."""
     return stream_lines(site, partial(ExportedLines, site, keys, contains, keys_only), header_lines)
 
 
 def stream_lines(site: Services, freeze: Callable[[], Pieces], header_lines: bytes) -> Response:
     """Return a stream of lines of JSON. Raises Problem (503).
 
-    ``freeze`` is called in the same reactor turn that sends the header. So the header and the lines have the same revision.
+    ``freeze`` returns the lines. It runs in the reactor turn that sends the header, so header and lines have the same revision.
     """
     if site.exports >= MAX_EXPORTS:
         raise overloaded(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")

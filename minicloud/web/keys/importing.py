@@ -1,7 +1,7 @@
-"""Import: ``POST /kv`` with a key on each line, as an export writes them.
+"""Import: ``POST /kv`` with one key per line, in the format of an export.
 
-The lines are written in batches, each of them one log entry. The body is never kept as a whole: a client that sends faster than
-the batches are written has to wait. A follower sends each batch to the leader, so an import also survives a change of leader.
+The lines are written in batches, one log entry per batch. The body is streamed, with backpressure on the client. A follower forwards
+each batch separately, so an import survives a change of leader.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class _Import:
         self._revision = 0
 
     async def run(self) -> Response:
-        """Write all lines. Raises Problem, which says how many were written."""
+        """Write all lines. Raises Problem with the number of keys written so far."""
         self._site.imports += 1
         try:
             while batch := await self._lines.next_batch():
@@ -74,7 +74,7 @@ class _Import:
         def send_to_leader(failure: Failure) -> Response | Deferred[Response] | Failure:
             part = copy(self._request)
             part.add_to_body(b"\n".join(batch))
-            # Once something is written, a redirect would make the client send it again.
+            # Redirect only before the first write, because a redirected client resends the whole import.
             forward = self._written > 0 or forwards(self._site, self._request)
             return self._site.forwarder.try_leader(failure, part, forward, self._options.timeout_s)
 
@@ -104,7 +104,7 @@ class _Import:
                 raise Problem(400, "bad_line", "Bad line", str(error), extra={"line": number}) from None
 
     def _leaders_response(self, lines: int, response: Response) -> Response | None:
-        """Return the response to a batch if it is a redirect. Otherwise, count what the leader has written. Raises Problem."""
+        """Return ``response`` if it is a redirect. Otherwise, count the keys that the leader wrote. Raises Problem."""
         if response.status == HTTPStatus.TEMPORARY_REDIRECT:
             return response
         document = msgspec.json.decode(response.body)
@@ -123,7 +123,7 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     reject_conditions(request.headers)
     if b"idempotency-key" in request.headers:
         raise bad_request("An import takes no Idempotency-Key: to repeat it, send the same lines again.")
-    site.node.check_age()  # an old import would overwrite what was written since
+    site.node.check_age()  # an import delayed by a pause of this process could overwrite newer writes
     # Setting on_body makes the server stream the body. The real callback is set before the first piece arrives.
     request.on_body = request.add_to_body
     response = begin_write(site, request)

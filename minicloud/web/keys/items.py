@@ -1,4 +1,4 @@
-"""Keys in JSON, as responses show them and as requests contain them."""
+"""The JSON form of keys in requests and responses."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     key: str
     value: str | UnsetType = UNSET
     value_base64: bytes | UnsetType = UNSET
-    """Replaces ``value`` if that is not valid UTF-8."""
+    """Replaces ``value`` if the value is not valid UTF-8."""
     size_bytes: int | UnsetType = UNSET
     revision: int
     create_revision: int
@@ -43,7 +43,7 @@ def item(node: NodeInterface, key: str, record: Record) -> KeyDocument:
 
 
 def item_without_value(node: NodeInterface, key: str, record: Record) -> KeyDocument:
-    """Return a key as ``keys_only`` shows it: with the value's size, so that a client can decide whether to read it."""
+    """Return a key as ``keys_only`` shows it: with the value's size instead of the value."""
     left_s = node.expires_in(key, record) if record.ttl_ms else None
     return KeyDocument(
         key=key,
@@ -64,7 +64,7 @@ def check_key(key: str) -> None:
 
 
 def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> bytes:
-    """Return the value from ``value`` or ``value_base64``, exactly one of which must be there. Raises Problem (400 or 413)."""
+    """Return the value from ``value`` or ``value_base64``, exactly one of which must be set. Raises Problem (400 or 413)."""
     if (text is None) == (raw is None):
         raise bad_body("expected either value or value_base64")
     value = text.encode("utf-8") if text is not None else raw or b""
@@ -74,7 +74,7 @@ def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> by
 
 
 def ttl_ms(text: str | None) -> int:
-    """Return the time after which a key expires, in milliseconds; 0 for a permanent key. Raises Problem (400)."""
+    """Parse a TTL into milliseconds; 0 means a permanent key. Raises Problem (400)."""
     if text is None:
         return 0
     parsed = parse_ttl_ms(text)

@@ -1,4 +1,4 @@
-"""Lines of JSON in the body of a request, with a key in each, as exports and backups contain them."""
+"""Parses the body of an import or restore: JSON lines, one key per line."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _decode = msgspec.json.Decoder(_KeyLine).decode
 
 
 class BadLine(ValueError):
-    """The reason why a line cannot be used."""
+    """A line is invalid."""
 
 
 class KeyLines:
@@ -70,7 +70,7 @@ class BodyLines:
         self._last = bytearray()
         """The line whose end has not arrived."""
         self._waiting_bytes = 0
-        """Size of all lines that were received and not taken."""
+        """Bytes received but not yet returned by ``next_batch``."""
         self._is_paused = False
         self._has_ended = not has_body(request)
         """Whether no more lines will come."""
@@ -104,7 +104,7 @@ class BodyLines:
         return self._has_ended or len(self._complete) >= MAX_IMPORTED_KEYS or complete_bytes >= MAX_IMPORTED_BYTES
 
     def close(self) -> None:
-        """Ignore the rest."""
+        """Ignore the rest of the body."""
         self._has_ended = True
         if self._is_paused:
             self._pause(False)

@@ -1,8 +1,8 @@
 """GET and HEAD of ``/kv``: lists keys in order, page by page, or counts them.
 
 Each page is a separate read with its own consistency, and shows the store at one revision. The next page may show a later
-revision. A key that exists all the time is listed exactly once. With a delimiter, keys are rolled up into prefixes, like files
-into folders (see ``rollup``). These prefixes are sorted among the keys, and also count towards the page's limit.
+revision. A key that exists throughout the listing appears exactly once. With a delimiter, keys are rolled up into prefixes, like files
+into folders (see ``rollup``). These prefixes are sorted among the keys, and count towards the page's limit.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class ListOptions(ReadOptions):
             raise bad_parameter("contains and delimiter cannot be combined")
 
     def reject(self, wanted: str, *names: str) -> None:
-        """Raise Problem (400) if one of these parameters is set."""
+        """Raise Problem (400) if a parameter in ``names`` is set."""
         declared = options_of(ListOptions)
         conflicting = [name for name in names if getattr(self, declared[name].name) != declared[name].default]
         if conflicting:
@@ -146,8 +146,8 @@ def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
 def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocument:
     """Return a page.
 
-    It always looks one entry ahead, so that the last page has no cursor. With ``contains``, a page ends after MAX_SEARCHED_KEYS keys,
-    even if none matched. ``searched`` is the number of keys that the page covers, whether they match or not.
+    The loop looks one entry ahead, so that the last page has no cursor. With ``contains``, a page ends after MAX_SEARCHED_KEYS keys,
+    even if none matched. ``searched`` counts the keys that the page covers, matching or not.
     """
     store, limit = node.store, options.limit or DEFAULT_PAGE_ITEMS
     items: list[Any] = []
@@ -160,7 +160,7 @@ def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocu
                 continue
             end = Place(name)
             break
-        # JSON is never shorter than the value in it, so a value that is too long for the page need not be encoded.
+        # JSON encoding never shrinks a value. So if the raw value does not fit on the page, skip encoding it.
         least_bytes = 0 if record is None or options.keys_only else len(record.value)
         full = len(items) + len(prefixes) == limit or least_bytes > room_bytes
         encoded = b"" if full and last else _encode_entry(node, options, keys, name, record)

@@ -66,7 +66,7 @@ def _continue(
 async def _delete_rest(
     request: KvRequest, until_s: float, site: Services, command: DeletePrefix, outcome: Outcome
 ) -> Response:
-    """Propose the command until no key is left. ``outcome`` is that of the first proposal."""
+    """Repeat the command until no key is left. ``outcome`` is the first proposal's result."""
     deleted = 0
     for number in itertools.count(1):
         if not isinstance(outcome, DeletePrefixDone):

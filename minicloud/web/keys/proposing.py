@@ -1,4 +1,4 @@
-"""What all writes have in common: their options, and their way to the leader."""
+"""Code shared by all writes: options, proposing, and forwarding to the leader."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def begin_write(site: Services, request: KvRequest) -> Response | None:
 def forwards(site: Services, request: KvRequest) -> bool:
     """Return whether to forward a write instead of redirecting it.
 
-    By default, a write with a token is forwarded: HTTP clients drop ``Authorization`` on a redirect to another port.
+    By default, a write with a token is forwarded, because HTTP clients drop ``Authorization`` on a redirect to another port.
     """
     options: WriteOptions = request.options
     if options.forward or options.redirect:
@@ -117,9 +117,9 @@ def _finish(
 
 
 def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> OnceCommand | Keyed:
-    """Return the command to propose, so that it is applied only once if the request has an ``Idempotency-Key``.
+    """If the request has an ``Idempotency-Key``, wrap the command so that it is applied only once.
 
-    ``number`` counts the commands of one request, from 0. A repeated request proposes the same ones with the same numbers.
+    A request may propose several commands; ``number`` is this command's index. A retry repeats the commands and numbers.
     """
     if b"idempotency-key" not in request.headers:
         return command

@@ -19,10 +19,10 @@ from minicloud.web.routes import Access, route
 from minicloud.web.services import Services
 
 _SANDBOX = b"Content-Security-Policy: sandbox\r\n"
-"""A value may contain anything, so a browser that opens it must not run any code in it."""
+"""Stops a browser from running scripts in a value. Values are untrusted."""
 
 _WAITING = KEY_TEMPLATE + "?wait"
-"""Label of reads that wait for a change: they must not make other reads look slow in the metrics."""
+"""A separate metrics label for reads that wait for a change, so that they do not skew the read latency."""
 
 
 @frozen
@@ -44,7 +44,7 @@ class GetOptions(ReadOptions):
 _NOT_HERE_YET = (
     "This node does not have the key, but it has not heard from a leader since it started: the key may exist."
 )
-"""After a restart, a node does not know which entries of its log are committed until a leader tells it."""
+"""The 404 message of a stale read after a restart. Until a leader makes contact, the node cannot tell which entries are committed."""
 
 
 @route(

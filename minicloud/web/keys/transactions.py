@@ -1,4 +1,4 @@
-"""``POST /txn``: conditions on some keys, and operations that are carried out together or not at all."""
+"""``POST /txn``: checks conditions on keys, and applies operations atomically."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ def transact(site: Services, request: KvRequest) -> Result:
 def _convert(
     name: str, bodies: tuple[_Body, ...], convert: Callable[[_Body, int], _Part], max_value_bytes: int
 ) -> tuple[_Part, ...]:
-    """Return the parts of a command. Raises Problem, which names the part that is wrong."""
+    """Convert a list of conditions or operations. Raises Problem with the path of the invalid item."""
     parts = []
     for number, body in enumerate(bodies):
         try:
@@ -220,7 +220,7 @@ def _result(node: NodeInterface, key: str, result: PutDone | DeleteDone | AddDon
 
 
 def _failed(command: Transaction, outcome: TransactionFailed) -> Problem:
-    """Return the problem of the operation that failed, and name the operation."""
+    """Return a 409 that names the failed operation."""
     branch, operations = ("then", command.then) if outcome.succeeded else ("else", command.otherwise)
     problem, key = rejected(outcome.reason), operations[outcome.operation].key
     detail = f"{branch}[{outcome.operation}], on the key {key!r}, failed, so nothing was done. {problem.detail}"

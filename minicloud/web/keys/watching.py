@@ -1,7 +1,7 @@
-"""``GET /watch``: the changes of keys as server-sent events; and reads that wait until a key changes (long polls).
+"""``GET /watch`` streams changes of keys as server-sent events. Long polls are reads that wait until a key changes.
 
-A client resumes with the id of its last event, on any node, because all nodes number changes alike. Nothing is buffered for a client that
-does not read: it gets its next changes from the history, or is disconnected if they are no longer there.
+Event ids are the same on all nodes, so a client can resume on any node. There is no buffer per client. A slow client catches up from
+the node's history of changes, and is disconnected if the history no longer reaches back far enough.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class WatchOptions(ReadOptions):
 def watch_keys(site: Services, request: KvRequest) -> Result:
     """Stream the changes of a key, or of all keys with a prefix."""
     if site.is_stopping:
-        raise NodeStopping  # a new stream would delay the stop
+        raise NodeStopping  # a new stream would delay the shutdown
     options: WatchOptions = request.options
     position = _last_event(request.headers) or options.position
     if position is not None:
@@ -90,10 +90,10 @@ def watch_keys(site: Services, request: KvRequest) -> Result:
 
 
 def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> ReadOptions:
-    """Return the options of a read for a client that continues after a revision.
+    """Return the read options for a client that resumes after ``revision``.
 
-    If this node has that revision, it need not ask the leader. Otherwise, the read is linearizable, so the node catches up first. If the
-    revision is still missing then, the client got it from an earlier cluster that this one has replaced.
+    If this node has applied ``revision``, it need not ask the leader. Otherwise, a linearizable read makes the node catch up first. A
+    revision that is still missing afterwards must come from a previous cluster.
     """
     if revision <= node.store.applied_index:
         return options.at_least(revision)
@@ -135,7 +135,7 @@ def _id_block(position: Position) -> bytes:
 
 
 def _send_changes(site: Services, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
-    """Send the changes after a position; without one, those from now on."""
+    """Send the changes after the position ``after``; None means from now on."""
     stream.write(RETRY_LINE + _id_block(after or Position(site.node.store.applied_index)))
     _ChangeSender(site, keys, after, stream)
 
@@ -148,7 +148,7 @@ class _ChangeSender:
         self._stream = stream
         self._is_over = False
         self._is_scheduled = False
-        """Whether the next part of the history will be read in another turn."""
+        """Whether ``_send`` is scheduled for a later reactor turn."""
         self._watch = site.node.watch(keys, self._continue, after)
         site.watch_streams += 1
         stream.on_room = self._continue
@@ -161,7 +161,7 @@ class _ChangeSender:
             self._stream.turns.run(self._send)
 
     def _send(self) -> None:
-        """Send the next changes if the stream has room. Send only one part of the history per turn: many clients may be catching up."""
+        """Send the next changes if the stream has room. Send only one batch per reactor turn, so that other clients are not starved."""
         self._is_scheduled = False
         stream, watch = self._stream, self._watch
         if self._is_over or not (watch.has_more and stream.has_room):
@@ -187,10 +187,10 @@ class _ChangeSender:
 
     def _beat(self) -> None:
         self._heartbeat = self._site.reactor.callLater(HEARTBEAT_S, self._beat)
-        self._stream.turns.run(self._send_heartbeat)  # thousands may be due at the same moment
+        self._stream.turns.run(self._send_heartbeat)  # thousands of heartbeats may be due at once
 
     def _send_heartbeat(self) -> None:
-        """Send a heartbeat, unless this node has no leader or is suspended: without heartbeats, clients try another node."""
+        """Send a heartbeat. A node that has no leader or is suspended stays silent, so that clients switch to another node."""
         node = self._site.node
         if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().problem:
             self._stream.write(b": heartbeat\n" + _id_block(self._watch.position))
@@ -206,7 +206,7 @@ class _ChangeSender:
 
 
 def _few_records(store: StoreInterface, keys: WatchedKeys) -> dict[str, Record] | None:
-    """Return the records of the watched keys, or None if they are more than can be copied at once."""
+    """Return the records of the watched keys, or None if there are too many to copy at once."""
     if not keys.is_prefix:
         record = store.get(keys.name)
         return {} if record is None else {keys.name: record}
@@ -237,7 +237,7 @@ class _CurrentKeys:
         self._prefix = keys.name
         records = _few_records(store, keys)
         self._is_export = records is None
-        """Whether there are so many keys that this counts as an export, see MAX_EXPORTS."""
+        """Whether this stream has enough keys to count against MAX_EXPORTS."""
         self._view = (
             store.freeze_range(KeyRange(keys.name))
             if records is None
@@ -272,9 +272,9 @@ def read_change(
     after: int | None,
     respond: Callable[[bytes], Response],
 ) -> Result:
-    """Respond as soon as a key has changed after a revision (by default: from now on), or with a 304 when the time is up."""
+    """Respond once the key has changed after the revision ``after`` (None means now), or with a 304 if ``wait_s`` runs out."""
     # By default, the read is linearizable, so that a partitioned node cannot report that nothing has changed.
-    # With ``stale`` or ``min_revision`` it is not, and this node may still be behind ``after``. In that case, it must catch up first.
+    # ``stale`` and ``min_revision`` skip the leader, so this node may be behind ``after``. If so, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
     return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
@@ -301,16 +301,16 @@ def _wait_for_change(
         del site.polls[changed]
         return result
 
-    # The key may have changed just before the timeout, and the watch may not have been told yet.
+    # On timeout, check the watch once more: the notification of a change may still be pending.
     changed.addTimeout(wait_s, site.reactor, lambda *_: watch.has_more)
     changed.addBoth(end)
     return changed.addCallback(lambda is_new: respond(b"") if is_new else Response(304, header_lines=REVALIDATE))
 
 
 def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:
-    """Return whether a key has changed after a revision. If the key is missing and the history does not tell, return True.
+    """Return whether a key has changed after the revision ``after``. If in doubt, return True.
 
-    Also return True if this cluster has not reached that revision, see ``_options_after``.
+    A missing key may have been deleted, so the history is searched. For an ``after`` in the future, see ``_options_after``.
     """
     if after > node.store.applied_index:
         return True

@@ -112,7 +112,7 @@ def add_to_key(site: Services, request: KvRequest) -> Result:
 
 
 def _respond(site: Services, command: Put | Delete | Add, outcome: Outcome) -> Response:
-    if isinstance(outcome, PutDone):  # nearly always
+    if isinstance(outcome, PutDone):  # the common case
         site.operations.puts += 1
         revision = outcome.revision
         body = _encode(PutDocument(command.key, revision, outcome.created)) + b"\n"
@@ -130,7 +130,7 @@ def _respond(site: Services, command: Put | Delete | Add, outcome: Outcome) -> R
 
 
 def document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocument | DeleteDocument | AddDocument:
-    """Return what a response says about a write of a key."""
+    """Return the response body for a write of a key."""
     if isinstance(outcome, PutDone):
         return PutDocument(key, outcome.revision, outcome.created)
     if isinstance(outcome, DeleteDone):
