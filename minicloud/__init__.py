@@ -1,6 +1,6 @@
 """minicloud: a small distributed key-value service on Raft consensus and Twisted.
 
-``Client`` and ``AsyncClient`` use a running cluster::
+Use ``Client`` or ``AsyncClient`` to talk to a cluster::
 
     from minicloud import Client
 

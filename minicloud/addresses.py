@@ -8,19 +8,19 @@ import re
 from attrs import frozen
 
 MAX_PORT = 65535
-"""Ports have 16 bits. Port 0 (any free port) is not allowed, because other nodes could not know the address."""
+"""Highest TCP port. Port 0 (any free port) is not allowed, because other nodes could not know the address."""
 
 DEFAULT_SERVER = "http://127.0.0.1:9001"
 """The server that clients use by default: node1 of the configs in ``configs/``."""
 
 RAFT_PORT_OFFSET = 10
-"""By default, a node's port for peers is its HTTP port plus this: 9001 and 9011."""
+"""Added to a node's HTTP port to get its default Raft port: 9001 gives 9011."""
 
 MAX_HOST_NAME_CHARACTERS = 253
-"""RFC 1035, section 2.3.4, without the length octets."""
+"""Longest host name in text form (RFC 1035, section 2.3.4)."""
 
 _HOST_NAME = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*\.?")
-"""RFC 1123, section 2.1, plus the underscore that container engines use in service names."""
+"""A host name (RFC 1123, section 2.1). Underscores are allowed too, because container names often contain them."""
 
 _ONLY_DIGITS_AND_DOTS = re.compile(r"[0-9.]+")
 

@@ -1,7 +1,7 @@
-"""The format of backups. Nodes write and read backups; ``cloudctl`` checks a backup before it sends it.
+"""The format of backups. Nodes write and read backups; ``cloudctl`` checks a backup before uploading it.
 
-A backup consists of lines of JSON. The first one describes it. Then each key has a line, as in an export, in key order. The last line has
-the number of keys and the SHA-256 of all lines before it::
+A backup consists of lines of JSON. The first line is a header. One line per key follows, sorted by key and formatted as in an export.
+The last line has the number of keys and the SHA-256 of all earlier lines::
 
     {"format":"minicloud-backup","version":1,"cluster_id":"…","revision":17,"keys":1,"time":"2026-01-31T12:00:00Z"}
     {"key":"a","value":"1","revision":5,"create_revision":5,"version":1,"expires_in":null}
@@ -24,7 +24,7 @@ FORMAT = "minicloud-backup"
 VERSION = 1
 
 MAX_BACKUP_REVISION = 2**62
-"""Limit on a backup's revision. Revisions have 63 bits, and a cluster that is founded from the backup needs room for later ones."""
+"""Limit on a backup's revision. Revisions have 63 bits, and a restored cluster needs room to keep counting."""
 
 FIRST_KEY_LINE = 2
 """Number of the first line with a key, counted from 1."""
@@ -39,10 +39,10 @@ class BackupStart:
     """All keys are as they were at this revision."""
     keys: int
     time: str
-    """For people: nothing depends on it."""
+    """When the backup was made. Only informational."""
 
     def document(self) -> dict[str, Any]:
-        """Return the line as it is written."""
+        """Return the line as a JSON object."""
         return {
             "format": FORMAT,
             "version": VERSION,
@@ -54,7 +54,7 @@ class BackupStart:
 
 
 def end_document(keys: int, checksum: str) -> dict[str, Any]:
-    """Return the last line. ``checksum``: the SHA-256 of all lines before it, with their newlines, in hex."""
+    """Return the last line. ``checksum`` is the hex SHA-256 of all earlier lines, including their newlines."""
     return {"keys": keys, "sha256": checksum}
 
 
@@ -77,11 +77,11 @@ class BackupReader:
         self._last: list[bytes] = []
         """The newest complete line. It is kept back because it may be the last line, which has the checksum."""
         self._partial = bytearray()
-        """The beginning of the line after it."""
+        """The incomplete line received so far."""
         self._checksum = sha256()
 
     def add(self, lines: Iterable[bytes]) -> list[bytes]:
-        """Add the next lines, without their newlines, and return those with keys. The newest one is kept back. Raises BadBackup."""
+        """Add the next lines, without their newlines, and return the key lines. The newest line is kept back. Raises BadBackup."""
         complete = [*self._last, *lines]
         self._last = complete[-1:]
         del complete[-1:]
@@ -103,7 +103,7 @@ class BackupReader:
             self.add(lines)
 
     def finish(self) -> BackupStart:
-        """End the backup, and return its first line. Raises BadBackup if it is cut or damaged."""
+        """Check the last line, and return the first. Raises BadBackup if the backup is truncated or damaged."""
         if self._partial:
             self.add([bytes(self._partial)])
         if self.start is None:
@@ -130,7 +130,7 @@ def _read_start(text: bytes) -> BackupStart:
 
 
 def read_object(text: bytes) -> dict[str, Any]:
-    """Return the JSON object in a line; an empty one if there is something else."""
+    """Return the JSON object in a line, or ``{}`` if the line is not a JSON object."""
     try:
         found = json.loads(text)
     except (ValueError, RecursionError):

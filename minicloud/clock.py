@@ -1,4 +1,4 @@
-"""The clock of nodes and clients. It never goes back, and goes on while the machine sleeps."""
+"""The clock of nodes and clients. It is monotonic and keeps running while the machine sleeps."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import Any
 
 
 def _find_clock() -> Callable[[], float]:
-    """Return the clock of this system that also counts the time in which the machine was suspended.
+    """Return a monotonic clock that keeps running while the machine is suspended.
 
-    ``time.monotonic`` is not good enough. On Linux and macOS, it stops while the machine is suspended. A client would then believe that
-    it still holds its lock, or retry a request after the cluster has forgotten its outcome.
+    On Linux and macOS, ``time.monotonic`` stops during a suspend. After waking up, a client could believe that it still holds an
+    expired lock. It could also retry a request whose outcome the cluster has forgotten.
 
     On Windows before Python 3.13, ``time.monotonic`` advances in steps of 16 ms, so a key could expire one step too early.
     """

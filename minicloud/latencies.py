@@ -1,4 +1,4 @@
-"""Latencies of many requests, in little memory."""
+"""Latency statistics in bounded memory."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 
 class Latencies:
-    """The number of requests, the longest latency, and a sample of at most ``limit`` latencies, evenly spread over all requests.
+    """Keeps the request count, the longest latency, and an evenly spread sample of at most ``limit`` latencies.
 
     When the sample exceeds the limit, half of it is dropped, and the sampling rate is halved.
     """

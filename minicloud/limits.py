@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 MAX_VALUE_BYTES_LIMIT = 8 * 1024 * 1024
-"""Upper limit of the setting ``max_value_bytes``: on a fast link, a value of this size delays heartbeats by much less than a second."""
+"""Upper limit of the setting ``max_value_bytes``. On a fast link, a value of this size delays heartbeats by much less than a second."""
 
 MAX_PAGE_ITEMS = 1000
 """Largest page of a listing. A node builds it in a few milliseconds."""
@@ -14,10 +14,10 @@ CONNECT_TIMEOUT_S = 2.0
 """Timeout for opening a connection. Without it, connecting to a machine that is switched off would hang."""
 
 IDLE_CONNECTION_S = 4.0
-"""How long a client keeps an idle connection. Nodes keep it at least a second longer, so they never close it just as a write arrives."""
+"""How long a client keeps an idle connection. Nodes wait at least a second longer, so that a close never races with a write."""
 
 MAX_TOKEN_BYTES = 4096
-"""Longest bearer token. It is sent in a header line, and many servers reject lines that are only a little longer."""
+"""Longest bearer token. It is sent in a header, and many servers limit a header line to 8 KiB."""
 
 
 def is_token(text: str) -> bool:

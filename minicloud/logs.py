@@ -1,7 +1,7 @@
 """The log of a node: one line for each event, as text or as JSON.
 
-Expected errors (of the network, the disk or the node) are logged without a traceback. For others, the traceback is in the same
-line.
+Expected errors (of the network, the disk or the node) are logged without a traceback. Other errors include their traceback,
+on the same line.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ EXPECTED_ERRORS = (OSError, ConnectError, ConnectionClosed, NodeError, StorageEr
 """Errors that also happen without a bug. They are logged without a traceback."""
 
 MAX_FRAMES = 12
-"""How many frames of a traceback are logged: the innermost ones. The outermost ones belong to the reactor."""
+"""How many of a traceback's innermost frames are logged. The outer frames belong to the reactor."""
 
 MIN_REDACTED_CHARACTERS = 6
-"""Shorter secrets are not redacted: they may be part of ordinary words, and a redacted word would reveal them."""
+"""Shortest secret that is redacted. A shorter secret may occur inside an ordinary word, and the gap in that word would reveal it."""
 
 _OWN_NAMESPACE = "minicloud"
 _REDACTED = "[secret]"
@@ -49,8 +49,7 @@ class TextSink(Protocol):
 class LineObserver:
     """Writes the events of one node to a stream.
 
-    Events of minicloud are logged from level ``info`` on, those of libraries from ``warn`` on: at ``info``, Twisted logs each factory
-    that starts.
+    The minimum level is ``info`` for minicloud. For libraries it is ``warn``, because Twisted logs every factory start at ``info``.
     """
 
     stream: TextSink
@@ -132,7 +131,7 @@ def _places(failure: Failure) -> list[str]:
 
 
 def _plain_fields(event: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the event's additional fields, as far as JSON can represent them."""
+    """Return the event's additional fields that have scalar values."""
     return {
         key: value
         for key, value in event.items()

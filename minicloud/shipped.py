@@ -1,7 +1,7 @@
 """Finds the files that are shipped with the code: the dashboard in ``static/`` and the example settings in ``configs/``.
 
-In a checkout or an editable install, they are next to the package. A wheel installs them in ``share/minicloud`` of the environment
-(its *data* scheme), and the installer records the exact path.
+In a checkout or an editable install, they are next to the package. A wheel installs them in ``share/minicloud`` under the
+environment's data directory.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def static_folder() -> Path:
 
 
 def find_config(path: Path) -> Path:
-    """Return the path of a config file. If it does not exist and begins with ``configs``, return the shipped file with that name.
+    """Return the path of a config file. If a path that begins with ``configs`` does not exist, use the shipped file instead.
 
     So ``configs/node1.yaml`` works from any folder.
     """
@@ -56,7 +56,7 @@ def _candidates(name: str) -> Iterator[Path]:
 
 
 def _installed(name: str) -> Iterator[Path]:
-    """Yield the folder where the installer put the files, if it recorded that."""
+    """Yield the installed folder, if the package metadata lists it."""
     try:
         files = importlib.metadata.files(_PACKAGE) or ()
     except importlib.metadata.PackageNotFoundError:

@@ -1,4 +1,4 @@
-"""Makes any text fit for one line of a log or a terminal."""
+"""Makes text safe for one line of a log or a terminal."""
 
 from __future__ import annotations
 

@@ -29,19 +29,19 @@ PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 OPENMETRICS_TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 
 REQUEST_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""The range covers in-memory reads as well as requests that reach the default timeout."""
+"""Buckets for request durations, from an in-memory read to the default timeout."""
 
 COMMIT_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 0.5, 1.0, 2.0, 4.0)
-"""The fastest commits take one fsync and one round trip; the slowest wait for a new leader."""
+"""Buckets for commit durations, from one fsync plus one round trip to a leader election."""
 
 FSYNC_BUCKETS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 1.0, 4.0)
-"""The fastest fsyncs only reach a battery-backed write cache; the slowest cost the node its leadership."""
+"""Buckets for fsync durations, from a battery-backed write cache to a stall that triggers an election."""
 
 SNAPSHOT_BUCKETS_S = (0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0, 300.0)
-"""Snapshots are written in slices between other work, so large ones take long."""
+"""Buckets for snapshot durations. A large snapshot can take minutes, because other work runs in between."""
 
 LAG_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
-"""Most buckets are below 100 ms, because nothing may block the reactor for longer than that."""
+"""Buckets for reactor lag. Most are below 100 ms, because nothing should block the reactor for longer."""
 
 
 class Metrics:
@@ -116,7 +116,7 @@ class Metrics:
         self.snapshot_duration.observe(seconds)
 
     def page(self, accept: str) -> tuple[str, Callable[[], bytes]]:
-        """Return the content type of ``/metrics`` that an ``Accept`` header prefers, and a function that builds the body.
+        """Choose the format of ``/metrics`` from an ``Accept`` header. Return the content type and a function that builds the body.
 
         Call that function in the reactor thread: other threads could read values in the middle of a change.
         """

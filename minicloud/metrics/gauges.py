@@ -72,7 +72,7 @@ def _gauge(name: str, documentation: str, value: float) -> GaugeMetricFamily:
 
 
 def _peers(own_id: str, members: list[MemberStatus]) -> Iterator[Metric]:
-    """Return what this node knows about the other members. Unknown values have no sample."""
+    """Return the gauges for the other members. Unknown values are left out."""
     up = GaugeMetricFamily("raft_peer_up", "1 if the peer has responded lately.", labels=["peer"])
     match_index = GaugeMetricFamily(
         "raft_peer_match_index", "Highest log index known to be on the peer's disk.", labels=["peer"]

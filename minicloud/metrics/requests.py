@@ -1,4 +1,4 @@
-"""HTTP metrics. Requests are counted in batches: observing each one separately would cost more than parsing it."""
+"""HTTP metrics. Requests are counted in batches: updating the metrics for each request would cost more than parsing it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class _Durations:
     """Durations of the requests with the same method and route."""
 
     below: list[int]
-    """For each bucket, how many requests took at most that long."""
+    """For each bucket, how many requests took no longer than its upper bound."""
     count: int = 0
     sum_s: float = 0.0
 
@@ -70,7 +70,7 @@ class HttpRequests(Collector):
 
 @frozen(eq=False)
 class OperationCounters(Collector):
-    """The operations of clients on keys."""
+    """Counts clients' puts, gets and deletes."""
 
     operations: Operations
 

@@ -12,8 +12,7 @@ from minicloud.raft.role import Role
 class LeaderContact:
     """Measures how stale this node's state may be.
 
-    Consensus counts the ticks since the leader's last message, but gets no ticks while this process is paused or its disk is full.
-    So this class uses the clock.
+    It uses the clock instead of Raft's tick count, because ticks stop while this process is paused or its disk is full.
     """
 
     def __init__(self, raft: Raft, now: Callable[[], float]) -> None:
@@ -24,10 +23,10 @@ class LeaderContact:
         self._contact_s = self._updated_s = now()
 
     def update(self) -> None:
-        """Look for a new contact. Called after each tick."""
+        """Record the time of any new contact. Called after each tick."""
         tick = self._newest_tick()
         if tick > self._contact_tick:
-            # Date the contact back to the previous call: the message may have waited in the socket while this process was paused.
+            # The message may have waited in the socket while this process was paused, so use the time of the previous update().
             self._contact_tick, self._contact_s = tick, self._updated_s
         self._updated_s = self._now()
 
@@ -42,7 +41,7 @@ class LeaderContact:
 
     @property
     def age_ms(self) -> int | None:
-        """Time since the last contact, in milliseconds; 0 on a leader that was not paused, None before the first contact."""
+        """Time since the last contact, in milliseconds. None before the first contact; 0 on a leader that is in contact with a majority."""
         raft = self._raft
         if not raft.has_heard_leader:
             return None

@@ -1,8 +1,8 @@
 """The driver carries out the effects of consensus: it writes, sends and applies entries, and responds to requests.
 
 Inputs (a proposal, a peer's message, a tick) only change the state of consensus and call :meth:`Driver.wake`, which schedules a
-*drain*. One drain for each turn of the reactor then carries out all effects of that turn, so a thousand proposals cost one fsync
-and one message to each peer.
+*drain*. A drain runs at most once per reactor turn and carries out all pending effects, so a thousand proposals cost one fsync
+and one message to each peer. A drain consists of *rounds*; each round carries out one Ready.
 """
 
 from __future__ import annotations
@@ -40,23 +40,23 @@ from minicloud.storage.errors import DiskFull, StorageError
 from minicloud.storage.storage import Storage
 
 MAX_ROUNDS = 8
-"""Limit on the rounds of effects in one drain, so that links and timers get their turn. A single voter commits in two rounds."""
+"""Limit on the rounds in one drain, so that network I/O and timers are not starved. A single voter commits in two rounds."""
 
 MIN_ROUNDS = 2
 """A drain may run this many rounds even if they exceed MAX_DRAIN_S. A follower saves entries in the first round and applies them in the
 second. With only one round, a follower with a slow disk and a constant load would never apply them."""
 
 MAX_DRAIN_S = 0.005
-"""After this time, a drain begins no further round. This keeps a node responsive while it replays its log."""
+"""Time limit for starting further rounds in one drain. It keeps a node responsive while it replays its log."""
 
 MAX_APPLY_S = 0.003
-"""After this time, a round applies no further entry. Most take a microsecond, but one can delete or import thousands of keys."""
+"""Time limit for applying entries in one round. Most entries take a microsecond, but some delete or import thousands of keys."""
 
 ROOM_CHECK_S = 1.0
 """How often the node tries to write again while its disk is full."""
 
 MAX_FIRST_READ = 2**62
-"""The ids of read requests count up from a random number no larger than this. Messages allow 63 bits, so the ids never run out."""
+"""Upper limit of the first read request id, which is random. Later ids count up, and must fit into 63 bits."""
 
 _log = Logger()
 
@@ -92,13 +92,13 @@ class Driver:
         self.gate = Gate(self.raft, self.failed)
         storage.forget_recovered()
         self._recovered_index = self.raft.log.last_index
-        """Last log index at the start. The metrics skip entries up to here: an earlier process has counted nearly all of them."""
+        """Last log index at startup. The metrics skip entries up to this index, because nearly all were counted before the restart."""
         self.network: Network | None = None
         self.is_running = False
         self.suspension = ""
         """Why this node rejects requests although it runs, see Node.suspend. Empty if it accepts them."""
         self.disk_problem = ""
-        """Set while the disk is full. Until there is room, this node takes no part in the cluster; its store can still be read."""
+        """Set while the disk is full. Meanwhile this node takes no part in the cluster and serves only stale reads."""
         self._node_id = settings.node_id
         self._reactor = reactor
         self._on_failed = on_failed
@@ -113,13 +113,13 @@ class Driver:
         self.receiver = SnapshotReceiver(reactor, self.gate, storage, self._guard, self.wake)
         self._call: IDelayedCall | None = None
         self._lost: dict[str, None] = {}
-        """Peers to which a message could not be sent. Consensus learns of them when it accepts inputs again."""
+        """Peers to which a message could not be sent. Consensus is told once the current Ready is done."""
         self._last_leader: str | None = None
         self._last_election_term = 0
         self._links_updated_for: tuple[Configuration, int] | None = None
-        """What ``_update_links`` last acted on: the configuration in force, and the index of the newest committed configuration."""
+        """The configuration and the committed configuration's index that ``_update_links`` last saw. Used to detect changes."""
         self._moved: dict[str, tuple[str, str]] = {}
-        """Old and new Raft address of each peer that has moved while there was no leader to record that."""
+        """Old and new Raft address of each peer whose new address is not yet in the configuration."""
         self._room_check: IDelayedCall | None = None
 
     # Starting and stopping
@@ -197,7 +197,7 @@ class Driver:
             self._wait_for_room(error)
 
     def _wait_for_room(self, error: DiskFull) -> None:
-        """Let another node lead, send nothing more, and try again later."""
+        """Step down if leading, stop draining, and retry the write later."""
         if not self.disk_problem:
             self.disk_problem = f"The disk of this node is full ({error}). The node will continue when there is space."
             _log.error("{problem}", problem=self.disk_problem)
@@ -237,7 +237,7 @@ class Driver:
             self.wake()
 
     def _carry_out(self, ready: Ready) -> None:
-        """Carry out the effects of a Ready, in this order. If the disk is full, raises DiskFull before sending ``messages_after_sync``."""
+        """Carry out a Ready. The order matters. A full disk raises DiskFull before ``messages_after_sync`` are sent."""
         self.gate.ready = ready
         self._send(ready.messages_before_sync)
         if ready.hard_state is not None:
@@ -265,7 +265,7 @@ class Driver:
             self.reads.aborted(request_id)
         for state in ready.read_states:
             self.reads.confirmed(state.request_id, state.read_index)
-        # Callbacks run last: they may make new requests, and consensus accepts no input while a Ready is open.
+        # Callbacks run last: they may make new requests, and consensus accepts no input during a Ready.
         self.proposals.deliver()
         self.reads.applied(self.store.applied_index)
 
@@ -321,7 +321,7 @@ class Driver:
             SlicedWork(self._reactor, store.discarded.pop(), self._guard)
         recovered_count = self._recovered_index + 1 - entries[0].index
         if recovered_count > 0:
-            del outcomes[:recovered_count]  # the metrics below skip them, see _recovered_index
+            del outcomes[:recovered_count]  # the metrics below skip these entries, see _recovered_index
         self._instruments.committed(len(outcomes))
         self._instruments.applied(len(outcomes) - outcomes.count(None))
         return entries
@@ -354,7 +354,7 @@ class Driver:
     def peer_moved(self, peer: Member, raft_addr: str) -> None:
         """Dial a member at ``raft_addr`` for as long as the configuration still has its old address.
 
-        Only a leader can record the new address. But if most members have moved, they must reach each other before they can elect one.
+        Only a leader can record the new address. But if most members have moved, they need the new addresses to elect a leader.
         """
         if raft_addr != peer.raft_addr and self._moved.get(peer.node_id) != (peer.raft_addr, raft_addr):
             self._moved[peer.node_id] = peer.raft_addr, raft_addr

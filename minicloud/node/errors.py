@@ -28,7 +28,7 @@ class NotLeader(NodeError):
 
 @define(eq=False)
 class ProposalUnresolved(NodeError):
-    """The outcome of a proposal is still unknown: the timeout passed, the node stopped, or a snapshot replaced the entry."""
+    """The proposal may or may not be applied. Raised on a timeout, on shutdown, or when a snapshot replaces the entry."""
 
 
 @define(eq=False)
@@ -47,7 +47,7 @@ class Overloaded(NodeError):
 
 @define(eq=False)
 class OutcomesFull(NodeError):
-    """The store cannot remember another ``Idempotency-Key`` until old ones expire, in about a minute at most. Nothing was proposed."""
+    """The store has no room for another ``Idempotency-Key``; nothing was proposed. Room is freed within about a minute."""
 
 
 @define(eq=False)
@@ -57,22 +57,22 @@ class UpgradeNeeded(NodeError):
 
 @define(eq=False)
 class ReadTimeout(NodeError):
-    """The read was not confirmed as linearizable, or the revision was not reached, before the timeout."""
+    """A read timed out while waiting for the leader's confirmation or for a revision."""
 
     detail: str
 
 
 @define(eq=False)
 class HistoryCompacted(NodeError):
-    """This node does not know all changes that the watcher has missed."""
+    """This node no longer has all the changes that the watcher missed."""
 
     revision: int
-    """It knows all changes after this revision."""
+    """The node has all changes after this revision."""
 
 
 @define(eq=False)
 class ChangeInProgress(NodeError):
-    """The last membership change is not committed yet. Only one may be under way (thesis, section 4.1)."""
+    """The last membership change is not committed yet. Changes are made one at a time (thesis, section 4.1)."""
 
 
 @define(eq=False)
@@ -98,7 +98,7 @@ class ChangeRejected(NodeError):
 
 @define(eq=False)
 class TransferFailed(NodeError):
-    """Leadership was not transferred: this node still leads, or an election decides."""
+    """Leadership was not transferred: either this node still leads, or an election will choose a leader."""
 
     detail: str
     has_begun: bool
@@ -117,7 +117,7 @@ class NodeStarting(NodeError):
 
 @define(eq=False)
 class Suspended(NodeError):
-    """The node serves only stale reads: it is not clear which cluster it belongs to, or its disk is full.
+    """The node serves only stale reads, because its disk is full or it is unsure which cluster it belongs to.
 
     Also raised just after a pause of this process, for requests that may be too old by now.
     """

@@ -1,8 +1,8 @@
-"""Measures the age of keys with a ttl and of remembered outcomes, and proposes their removal.
+"""Expires keys that have a ttl, and the outcomes that the store remembers for ``Idempotency-Key``.
 
-Every node measures, because clients can ask any node how long a key has left. Only the leader proposes an Expire. A node measures
-with its monotonic clock, from the moment when it learns of a write, so no key expires early. A new leader gives every key its full ttl
-again: the previous leader may have measured from a later moment, such as its restart, and promised clients more time.
+Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes an Expire. A timer starts
+after the node has applied the write, so no key expires early. A new leader restarts all timers. Otherwise a key could expire sooner
+than the previous leader promised, because that leader's timer may have started later.
 """
 
 from __future__ import annotations
@@ -32,8 +32,7 @@ SAMPLE_S = 1.0
 """Shortest time between two samples of the applied index, see ``Expiry._samples``."""
 
 MAX_KEYS_PER_TICK = 1000
-"""In one tick, at most this many changed keys and this many due keys are looked at. That takes a few milliseconds; the others wait for the
-next tick."""
+"""How many changed keys, and how many due keys, one tick handles at most. The limit keeps a tick within a few milliseconds."""
 
 RETRY_S = 1.0
 """Pause after an Expire that was rejected, for example because this node is overloaded."""
@@ -45,14 +44,14 @@ class _Timer(Struct, frozen=True, gc=False):
     """Measures the ttl of a key."""
 
     ttl_revision: int
-    """See Record. It changes when the key is renewed."""
+    """``Record.ttl_revision``, which changes when the key is renewed."""
     began_s: float
     place: str
-    """Its place in the queue, see ``_place``."""
+    """The timer's sort key in ``Expiry._queue``, see ``_place``."""
 
 
 class Expiry:
-    """The time that keys and remembered outcomes have left."""
+    """Tracks when keys and remembered outcomes expire."""
 
     def __init__(
         self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
@@ -61,9 +60,8 @@ class Expiry:
         self._propose = propose
         self._now = now
         self._timers: OrderedRecords[_Timer] = OrderedRecords()
-        """By key."""
         self._queue: OrderedRecords[str] = OrderedRecords()
-        """The same keys, sorted by the time at which they are due, see ``_place``."""
+        """The keys that have a timer, sorted by due time, see ``_place``."""
         self._term = 0
         """The term in which this node leads; 0 if it does not lead."""
         self._leads_since_s = 0.0
@@ -106,7 +104,7 @@ class Expiry:
         self._not_before_s = 0.0
 
     def _failed(self, failure: Failure) -> None:
-        """Try again later, unless another node leads then."""
+        """Try again after RETRY_S, if this node still leads."""
         failure.trap(NodeError)
         self._not_before_s = self._now() + RETRY_S
 
@@ -126,7 +124,7 @@ class Expiry:
         return max(began_s, self._leads_since_s if self._term else now) + record.ttl_ms / 1000
 
     def _review(self, store: Store, key: str, now: float) -> int:
-        """Put a key at its place in the queue, or remove it. Return its ttl_revision if it has expired, otherwise 0."""
+        """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired, otherwise 0."""
         record, timer = store.get(key), self._timers.get(key)
         if timer is not None:
             self._queue.remove(timer.place)
@@ -141,7 +139,7 @@ class Expiry:
         return record.ttl_revision if due_s <= now else 0
 
     def _due(self, now: float) -> list[str]:
-        """Return the keys to look at now."""
+        """Return the queued keys that are due."""
         if not self._queue.count:
             return []
         end = _place(now, "")

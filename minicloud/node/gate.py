@@ -18,9 +18,9 @@ _log = Logger()
 
 
 class Gate:
-    """Passes inputs to consensus, and makes sure that none comes while the driver carries out its effects.
+    """Passes inputs to consensus, and checks that no input arrives while the driver carries out a Ready.
 
-    All parts of the node may read ``raft``, but must not call its inputs directly.
+    All parts of the node may read ``raft``, but must change it only through :meth:`tell`.
     """
 
     def __init__(self, raft: Raft, stop: Callable[[Exception], None]) -> None:
@@ -33,7 +33,7 @@ class Gate:
     def tell(self, take: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a method of ``raft`` that takes an input. Raises Rejected and ProtocolViolation.
 
-        Any other exception is a bug. The state of consensus cannot be trusted then, so the node stops.
+        Any other exception is a bug and stops the node, because the state of consensus may be corrupt.
         """
         try:
             assert self.ready is None, "an input came while a Ready was open"

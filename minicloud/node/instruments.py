@@ -26,8 +26,8 @@ class NodeInstruments:
     proposal_failed: Callable[[], None] = _ignore
     """A queued proposal was rejected, was lost, or has timed out."""
     commit_seconds: Callable[[float], None] = _ignore
-    """Time from a proposal to its outcome. Called only once for proposals that were appended and applied together."""
+    """Time from a proposal to its outcome. Proposals that are appended and applied together are reported once."""
     snapshot_taken: Callable[[int, float], None] = _ignore
-    """A snapshot of this many bytes is on disk; taking it took this many seconds."""
+    """A snapshot was saved. The arguments are its size in bytes and the seconds spent."""
     fsync: Callable[[float], None] = _ignore
     """Syncing the log to disk took this many seconds."""

@@ -35,14 +35,12 @@ from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 from minicloud.wire.limits import MAX_MEMBERS
 
 CHANGE_TIMEOUT_S = 1.0
-"""How long a change waits for an earlier one, so that two nodes can join at the same moment. In a healthy cluster, a change commits
-within milliseconds."""
+"""How long a change waits for the previous change to commit, so that two nodes can join at once. A commit normally takes milliseconds."""
 
 _log = Logger()
 
 ConfigurationChange = Callable[[Configuration], Configuration | None]
-"""Takes the configuration in force, and returns the wanted one, or None if nothing needs to change. May raise NodeError or
-ChangePending."""
+"""Maps the current configuration to the new one, or to None if nothing needs to change. May raise NodeError or ChangePending."""
 
 
 class Membership:
@@ -54,9 +52,9 @@ class Membership:
         self._raft = driver.raft
         self._reactor = reactor
         self._instances: dict[str, str] = {}
-        """Instance id of each peer that has had a link to this node."""
+        """Instance id of each peer that has connected. An instance id identifies a data folder."""
         self._formats: dict[str, int] = {}
-        """The newest format that each of these peers understands."""
+        """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
         """The actual instance id of each peer whose data folder differs from the one in the configuration."""
 
@@ -69,7 +67,7 @@ class Membership:
         return previous != instance_id
 
     def record_wrong_instance(self, node_id: str, instance_id: str) -> None:
-        """Record that a peer is not the instance that the configuration names."""
+        """Record that a peer's instance id differs from the configured one."""
         self._wrong_instances[node_id] = instance_id
 
     # Joining
@@ -83,7 +81,7 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # Our cluster may have been founded by mistake while the real one was down. It must not take over the real one's members.
+            # Never take over another cluster's member: our cluster may have been founded by mistake while the other was down.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."
@@ -111,14 +109,14 @@ class Membership:
     def _gets_vote(self, request: JoinRequest) -> bool:
         """Return whether the node becomes a voter once it has caught up.
 
-        A member keeps its ``auto_promote`` if it sent the request itself: it may not know that an operator wants it to stay a learner.
-        Only the node's own requests have an instance id.
+        A request with an instance id comes from the node itself, not from an operator. Such a request does not change a member's
+        ``auto_promote``, because an operator may have made the member a permanent learner.
         """
         present = self._raft.log.configuration.get(request.node_id)
         return request.voter if present is None or not request.instance_id else present.auto_promote
 
     def _notice_move(self, request: JoinRequest) -> None:
-        """If a member asks to record its new address while there is no leader, dial it there."""
+        """Dial a member at its new address if there is no leader to record the address."""
         identity = request.cluster_id, request.instance_id
         member = self._raft.log.configuration.get(request.node_id)
         if member is None or identity != (self._driver.storage.identity.cluster_id, member.instance_id):
@@ -127,10 +125,10 @@ class Membership:
             self._driver.peer_moved(member, request.raft_addr)
 
     async def _until_silent(self, member: Member, until_s: float) -> None:
-        """Wait until the member's present instance no longer responds. Raises ChangeRejected if it still does at ``until_s``.
+        """Wait until the member's configured instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
 
-        An instance that responds must not be replaced, because the join request may be stale. For example, a paused node may forward the
-        request late, when the sender has already rejoined with a newer data folder.
+        An instance that responds must not be replaced, because the join request may be stale. For example, the request may have been
+        delayed until after its sender rejoined with a newer data folder.
 
         A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
         """
@@ -167,7 +165,7 @@ class Membership:
         def removal(old: Configuration) -> Configuration:
             if old.get(node_id) is None:
                 if self._raft.configuration_index > self._raft.commit_index:
-                    raise ChangePending  # another request has removed it, but the next leader may undo that
+                    raise ChangePending  # the node's removal is not committed yet, so it may still be undone
                 raise UnknownMember(node_id)
             return self._removal(old, node_id, force)
 
@@ -232,7 +230,7 @@ class Membership:
             raise ChangeInProgress
 
     async def _until_committed(self, deadline_s: float) -> None:
-        """Wait until the configuration in force is committed: an earlier request has made the same change."""
+        """Wait until the current configuration is committed. Used when an earlier request made the same change."""
         index = self._raft.log.configuration_index
         term = self._raft.log.term_at(index)
         if term is None or index <= self._raft.last_applied:
@@ -240,7 +238,7 @@ class Membership:
         await self._until_applied(index, term, deadline_s)
 
     async def _until_applied(self, index: int, term: int, deadline_s: float) -> None:
-        """Wait until an entry is applied at that index. Raises ProposalLost if it is of another term."""
+        """Wait until the entry at ``index`` is applied. Raises ProposalLost if its term is not ``term``."""
         driver = self._driver
         try:
             time_left_s = deadline_s - self._reactor.seconds()
@@ -249,7 +247,7 @@ class Membership:
             raise ProposalUnresolved from None
         found = self._raft.log.term_at(index)
         if found is None:
-            raise ProposalUnresolved  # a snapshot has replaced it
+            raise ProposalUnresolved  # a snapshot has replaced the entry
         if found != term:
             raise ProposalLost(driver.leader())
 
@@ -259,7 +257,7 @@ class Membership:
     # Changes that the leader makes by itself
 
     def promote(self) -> None:
-        """Make a learner a voter once it has caught up, if this node leads. Called at each tick."""
+        """On the leader, promote a learner that has caught up. Called at each tick."""
         if self._raft.role is not Role.LEADER:
             return
         learner = self._raft.caught_up_learner()
@@ -271,9 +269,9 @@ class Membership:
             _log.info("node {peer} has caught up and becomes a voter", peer=learner.node_id)
 
     def identify(self) -> None:
-        """Record the data folder of a learner whose join request did not name it, if this node leads. Called at each tick.
+        """On the leader, add a learner's missing instance id to the configuration. Called at each tick.
 
-        Without this, the leader would not notice if the learner came back with an empty data folder.
+        Without the id, the leader would not notice if the learner came back with an empty data folder.
         """
         if self._raft.role is not Role.LEADER:
             return
@@ -300,7 +298,7 @@ class Membership:
             _log.info("all members understand format {newest}, so the cluster uses it from now on", newest=newest)
 
     def _try_change(self, configuration: Configuration) -> bool:
-        """Change the configuration, unless another change came first: then the next tick tries again."""
+        """Change the configuration. Return False if consensus rejects the change; the next tick retries."""
         try:
             self._driver.gate.tell(self._raft.change_configuration, configuration)
         except Rejected:
@@ -312,7 +310,7 @@ class Membership:
         if member.node_id == self._node_id:
             return FORMAT
         if member.instance_id not in ("", self._instances.get(member.node_id)):
-            return FIRST_FORMAT  # the recorded format is that of another data folder
+            return FIRST_FORMAT  # ``_formats`` describes a different instance of this node
         return self._formats.get(member.node_id, FIRST_FORMAT)
 
     # Leadership transfers
@@ -371,7 +369,7 @@ def _with_joiner(old: Configuration, wanted: Member) -> Configuration | None:
 
 
 def _check_address(old: Configuration, wanted: Member) -> None:
-    """Reject the address of another member."""
+    """Reject a Raft address that another member uses."""
     for other in old.members:
         if other.node_id != wanted.node_id and other.raft_addr == wanted.raft_addr:
             raise ChangeRejected(
@@ -381,7 +379,7 @@ def _check_address(old: Configuration, wanted: Member) -> None:
 
 
 def _shielded(work: Coroutine[Deferred[Any], Any, None]) -> Deferred[None]:
-    """Return a Deferred for the result of the work. Cancelling it does not stop the work."""
+    """Run ``work`` and return a Deferred for its result. Cancelling the Deferred does not stop the work."""
     outer: Deferred[None] = Deferred()
 
     def done(result: Failure | None) -> None:

@@ -1,4 +1,4 @@
-"""The public interface of a node, for the HTTP routes, the metrics and the service. It also handles the events of the links."""
+"""The public interface of a node, for the HTTP routes, the metrics and the service. It also handles events from peer links."""
 
 from __future__ import annotations
 
@@ -38,26 +38,27 @@ from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
 
 HANDOVER_TIMEOUT_S = 2.0
-"""How long a stopping leader tries to transfer its leadership. An election would take no longer."""
+"""How long a stopping leader tries to transfer its leadership. Waiting longer would be slower than an election."""
 
 LONG_PAUSE_S = 5.0
-"""If this process was paused for longer than this, it rejects requests with an ``Idempotency-Key`` for a moment. While such a
-request waited in a socket, the client may have retried it through another node. If the cluster has since forgotten the outcome of that
-retry, the write would be applied twice. A shorter pause is safe: clients stop retrying 10 s before an outcome is forgotten."""
+"""Longest process pause that is safe for requests with an ``Idempotency-Key``. After a longer pause, they are rejected for a while.
+
+While a request waits in a socket, its client may retry through another node. If the cluster then forgets the retry's outcome, the
+original would be applied again. Clients stop retrying 10 s before an outcome is forgotten, so the limit must be below 10 s."""
 
 SHORT_PAUSE_S = 1.5
-"""Like LONG_PAUSE_S, but for new imports, restores and membership changes. The limit is lower because their outcomes are not remembered,
-and clients retry a short import after 2 s without a response."""
+"""Longest process pause that is safe for new imports, restores and membership changes. These requests are not deduplicated, and
+clients retry a small import after only 2 s."""
 
 AFTER_PAUSE_S = 2.0
 """How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""
 
 
 class Node:
-    """One node (implements PeerEvents). Cancelling a Deferred that it returns never cancels a proposal.
+    """One node (implements PeerEvents). Cancelling a returned Deferred never cancels a proposal.
 
-    Requests fail with NodeStarting before the node has started, with Suspended while it is suspended or its disk is full, and with
-    NodeStopping once it stops or its disk has failed. When it stops, proposals already in the log fail with ProposalUnresolved.
+    Any request can fail with NodeStarting, Suspended or NodeStopping. When the node stops, proposals already in the log fail with
+    ProposalUnresolved.
     """
 
     _log = Logger()
@@ -76,7 +77,7 @@ class Node:
 
         Args:
             settings: the node's settings.
-            storage: its data folder, open.
+            storage: the open data folder.
             reactor: provides time and timers; its clock must never go back.
             random: draws election timeouts.
             on_failed: called once if the disk fails (with a StorageError) or the node has a bug. The process must then end.
@@ -131,12 +132,12 @@ class Node:
         self._driver.suspension = ""
 
     def start(self, links: Network) -> None:
-        """Take part in the cluster over those links."""
+        """Take part in the cluster over ``links``."""
         self._driver.start(links)
         self._schedule_tick(self._reactor.seconds() + TICK_S)
 
     def hand_over(self) -> Deferred[None]:
-        """Before this node stops, transfer its leadership to another voter, if it leads and there is one.
+        """If this node leads, transfer leadership to another voter. Call this before stopping the node.
 
         The Deferred never fails: if the transfer fails, an election follows.
         """
@@ -155,7 +156,7 @@ class Node:
         self._tick_call = self._reactor.callLater(max(0.0, due_s - self._reactor.seconds()), self._tick)
 
     def _tick(self) -> None:
-        """Handle a tick. If the reactor was busy, it comes late, and consensus learns how many ticks were missed."""
+        """Handle a tick. If the reactor was busy, tell consensus how many ticks were missed."""
         driver = self._driver
         if not driver.is_running:
             self._tick_call = None
@@ -176,7 +177,7 @@ class Node:
         self._unfinished_restore.tick(driver.store)
         has_reads = driver.reads.tick()
         has_chunks = driver.sender.tick()
-        has_waste = driver.receiver.is_abandoned  # a removed node may have no other reason for a drain
+        has_waste = driver.receiver.is_abandoned  # only a drain discards an abandoned snapshot
         if has_reads or has_chunks or has_waste or driver.raft.has_ready() or driver.proposals.has_work:
             driver.wake()
 
@@ -207,14 +208,14 @@ class Node:
 
     @property
     def has_stored(self) -> bool:
-        """Whether a key may ever have been written here."""
+        """Whether this node has a snapshot or a logged command, and so may hold keys."""
         raft = self._driver.raft
         entries = raft.log.between(raft.log.base_index + 1, raft.log.last_index)
         return raft.snapshot is not None or any(entry.kind is EntryKind.COMMAND for entry in entries)
 
     @property
     def may_be_member(self) -> bool:
-        """Whether the last committed configuration that this node knows, or any later one, names this node and its data folder."""
+        """Whether this node and its data folder appear in the last committed configuration or in a later one."""
         raft = self._driver.raft
         return any(
             configuration.names_instance(self.node_id, raft.instance_id)
@@ -237,21 +238,21 @@ class Node:
 
     @property
     def last_contact_ms(self) -> int | None:
-        """Time since the leader was last heard, in milliseconds; 0 on a leader that was not paused, None before the first contact."""
+        """Time since the last contact with the leader, in milliseconds. See LeaderContact.age_ms."""
         return self._driver.contact.age_ms
 
     def propose(self, command: Command, timeout_s: float) -> Deferred[Outcome]:
         """Replicate and apply a command; fires with its outcome.
 
-        Fails with NotLeader, Overloaded, OutcomesFull, UpgradeNeeded, Suspended or NodeStopping (nothing was proposed), ProposalLost (it
-        will never be applied) or ProposalUnresolved.
+        After ProposalUnresolved, the outcome is unknown. After ProposalLost, the command will never be applied. Any other NodeError
+        means that nothing was proposed.
         """
         proposed: Deferred[Outcome] = Deferred()
         self.submit(command, timeout_s, partial(fire, proposed))
         return proposed
 
     def submit(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
-        """Do the same as :meth:`propose`, but call ``on_outcome`` instead of firing a Deferred. That may happen before this returns."""
+        """Like :meth:`propose`, but call ``on_outcome`` instead of firing a Deferred. The callback may run before this returns."""
         driver = self._driver
         rejection = driver.rejection()
         if rejection is None and type(command) is Keyed:
@@ -266,10 +267,10 @@ class Node:
             on_outcome(rejection)
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if this process was paused just now: the request may have waited too long, see SHORT_PAUSE_S.
+        """Raise Suspended if this process was just paused, because the request may be too old. See SHORT_PAUSE_S.
 
-        Set ``has_begun`` for a request that is already in progress. Then only a long pause counts: a slow disk causes short pauses, and
-        they must not abort every import.
+        Set ``has_begun`` for a request that is already in progress. LONG_PAUSE_S then applies instead, so that the short pauses
+        of a slow disk do not abort every import.
         """
         if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + AFTER_PAUSE_S:
             raise _too_old()
@@ -279,17 +280,17 @@ class Node:
         return self._notice_pause() < self._paused_until_s + AFTER_PAUSE_S
 
     def _has_no_room(self, command: Keyed) -> bool:
-        """Return whether the store would remember too many outcomes once this request and all before it are applied."""
+        """Return whether the store would remember too many outcomes after applying this and all pending commands."""
         outcomes, raft, waiting = self.store.outcomes, self._driver.raft, self._driver.proposals.pending
         count = len(outcomes) + raft.log.last_index - self.store.applied_index + waiting
         is_full = count >= MAX_REMEMBERED_OUTCOMES or outcomes.result_bytes >= MAX_REMEMBERED_BYTES
         return is_full and raft.role is Role.LEADER and outcomes.get(command.id) is None
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
-        """Call ``on_readable`` once a read of the store is linearizable. Read the store at once, in that function.
+        """Call ``on_readable`` once a read of the store is linearizable. The callback must read the store at once.
 
-        If the read fails, ``on_readable`` gets ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. That may happen
-        before this returns.
+        If the read fails, ``on_readable`` gets ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. The callback may run
+        before this method returns.
         """
         driver = self._driver
         read = driver.reads.add(timeout_s, on_readable)
@@ -300,7 +301,7 @@ class Node:
         return read
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
-        """Fire once this node has applied that log index. Fails with ReadTimeout or NodeStopping."""
+        """Fire once this node has applied ``revision``. Fails with ReadTimeout or NodeStopping."""
         if rejection := self._driver.rejection():
             return fail(rejection)
         return self._driver.reads.wait_applied(revision, self.store.applied_index, timeout_s)
@@ -320,7 +321,7 @@ class Node:
 
         Args:
             keys: the keys.
-            on_changes: called when there are changes to take, and when the watch has failed. It need not take them at once.
+            on_changes: called when changes are available, and when the watch has failed. The changes can be fetched later.
             after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`).
                 If None, the watch begins at the current position.
         """
@@ -357,7 +358,7 @@ class Node:
         return self._membership.remove(node_id, force, timeout_s)
 
     def transfer(self, node_id: str | None, timeout_s: float) -> Deferred[None]:
-        """Transfer leadership to that node, or to the most up-to-date voter if none is named; fires once the target leads.
+        """Transfer leadership to ``node_id``, or to the most up-to-date voter if None; fires once the target leads.
 
         Fails with NotLeader, UnknownMember, TransferFailed or NodeStopping.
         """
@@ -428,7 +429,7 @@ class Node:
         self.on_claimed(node_id, cluster_id)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. Our cluster is obsolete if the operator has replaced it with the peer's, using ``cloudctl recover``."""
+        """See PeerEvents. If ``cloudctl recover`` created the peer's cluster from ours, our cluster is obsolete."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id)
 

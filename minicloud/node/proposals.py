@@ -1,8 +1,8 @@
 """Proposals of this node, from the request to its outcome.
 
 All proposals that arrive in one turn of the reactor are proposed together. Each is identified by the index and term of its
-entry. When that entry is applied, the outcome is known. If another entry is applied at that index, the proposal is lost
-for good. While neither has happened, the entry may still commit, even if this node no longer leads.
+entry. When that entry is applied, the outcome is known. If a different entry is applied at that index, the proposal is lost.
+Until the index is applied, the proposal may still commit, even if this node no longer leads.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ from minicloud.wire.entries import encode_entries
 from minicloud.wire.handshake import FORMAT
 
 MAX_PENDING = 10_000
-"""Limit on the proposals without an outcome. A healthy cluster has a few dozen; a stalled one may reach the limit."""
+"""Limit on the pending proposals. A healthy cluster has a few dozen; a stalled one may reach the limit."""
 
 MAX_PENDING_BYTES = 64 * 1024 * 1024
-"""Limit on the size of the commands without an outcome, in bytes: a few large values can fill the memory, too."""
+"""Limit on the total size of pending commands, in bytes. MAX_PENDING alone would let large values fill the memory."""
 
 MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
 """Limit on the uncommitted entries in the leader's log, in bytes. They stay in memory even after their clients have given
@@ -68,7 +68,7 @@ class _ProposalBatch(Struct, eq=False):
     term: int
     first_index: int
     proposals: list[_Proposal | None]
-    """In the order of their entries. None once the outcome is known."""
+    """One item per entry, in log order. An item becomes None once its outcome is known."""
     deadline_s: float
     """Earliest deadline of the proposals that still wait."""
 
@@ -93,13 +93,13 @@ class Proposals:
         self._instruments = instruments
         self._now = now
         self._new: list[_Proposal] = []
-        """Not proposed yet: they arrived in this turn, during a leadership transfer, or while no leader is known."""
+        """Proposals not yet in the log. They wait here for the next drain, and longer during an election or a leadership transfer."""
         self._batches: deque[_ProposalBatch] = deque()
-        """Proposed in the newest term in which this node led, in the order of their entries."""
+        """Batches from this node's latest term as leader, in log order."""
         self._older: list[_ProposalBatch] = []
-        """Proposed in earlier terms. Other entries may have replaced theirs."""
+        """Batches from earlier terms. Their entries may have been overwritten."""
         self._outcomes: list[tuple[_Proposal, Outcome | NodeError]] = []
-        """Known outcomes, until :meth:`deliver` delivers them."""
+        """Outcomes that wait for :meth:`deliver`."""
         self.pending = 0
         """Number of proposals without an outcome."""
         self._pending_bytes = 0
@@ -195,7 +195,7 @@ class Proposals:
             self._instruments.commit_seconds(self._now() - started_s)
 
     def snapshot_installed(self, index: int) -> None:
-        """Fail all proposals up to that index: a snapshot has replaced their entries, so their outcomes are unknown."""
+        """Fail all proposals up to ``index``. A snapshot has replaced their entries, so their outcomes are unknown."""
         for batch in [*self._batches, *self._older]:
             count = max(0, index - batch.first_index + 1)
             self._fail([proposal for proposal in batch.proposals[:count] if proposal is not None], ProposalUnresolved())
@@ -220,7 +220,7 @@ class Proposals:
         self.deliver()
 
     def _sweep_new(self, now: float) -> None:
-        """Reject commands that could not be proposed before their timeout, or within NO_LEADER_TIMEOUT_S if no leader is known."""
+        """Reject commands that timed out before they were proposed. Without a leader, they wait at most NO_LEADER_TIMEOUT_S."""
         timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None else float("inf")
         new, self._new = self._new, []
         for proposal in new:
@@ -234,7 +234,7 @@ class Proposals:
         self._older = [batch for batch in self._older if any(batch.proposals)]
 
     def stop(self, why: Callable[[], NodeError] = NodeStopping) -> None:
-        """Fail all proposals that still wait. ``why`` creates the error for those that were not proposed to consensus."""
+        """Fail all proposals that still wait. ``why`` creates the error for proposals not yet in the log."""
         new, self._new = self._new, []
         self._fail(new, why())
         for batch in (*self._batches, *self._older):

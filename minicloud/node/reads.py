@@ -1,7 +1,7 @@
 """Linearizable reads without a write (thesis, section 6.4), and reads that wait for a revision.
 
-All reads that arrive in one turn of the reactor are confirmed together. If that fails (the leader changed, or a message
-was lost), a confirmation is requested again under a new id, until the reads time out.
+All reads of one reactor turn share a *confirmation*: a ReadIndex request to the leader. If the leader changes or a message is lost,
+the request is retried under a new id until the reads time out.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from minicloud.node.gate import Gate
 from minicloud.node.settings import NO_LEADER_TIMEOUT_S
 
 MAX_COMPLETED = 300
-"""Limit on the reads that are completed at once. Each sends a response, and sending this many takes a few milliseconds."""
+"""Limit on the reads completed in one call, so that sending their responses blocks the reactor for only a few milliseconds."""
 
 
 OnReadable: TypeAlias = Callable[[Exception | None], object]
@@ -30,7 +30,7 @@ OnReadable: TypeAlias = Callable[[Exception | None], object]
 
 
 class Read(Struct, eq=False):
-    """A read that waits."""
+    """A pending read."""
 
     on_readable: OnReadable | None
     """None once the read has ended."""
@@ -39,7 +39,7 @@ class Read(Struct, eq=False):
     """When it began to wait, on the reactor's clock."""
     deadline_s: float
     revision: int = 0
-    """The revision that it waits for, if the client named one."""
+    """The revision to wait for; 0 if the client named none."""
 
     def end(self, error: Exception | None) -> None:
         """Call ``on_readable``, unless the read has ended already."""
@@ -48,13 +48,13 @@ class Read(Struct, eq=False):
             on_readable(error)
 
     def fail(self, error: Exception) -> None:
-        """Stop waiting, and end the read with that error."""
+        """Stop waiting, and end the read with ``error``."""
         if self.on_readable is not None:
             self.forget(self)
             self.end(error)
 
     def cancel(self) -> None:
-        """Fail with CancelledError. That changes nothing in the cluster."""
+        """Fail the read with CancelledError."""
         self.fail(CancelledError())
 
 
@@ -78,7 +78,7 @@ class Reads:
         Args:
             gate: passes the requests to consensus.
             now: the clock.
-            retry_s: how long a confirmation may take until it is requested again.
+            retry_s: how long to wait for a confirmation before retrying.
             first_id: id of the first request. It is random, so that ids are not reused after a restart: the leader may still respond to
                 a request from before the restart.
         """
@@ -91,14 +91,14 @@ class Reads:
         self._new: _Reads = {}
         """Reads that arrived in this turn."""
         self._to_retry: _Reads = {}
-        """Reads that request a new confirmation at the next tick. Doing so at once would be a busy loop while no leader is known."""
+        """Reads to retry at the next tick. An immediate retry would cause a busy loop while no leader is known."""
         self._requests: dict[int, _Confirmation] = {}
         self._confirmed: dict[int, _Reads] = {}
         """For each log index, the reads that complete once the store has applied it."""
         self._heap: list[int] = []
-        """A heap of those indexes. It may also hold some that no read waits for any longer."""
+        """A heap of the keys of ``_confirmed``. It may also hold keys that were deleted."""
         self._next_deadline_s = math.inf
-        """No read times out before this. It is only a lower bound, because it is not updated when a read completes."""
+        """Lower bound on the earliest deadline. It is not updated when a read completes."""
 
     def add(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """See Node.begin_read."""
@@ -135,7 +135,7 @@ class Reads:
             self._to_retry.update(reads)
 
     def tick(self) -> bool:
-        """Collect the reads whose confirmation failed or is overdue; return whether there are reads to confirm."""
+        """Requeue the reads whose confirmation failed or is overdue. Return whether there are reads to confirm."""
         cutoff_s = self._now() - self._retry_s
         for request_id, request in list(self._requests.items()):
             if request.sent_s < cutoff_s:
@@ -164,7 +164,7 @@ class Reads:
             self._to_retry.update(request.reads)
 
     def confirmed(self, request_id: int, read_index: int) -> None:
-        """Record the index that the store must have applied for the reads of this request."""
+        """Let the request's reads complete once the store has applied ``read_index``."""
         request = self._requests.pop(request_id, None)
         if request is not None:
             self._confirm(read_index, request.reads)
@@ -177,7 +177,7 @@ class Reads:
             heapq.heappush(self._heap, index)
 
     def applied(self, applied_index: int) -> bool:
-        """Complete the reads whose index the store has reached, but at most MAX_COMPLETED. Return whether there are more."""
+        """Complete up to MAX_COMPLETED reads whose index has been applied. Return whether more are ready."""
         room = MAX_COMPLETED
         while self._heap and self._heap[0] <= applied_index:
             group = self._confirmed.get(self._heap[0])

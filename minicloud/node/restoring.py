@@ -1,4 +1,4 @@
-"""Drops the keys of a restore that does not continue, because its client has disconnected or its leader was replaced."""
+"""Drops the staged keys of a stalled restore. A restore stalls when its client disconnects or the leader changes."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
 SILENCE_S = 60.0
-"""A restore without new keys for this long is abandoned: its keys take up memory on every node."""
+"""How long a restore may go without new keys. It is then abandoned, to free memory on every node."""
 
 _log = Logger()
 
 
 class UnfinishedRestore:
-    """Measures how long the restore in progress has been silent. Only the leader drops its keys."""
+    """Measures how long the current restore has been stalled. Only the leader abandons a restore."""
 
     def __init__(
         self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
@@ -31,12 +31,12 @@ class UnfinishedRestore:
         self._propose = propose
         self._now = now
         self._seen: tuple[int, str, int] | None = None
-        """Term, id of the restore, and number of its keys at the last look."""
+        """The term, restore id and key count at the previous tick."""
         self._since_s = 0.0
         """When ``_seen`` last changed."""
 
     def tick(self, store: Store) -> None:
-        """Propose to drop the keys of a silent restore. Called at each tick."""
+        """Propose to drop the keys of a stalled restore. Called at each tick."""
         staged = store.staged
         if staged is None:
             return

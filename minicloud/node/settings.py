@@ -1,4 +1,4 @@
-"""The settings of a node, and its fixed times."""
+"""The settings of a node, and its timing constants."""
 
 from __future__ import annotations
 
@@ -12,13 +12,12 @@ TICK_MS = 10
 TICK_S = TICK_MS / 1000
 
 NO_LEADER_TIMEOUT_S = 1.0
-"""How long a request waits while no leader is known. Usually, there is a new leader within a few hundredths of a second. If a
-majority is missing, requests fail after this time."""
+"""How long a request waits while no leader is known. An election is usually much faster, so a longer wait suggests a lost quorum."""
 
 
 @frozen
 class NodeSettings:
-    """The settings that matter to a node. :mod:`minicloud.config` has their defaults, and has checked them."""
+    """The settings that matter to a node. :mod:`minicloud.config` supplies the defaults and validates the values."""
 
     node_id: str
     election_timeout_ms: tuple[int, int]
@@ -27,11 +26,11 @@ class NodeSettings:
     """Interval between a leader's heartbeats."""
     snapshot_entries: int | None
     """A snapshot is due after this many applied entries, or sooner if the log is large (see ``snapshots.LOG_SHARE``). If None, only
-    the size of the log counts."""
+    the log's size matters."""
     snapshot_trailing_entries: int
-    """Entries that stay in the log although a snapshot covers them, for followers that lag a little."""
+    """How many entries before a snapshot stay in the log, for followers that lag a little."""
 
     def raft_settings(self) -> RaftSettings:
-        """Return the settings of consensus, with these times in ticks."""
+        """Return the Raft settings, with milliseconds converted to ticks."""
         low, high = (max(1, milliseconds // TICK_MS) for milliseconds in self.election_timeout_ms)
         return RaftSettings(election_timeout_ticks=(low, high), heartbeat_ticks=max(1, self.heartbeat_ms // TICK_MS))

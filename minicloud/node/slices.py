@@ -1,4 +1,4 @@
-"""Does long work in small pieces, so that it hardly delays requests and heartbeats."""
+"""Does long work in short slices, so that it hardly delays requests and heartbeats."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from collections.abc import Callable, Iterator
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 SLICE_S = 0.001
-"""Time after which a piece begins no further step. The last step may take longer."""
+"""Length of a slice. Its last step may overrun."""
 
 PAUSE_S = 0.004
-"""Pause between two pieces: four fifths of the time stay free for requests."""
+"""Pause between slices. It leaves 80% of the time for requests."""
 
 MAX_STEPS = 64
-"""Limit on the steps in one piece, for simulated clocks, which stand still during the work."""
+"""Limit on the steps in one slice. Tests need it, because their simulated clock stands still and never reaches SLICE_S."""
 
 
 class SlicedWork:
-    """Work that runs piece by piece until it is done or stopped."""
+    """Work that runs in slices until it is done or stopped."""
 
     def __init__(
         self, reactor: IReactorTime, steps: Iterator[None], guard: Callable[[Callable[[], None]], None]
@@ -25,9 +25,9 @@ class SlicedWork:
         """Start in the next turn of the reactor.
 
         Args:
-            reactor: its clock and scheduler.
+            reactor: provides time and timers.
             steps: an iterator that does a small step for each item.
-            guard: runs each piece, and handles a disk failure.
+            guard: runs each slice, and handles a disk failure.
         """
         self._reactor = reactor
         self._steps = steps

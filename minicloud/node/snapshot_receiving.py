@@ -20,7 +20,7 @@ from minicloud.storage.new_snapshots import IncomingSnapshot
 from minicloud.storage.storage import Storage
 
 SILENCE_S = 12.0
-"""An incomplete snapshot is removed after this time without a new chunk. A sender gives up after 10 s without a response."""
+"""How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's RESPONSE_TIMEOUT_S."""
 
 _log = Logger()
 
@@ -38,7 +38,7 @@ class _IncomingTransfer:
     """The new store, once the snapshot is complete."""
 
     def is_of(self, chunk: ReceivedChunk) -> bool:
-        """Return whether the chunk belongs to this transfer. Two nodes may write different files for the same snapshot."""
+        """Return whether the chunk belongs to this transfer. The sender must match, because snapshot files differ between nodes."""
         message = chunk.message
         return (self.sender, self.incoming.meta, self.incoming.total_bytes) == (
             chunk.sender,
@@ -82,7 +82,7 @@ class SnapshotReceiver:
         message, transfer = chunk.message, self._transfer
         if transfer is None or not transfer.is_of(chunk):
             if transfer is not None and transfer.store is not None:
-                return message.offset  # no progress: the sender repeats the chunk until the other snapshot is installed
+                return message.offset  # a complete snapshot must be installed first; the sender will repeat this chunk
             self.stop()
             incoming = self._storage.receive_snapshot(message.snapshot, message.total_bytes)
             transfer = self._transfer = _IncomingTransfer(chunk.sender, incoming)
@@ -92,7 +92,7 @@ class SnapshotReceiver:
             transfer.restored.add(payload)
         if incoming.is_complete and transfer.store is None:
             transfer.store = transfer.restored.finish(incoming.meta.index)
-            # Not now, because consensus accepts no input while its effects are carried out.
+            # Announce in the next turn, because consensus accepts no input during a Ready.
             self._announcement = self._reactor.callLater(0, self._guard, self._announce)
         return incoming.received_bytes
 
@@ -103,7 +103,7 @@ class SnapshotReceiver:
         self._wake()
 
     def install(self, meta: SnapshotMeta) -> Store | None:
-        """Replace the log on disk with the received snapshot, which is durable on return.
+        """Replace the log on disk with the received snapshot. The snapshot is durable on return.
 
         Returns the new store, or None if this node already has that snapshot or a newer one.
         """
@@ -123,7 +123,7 @@ class SnapshotReceiver:
         )
 
     def review(self, applied_index: int) -> None:
-        """Give up an incomplete snapshot if its sender has stopped, or if the log has made it unnecessary."""
+        """Give up an incomplete snapshot if its sender has stopped, or if this node has already applied its index."""
         transfer = self._transfer
         if transfer is None:
             return

@@ -19,11 +19,10 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.limits import MAX_CHUNK_BYTES
 
 RESEND_S = 1.0
-"""A chunk is sent again after this time without a response. Once the follower has everything, the last byte is sent again at this
-interval until the snapshot is installed."""
+"""How long to wait for a response before resending a chunk. The last byte is resent at the same interval, see ``chunk``."""
 
 RESPONSE_TIMEOUT_S = 10.0
-"""A transfer is given up after this time without a response. Consensus then probes the follower again."""
+"""How long to wait for a response before giving up a transfer. Consensus then probes the follower again."""
 
 _log = Logger()
 
@@ -40,7 +39,7 @@ class _OutgoingTransfer:
     def chunk(self, term: int) -> InstallSnapshot:
         """Return the next chunk. Raises Damaged.
 
-        If the follower has everything, returns the last byte again. Its response says whether the snapshot is installed.
+        Once the follower has everything, the last byte is resent to poll whether the snapshot is installed.
         """
         total = self.source.total_bytes
         offset = min(self.offset, total - 1)
@@ -58,7 +57,7 @@ class SnapshotSender:
         self._transfers: dict[str, _OutgoingTransfer] = {}
 
     def start(self, peer: str) -> None:
-        """Start to send the newest snapshot to that follower. If it cannot be read, consensus requests it again later."""
+        """Start sending the newest snapshot to a follower. If the file cannot be opened, consensus retries later."""
         self._drop(peer)
         try:
             source = self._storage.open_snapshot()
@@ -80,7 +79,7 @@ class SnapshotSender:
             return
         transfer.heard_s = self._now()
         total = transfer.source.total_bytes
-        # Without progress, send the next chunk only after RESEND_S: a follower that cannot store the snapshot must not be flooded.
+        # Send at once only if the follower made progress. Otherwise a follower that cannot store chunks would be flooded.
         transfer.is_due = transfer.offset < reply.next_offset < total
         transfer.offset = min(reply.next_offset, total)
 
@@ -91,7 +90,7 @@ class SnapshotSender:
             transfer.heard_s = transfer.sent_s = self._now()
 
     def tick(self) -> bool:
-        """Repeat a chunk, or give up a transfer, if the follower does not respond; return whether there is anything to send."""
+        """Handle the timeouts RESEND_S and RESPONSE_TIMEOUT_S. Return whether a chunk is due."""
         if not self._transfers:
             return False
         now = self._now()

@@ -1,4 +1,4 @@
-"""Snapshots of this node's own store: taking them, and loading the newest one at the start."""
+"""Snapshots of this node's own store: taking them, and loading the newest one at startup."""
 
 from __future__ import annotations
 
@@ -34,21 +34,20 @@ from minicloud.wire.snapshots import (
 )
 
 LOG_SHARE = 4
-"""A snapshot is due when the log since the last one exceeds 1/LOG_SHARE of the store's size. Replaying an entry takes about eight
-times as long as loading a key. So at a restart, replaying the log takes at most twice as long as loading the snapshot."""
+"""A snapshot is due when the log has grown by 1/LOG_SHARE of the store's size. This bounds the restart time: replaying an entry is
+about eight times slower than loading a key."""
 
 MIN_LOG_BYTES = 8 * 1024 * 1024
-"""The log must also be larger than this, in bytes. A restart replays that much in half a second."""
+"""Minimum for the LOG_SHARE threshold, in bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""Limit on the entries that stay in the log for a follower that lags far behind, as a multiple of the entries between the last two
-snapshots."""
+"""Limit on the log kept for a follower that lags far behind. The unit is the number of entries between the last two snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
-"""Limit on the entries that stay in the log for followers that lag a little, in bytes."""
+"""Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""
 
 RETRY_S = 10.0
-"""Time after which a snapshot is tried again when the disk was full."""
+"""Delay before retrying a snapshot that failed on a full disk."""
 
 _log = Logger()
 
@@ -93,7 +92,7 @@ class RestoredStore:
 
 
 def load_newest(storage: Storage) -> Store:
-    """Return the store of the newest snapshot on disk, or an empty one without a snapshot. Blocks until it is loaded.
+    """Load the store from the newest snapshot on disk. Return an empty store if there is no snapshot. This call blocks.
 
     Raises:
         Damaged: the snapshot is damaged.
@@ -154,7 +153,7 @@ class SnapshotTaker:
         newest = self._raft.snapshot.index if self._raft.snapshot is not None else 0
         entries, limit = store.applied_index - newest, self._settings.snapshot_entries
         if entries < 0:
-            return False  # the leader has sent a newer one: the next drain installs it
+            return False  # a newer snapshot from the leader is about to be installed
         if self._storage.is_snapshot_damaged or (limit is not None and entries >= limit):
             return True
         outcomes = store.outcomes
@@ -221,7 +220,7 @@ class SnapshotTaker:
     def _taken(self, meta: SnapshotMeta, seconds: float) -> None:
         newest = self._raft.snapshot
         if newest is not None and newest.index > meta.index:
-            return  # the leader has sent a newer one: the next drain installs it
+            return  # a newer snapshot from the leader is about to be installed
         through = self._compact_through(meta.index)
         self._tell(self._raft.snapshot_taken, meta, through)
         self._storage.compact(through)
@@ -234,10 +233,10 @@ class SnapshotTaker:
         )
 
     def _compact_through(self, index: int) -> int:
-        """Return the index up to which the log can be compacted, now that a snapshot covers it up to ``index``.
+        """Return the index up to which the log can be compacted after a snapshot at ``index``.
 
-        A follower that lags or receives an older snapshot needs some of the covered entries. If that follower still responds, the log
-        keeps them (up to KEPT_INTERVALS), so that the follower can catch up even under a constant load.
+        Entries that a responsive follower still needs are kept, up to KEPT_INTERVALS. Otherwise, under constant load, the follower
+        could need one snapshot after another.
         """
         raft, settings = self._raft, self._settings
         kept = min(settings.snapshot_trailing_entries, int(MAX_TRAILING_BYTES / max(1.0, self._entry_bytes())))

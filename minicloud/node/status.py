@@ -21,17 +21,16 @@ class NodeStatus:
     last_log_index: int
     snapshot_index: int
     log_entries: int
-    """Entries in the log, including those that are kept for followers although a snapshot covers them."""
+    """Entries in the log, including those before the snapshot that are kept for followers."""
     last_contact_ms: int | None
-    """Time since a leader was last heard, even if no leader is known now; 0 on a leader that was not paused, None before the first
-    contact."""
+    """Time since the last contact with a leader, even if no leader is known now. See LeaderContact.age_ms."""
     pending_proposals: int
     caught_up: bool
     """Whether this node knows a leader and has applied all entries that a leader has announced as committed."""
     cluster_id: str
     instance_id: str
     configuration: Configuration
-    """The configuration in force: the newest in the log, committed or not."""
+    """The newest configuration in the log, committed or not."""
     configuration_index: int
     committed_configuration: Configuration
     """The newest configuration that is known to be committed. At first, it has no members."""
@@ -53,8 +52,8 @@ class MemberStatus:
     member: Member
     is_leader: bool
     healthy: bool | None
-    """Whether it was heard within an election timeout. The leader knows this once the member has responded or its time to
-    respond has passed. Other nodes know it only about the leader and themselves."""
+    """Whether the member was heard from within an election timeout. A new leader reports None until the member responds or times out.
+    A follower reports None for everyone but the leader and itself."""
     match_index: int | None
     lag_entries: int | None
     last_contact_ms: int | None
@@ -83,4 +82,4 @@ class JoinRequest:
     instance_id: str = ""
     """Id of the node's data folder; empty if unknown."""
     cluster_id: str = ""
-    """Id of the cluster that the data folder belongs to; empty if unknown, or without a cluster."""
+    """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""

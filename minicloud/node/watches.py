@@ -1,7 +1,7 @@
 """Hands the changes of the store to watchers.
 
-Watchers have no queues. A watcher that keeps up gets the changes of each drain. A slower one reads the history at its own pace, as long
-as the history reaches back far enough. Watches are indexed by key and by prefix, so watches of other keys do not slow down a write.
+Watchers have no queues. A watcher that keeps up is handed new changes directly. A slower watcher reads them from the *history*, a bounded
+buffer of recent changes. Watches are indexed by key and by prefix, so unrelated watches do not slow down a write.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from minicloud.kv.store import Store
 from minicloud.node.errors import HistoryCompacted, NodeStopping
 
 MAX_TOLD = 300
-"""Limit on the readers that are notified in one drain. Each may send a response at once, and sending this many takes a few
-milliseconds."""
+"""Limit on the readers notified in one drain, so that sending their responses blocks the reactor for only a few milliseconds."""
 
 _log = Logger()
 
@@ -51,10 +50,10 @@ class Watch:
         return self._next is not None
 
     def take(self) -> Sequence[Change]:
-        """Return the next changes: not more than can be encoded in a few milliseconds, and sometimes none.
+        """Return the next batch of changes, which may be empty. A batch is small enough to encode in a few milliseconds.
 
         Raises:
-            HistoryCompacted: the history does not reach back so far.
+            HistoryCompacted: the next changes are no longer in the history.
             NodeStopping: this node has stopped.
         """
         if self._next is None:
@@ -72,7 +71,7 @@ class Watch:
     # Called by Watches
 
     def offer(self, changes: Sequence[Change], before: Position) -> None:
-        """Hand over the changes that were applied after the position ``before``, unless the reader still has older ones to take."""
+        """Hand over the changes applied after ``before``. A reader that is behind will read them from the history instead."""
         new = () if self.has_more else changes
         self.interrupt(before)
         self._new = new
@@ -90,7 +89,7 @@ class _WatchGroup:
 
     watches: dict[Watch, None] = field(factory=dict)
     new: list[Change] = field(factory=list)
-    """Changes of these keys, while they are being handed over."""
+    """Scratch list in which ``_offer`` collects this group's changes."""
 
 
 class Watches:
@@ -112,7 +111,7 @@ class Watches:
         store.changes = []
 
     def _begin_history(self, revision: int, position: Position) -> None:
-        """Begin a new history after a revision. Existing watches fail with HistoryCompacted: they miss the changes after ``position``."""
+        """Begin a new history after ``revision``. The old history ended at ``position``. Existing watches fail with HistoryCompacted."""
         self._store.discarded.append(self.history.free_in_steps())
         self.history = History(revision)
         self._interrupt(position)
@@ -166,7 +165,7 @@ class Watches:
                 del self._prefix_lengths[length]
 
     def read(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
-        """Read a part of the history, see Watch.take."""
+        """Read one batch from the history, see Watch.take."""
         if self._is_stopped:
             raise NodeStopping
         if not self.history.covers(position):
@@ -196,7 +195,7 @@ class Watches:
         for group in concerned:
             new, group.new = group.new, []
             if not fits_part(len(new), byte_size_of(new)):
-                new = []  # the readers find them in the history, part by part
+                new = []  # too large for one batch: the readers use the history instead
             for watch in group.watches:
                 watch.offer(new, before)
                 self._woken[watch] = None
@@ -209,7 +208,7 @@ class Watches:
                 yield self._by_prefix[prefix]
 
     def replaced(self, store: Store) -> None:
-        """Begin a new history: a snapshot has replaced the store, and this node does not know the changes in between."""
+        """Begin a new history after a snapshot has replaced the store. The skipped changes are unknown to this node."""
         position = self.position
         self._read_from(store)
         self._begin_history(store.applied_index, position)
@@ -230,7 +229,7 @@ class Watches:
     def notify(self) -> bool:
         """Notify up to MAX_TOLD readers of their new changes. Return whether more readers are waiting."""
         for watch in list(islice(self._woken, MAX_TOLD)):
-            if watch in self._woken:  # a reader may stop another one
+            if watch in self._woken:  # an earlier callback may have stopped this watch
                 del self._woken[watch]
                 try:
                     watch.on_changes()
