@@ -1,7 +1,7 @@
 """The links between nodes: lines of JSON over TCP, opened by a handshake in which both sides prove the cluster secret.
 
-Each node dials every other member, so two members have two links. A node receives messages on both, and sends on the one that
-it dialled. If that one is down, it sends on the other one: so a new node can respond to the leader before it knows any
+Each node dials every other member, so each pair of members has two links. A node receives on both. It sends on its outgoing
+link if it has one, and otherwise on the incoming link. So a new node can respond to the leader before it knows any
 address. Empty lines show that an idle link is alive. On a slow link, heartbeats overtake large values
 (:mod:`minicloud.peer.lines`, :mod:`minicloud.peer.window`).
 

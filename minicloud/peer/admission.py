@@ -1,8 +1,8 @@
 """Decides which peers get a link after they have proved the cluster secret, and in which role.
 
-A peer is accepted if it is in our configuration, or in an older one that may still be in force. Our log may lag behind, so a peer
-is also accepted if a member that we know confirms it. A node that is not a member yet accepts any peer of its cluster, because
-each of them may be the leader that adds it.
+We accept a peer that is in our configuration, or in an older one that may still be in force. Our log may lag behind, so we also
+accept a peer if a member reports a newer configuration that includes it. Until we are a member, we accept any peer of our
+cluster, because it may be the leader that adds us.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ class Standing(enum.Enum):
 
     MEMBER = "member"
     GUEST = "guest"
-    """Not a member in our configuration. It may be the leader, with a newer configuration. We process the messages that a leader or
-    candidate sends. We ignore a guest's replies, because it has no vote in our configuration."""
+    """Not a member in our configuration. It may be the leader, with a newer configuration. So we process the messages that a
+    leader or candidate sends. We ignore the replies in ``_REPLIES``, because a guest has no vote."""
 
 
 _REPLIES = (PreVoteReply, VoteReply, AppendReply, HeartbeatReply, InstallSnapshotReply)
@@ -46,7 +46,7 @@ def is_accepted_from_guest(message: Message) -> bool:
 
 @define
 class Admission:
-    """Accepts or rejects diallers, based on this node's configuration."""
+    """Accepts or rejects the peers that dial us, based on our configuration."""
 
     local: LocalPeer
     events: PeerEvents
@@ -75,7 +75,7 @@ class Admission:
     def admit(self, remote: RemotePeer) -> RejectionReason | None:
         """Return why a dialler is rejected, or None if it is accepted.
 
-        If this node does not belong to a cluster yet, this call may make it part of the dialler's cluster.
+        If this node does not belong to a cluster yet, it may join the dialler's cluster during this call.
         """
         own = self.local.cluster_id()
         if problem := cluster_problem(own, remote.cluster_id):
@@ -90,7 +90,7 @@ class Admission:
         return None
 
     def standing(self, remote: RemotePeer) -> Standing | RejectionReason:
-        """Return the role of a dialler by the current configuration, or why it is rejected."""
+        """Return a dialler's role in the current configuration, or why it is rejected."""
         known = self.peers.get(remote.node_id)
         if known is not None and known.instance_id in ("", remote.instance_id):
             return Standing.MEMBER
@@ -113,9 +113,9 @@ class Admission:
         return any((remote.node_id, instance_id) in self.possible_members for instance_id in ("", remote.instance_id))
 
     def _is_confirmed(self, remote: RemotePeer) -> bool:
-        """Return whether a member has reported a configuration that includes that peer and is newer than our *committed* one.
+        """Return whether a member has reported ``remote`` in a configuration newer than our *committed* one.
 
-        Our uncommitted configurations do not count: if this node was cut off while it was the leader, they may never be committed.
+        We ignore our uncommitted configurations: if we appended them as a partitioned leader, they may never be committed.
         """
         assert self.committed_index is not None, "standing has checked it"
         return any(

@@ -27,7 +27,7 @@ RETRY_JITTER_S = 0.1
 """Random part of each pause, so that nodes that were started together do not dial at the same moments."""
 
 _SOME_ADDRESS = IPv4Address("TCP", "0.0.0.0", 0)
-"""Our factories ignore the address, but need one."""
+"""A dummy argument for ``buildProtocol``, which ignores it."""
 
 
 class Dialler:
@@ -45,10 +45,10 @@ class Dialler:
         """Prepare to dial.
 
         Args:
-            address: of the peer.
-            endpoint: connects to it.
+            address: the peer's address.
+            endpoint: connects to the peer.
             make_link: makes the link of each attempt.
-            clock: for the pauses.
+            clock: times the pauses.
             jitter: draws the random part of each pause.
             attempt_failed: called with the reason when an attempt fails.
         """
@@ -67,7 +67,7 @@ class Dialler:
         self._service.startService()
 
     def set_address(self, address: PeerAddress) -> bool:
-        """Use that address from now on. Return False if this dialler cannot switch to it: then the caller must replace the dialler."""
+        """Switch to ``address``. Return False if that is impossible; the caller must then replace the dialler."""
         if address.raft_addr != self.address.raft_addr:
             return False
         remote = self.link.remote if self.link is not None else None
@@ -82,7 +82,7 @@ class Dialler:
         return self.link is not None and bool(self.link.connected)
 
     def dial_now(self) -> None:
-        """If this dialler pauses between two attempts, dial now: the peer is probably reachable again."""
+        """Skip the rest of the backoff pause. Call this when the peer is probably reachable again."""
         if self._service.running and not self._is_connecting and not self._is_linked:
             self._service.stopService()
             self._service.startService()
@@ -94,7 +94,7 @@ class Dialler:
         return self._service.stopService()
 
     def _attempt(self, factory: IProtocolFactory) -> Deferred[IProtocol]:
-        """Connect and do the handshake; return the protocol by which ClientService watches the established link."""
+        """Connect and do the handshake; return a protocol that tells ClientService when the link closes."""
         link = self.link = self._make_link()
         self._is_connecting = True
 
@@ -120,10 +120,10 @@ class Dialler:
 
 @implementer(IStreamClientEndpoint)
 class _Attempts:
-    """Connections that count as established only after the handshake.
+    """An endpoint whose ``connect`` succeeds only after the handshake.
 
-    ClientService has ``prepareConnection`` for that. But if a peer rejects the handshake, the connection closes during the
-    preparation, and then ClientService fails (Twisted 26.10: automat.NoTransition).
+    We cannot use ClientService's ``prepareConnection`` instead. If a peer rejects the handshake, the connection closes during
+    that hook, and ClientService fails (Twisted 26.10: automat.NoTransition).
     """
 
     def __init__(self, connect: Callable[[IProtocolFactory], Deferred[IProtocol]]) -> None:
@@ -135,7 +135,7 @@ class _Attempts:
 
 
 class _OneLink(Factory):
-    """Connects a link that exists already."""
+    """A factory that returns an existing link."""
 
     noisy = False
 
@@ -148,7 +148,7 @@ class _OneLink(Factory):
 
 
 class _Sessions(Factory):
-    """Makes the protocols by which ClientService watches established links. They are only notified when a link closes."""
+    """Makes placeholder protocols. Their only job is to tell ClientService when a link closes."""
 
     noisy = False
     protocol = Protocol

@@ -69,7 +69,7 @@ class TcpEndpoints:
         return listening
 
     def _plain_client(self, address: Address) -> IStreamClientEndpoint:
-        # An IP address needs no name resolution, and so no thread for it.
+        # Name resolution uses a thread, so skip it for IP addresses.
         if not address.is_ip:
             return host_endpoint(self._reactor, address.host, address.port, CONNECT_TIMEOUT_S)
         endpoint = TCP6ClientEndpoint if ":" in address.host else TCP4ClientEndpoint

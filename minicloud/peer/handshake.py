@@ -12,7 +12,7 @@
     done                    done
 
 Either side may respond with Rejection instead. Any other unexpected line ends the attempt. If the acceptor has not proved the
-secret yet, the dialler only logs its Rejection, but does not act on it.
+secret yet, its Rejection is not trusted: the dialler only logs it.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Cause(enum.Enum):
 
 @frozen
 class Reply:
-    """Send that line and wait for the next one."""
+    """Send ``line`` and wait for the response."""
 
     line: HandshakeMessage
 
@@ -84,7 +84,7 @@ class Failed:
     remote: RemotePeer | None = None
     """The other side, if it is authenticated."""
     rejection: Rejection | None = None
-    """The line by which the other side rejected us, if it did."""
+    """The other side's Rejection, if it sent one."""
 
 
 Step: TypeAlias = Reply | Complete | Failed
@@ -100,7 +100,7 @@ class RejectionReason:
     cause: Cause
     detail: str
     configuration_index: int = 0
-    """For NOT_MEMBER: the log index of the committed configuration without that peer."""
+    """For NOT_MEMBER: the log index of the committed configuration that omits the peer."""
 
 
 class DiallerHandshake:
@@ -115,13 +115,13 @@ class DiallerHandshake:
         nonce: str,
         certificate_names: CertificateNames,
     ) -> None:
-        """Prepare to dial that node.
+        """Prepare to dial ``to_id``.
 
         Args:
             local: this side.
             secret: the cluster secret; empty if none is set.
             to_id: node id of the peer that is dialled.
-            instance_id: the only instance of it that is accepted; empty accepts any.
+            instance_id: the instance id that the peer must have; empty accepts any.
             nonce: hex digits, fresh from the operating system's random source.
             certificate_names: see CertificateNames.
         """
@@ -168,8 +168,8 @@ class DiallerHandshake:
             return _reject(Cause.VERSION, problem, remote)
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
-        # Send the proof even if the acceptor reports another cluster. It may have lost its disk, or crashed while joining ours.
-        # The acceptor will reject us, but it learns that it is a member of our cluster (see PeerEvents.claimed).
+        # Send the proof even if the acceptor reports another cluster. The acceptor may be a member of ours that lost its disk, or
+        # crashed while joining. It will reject us, but it learns of its membership (see PeerEvents.claimed).
         self._remote = remote
         return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
 
@@ -206,7 +206,7 @@ class AcceptorHandshake:
         self.claimed_id = ""
         """The node id that the dialler claims, true or not; empty before its first line."""
         self._said: tuple[Hello, Challenge] | None = None
-        """The first two lines, once they are exchanged; the next one must be Proof."""
+        """The first two lines, once they are exchanged. The next line must be Proof."""
 
     def receive(self, line: HandshakeMessage) -> Step:
         """Process the dialler's next line."""
@@ -231,8 +231,8 @@ class AcceptorHandshake:
         if problem := _certificate_problem(self._certificate_names(), hello.from_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         problem = cluster_problem(cluster_id, hello.cluster_id)
-        # A dialler that sends to_instance_id claims this node as a member of its cluster. We need its proof before we can act on
-        # that claim (see PeerEvents.claimed). So we continue the handshake, and reject the dialler after its proof.
+        # A dialler that sends to_instance_id claims this node as a member of its cluster. We act on that claim only if the
+        # dialler is authenticated (see PeerEvents.claimed). So we wait for its proof, and reject it afterwards.
         if problem and not hello.to_instance_id:
             return _reject(Cause.WRONG_CLUSTER, problem)
         if problem := _format_problem(local, hello.format):

@@ -19,7 +19,7 @@ class LocalPeer:
     cluster_id: Callable[[], str]
     """Returns the cluster that this node belongs to; empty until it belongs to one."""
     configuration_index: Callable[[], int]
-    """Returns the log index of the newest configuration in this node's log, committed or not; 0 without one."""
+    """Returns the log index of the newest configuration in this node's log, committed or not; 0 if none."""
     format: int = FORMAT
     """The newest format of entries and messages that this node understands."""
     cluster_format: Callable[[], int] = lambda: FIRST_FORMAT
@@ -35,7 +35,7 @@ class RemotePeer:
     cluster_id: str
     """Empty if it does not belong to a cluster yet."""
     configuration_index: int = 0
-    """Log index of the newest configuration in a dialler's log. An acceptor does not send its own."""
+    """Log index of the newest configuration in the peer's log. Only diallers send it."""
     format: int = FIRST_FORMAT
     """The newest format of entries and messages that it understands."""
     expected_instance_id: str = ""

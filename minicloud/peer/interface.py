@@ -15,12 +15,12 @@ PeerIdentity: TypeAlias = tuple[str, str]
 
 @frozen
 class PeerAddress:
-    """The address of a peer, and the data folder that it must have."""
+    """The address of a peer, and its expected instance id."""
 
     raft_addr: str
     """``host:port`` to dial."""
     instance_id: str
-    """The only instance accepted under this node id; empty accepts any."""
+    """Identifies the data folder that the peer must use; empty accepts any."""
 
 
 class PeerEvents(Protocol):
@@ -30,36 +30,36 @@ class PeerEvents(Protocol):
         """Process a message from an authenticated peer. If this raises ProtocolViolation, the link closes."""
 
     def link_up(self, node_id: str, instance_id: str, peer_format: int) -> None:
-        """Record that messages can be sent to that peer, and which instance it proved to be.
+        """Record that messages can be sent to the peer. ``instance_id`` is authenticated.
 
-        ``peer_format`` is the newest format of entries and messages that it understands (see wire.handshake.FORMAT). This is called
-        again whenever messages switch to a new connection; those in flight on the old one may be lost.
+        ``peer_format`` is the newest format of entries and messages that the peer understands (see wire.handshake.FORMAT).
+        Called again whenever we switch to a new connection. Messages in flight on the old connection may be lost.
         """
 
     def still_arriving(self, node_id: str) -> None:
-        """Record that entries or snapshot chunks sent to that peer are still arriving: they are not lost."""
+        """Record that the peer is still receiving our entries or snapshot chunks, so they are not lost."""
 
     def link_lost(self, node_id: str) -> None:
-        """Record that a link with that peer, dialled by either side, has closed. Its process may have died.
+        """Record that an incoming or outgoing link with the peer has closed. The peer may have crashed.
 
         Another link may still carry messages to that peer. This is not called if the link was closed because of ``set_peers``.
         """
 
     def removal_claimed(self, node_id: str, configuration_index: int) -> None:
-        """Record that a peer rejects us, because its committed configuration, at that log index, does not name us.
+        """Record that a peer rejects us because we are not in its committed configuration.
 
-        If our log has a configuration with a higher index, that peer lags behind, and its claim means nothing. This is called at
+        If our log has a configuration after ``configuration_index``, the peer lags behind and its claim means nothing. Called at
         each attempt to dial the peer, about every two seconds.
         """
 
     def cluster_offered(self, cluster_id: str) -> bool:
         """Join the cluster of a member that dials us, if possible. Called only while this node does not belong to a cluster.
 
-        Returns whether this node has joined. Then the cluster id is on disk.
+        Returns True if this node has joined and saved the cluster id to disk.
         """
 
     def claimed(self, node_id: str, cluster_id: str) -> None:
-        """React to a peer's claim that this node is a member of the peer's cluster, although this node belongs to another one.
+        """React to a peer from another cluster that claims this node as a member.
 
         This node has probably lost its disk, or has crashed while joining the peer's cluster. After the restart, it could not reach
         any member, so it founded its own cluster.
@@ -69,7 +69,7 @@ class PeerEvents(Protocol):
         """Record that a member's address leads to a node of another cluster. This is called at each attempt to dial it."""
 
     def wrong_instance(self, node_id: str, instance_id: str) -> None:
-        """Record that a member runs with another data folder than the configuration names."""
+        """Record that a member's data folder is not the one named in the configuration."""
 
 
 class Network(Protocol):
@@ -83,9 +83,9 @@ class Network(Protocol):
     ) -> None:
         """Keep links to exactly these peers, and accept links only from them.
 
-        ``configuration_index`` is the log index of the newest *committed* configuration, or 0 if none is known yet. Rejected peers
-        are told this index. None means that this node is not a member itself: then it accepts every peer that knows the secret,
-        because any of them may add it.
+        ``configuration_index`` is the log index of the newest *committed* configuration, or 0 if none is known yet. We send this
+        index to the peers that we reject. Pass None if this node is not a member. It then accepts every peer that knows the secret,
+        because any of them may add it to the cluster.
 
         ``possible_members`` are the members of all configurations that may be in force. Those that are not in ``peers`` are accepted as
         guests, see :class:`minicloud.peer.admission.Standing`.

@@ -1,9 +1,9 @@
 """Sends and receives lines over a byte stream, with limits in both directions.
 
-Lines that must arrive in order are sent with ``send_in_order``. On a slow link, they wait here, and long ones are cut into
-pieces. So lines sent with ``send_line`` can overtake them.
+Lines that must arrive in order are sent with ``send_in_order``. On a slow link, they are queued, and long ones are cut into
+pieces, so that lines sent with ``send_line`` can overtake them.
 
-Besides whole messages, a link sends lines of its own. They begin with one of these characters::
+Besides messages, a link sends control lines. They begin with one of these characters::
 
     +…    a piece of a long line; the other side confirms it
     .…    its last piece
@@ -44,7 +44,7 @@ CONFIRMATION = b"!"
 class LineProtocol(Protocol):
     """Splits received data into lines, and sends lines as fast as the other side reads them, with a bounded buffer.
 
-    While the transport's buffer is full, lines wait here and count towards MAX_UNSENT_BYTES.
+    While the transport's buffer is full, lines are queued, up to MAX_UNSENT_BYTES.
 
     While the buffer of a TCP transport is empty, we write directly to its socket. Otherwise, a line would not leave until the reactor's
     next turn, and an fsync of the Raft log in this turn would delay it.
@@ -62,7 +62,7 @@ class LineProtocol(Protocol):
         self.on_line = on_line
         self.on_oversize = on_oversize
         self.has_received = False
-        """Whether any byte has arrived since this was last set to False."""
+        """Whether any byte has arrived since this flag was last cleared."""
         self._partial = bytearray()
         """The beginning of a line whose newline has not arrived yet."""
         self._ignores_input = False
@@ -124,7 +124,7 @@ class LineProtocol(Protocol):
     # Sending
 
     def stop_sending(self) -> None:
-        """Drop all waiting lines; data in the transport's buffer is still sent. Needed before the transport can close."""
+        """Drop the queued lines and unregister as producer, so that the transport can close. Its buffer is still sent."""
         self._drop_unsent()
         if self._is_producer:
             self._is_producer = self._is_paused = False
@@ -141,11 +141,11 @@ class LineProtocol(Protocol):
         return self._is_paused
 
     def use_window(self, window: Window) -> None:
-        """Limit the bytes in flight for ``send_in_order`` by that window. The other side must understand pieces and marks."""
+        """Let ``window`` limit the bytes in flight for ``send_in_order``. The other side must understand pieces and marks."""
         self._window = window
 
     def send_line(self, line: bytes) -> None:
-        """Send a line, given without its newline, as soon as possible. Before a message, check ``has_room``."""
+        """Send ``line`` and a newline as soon as possible. If it is a message, check ``has_room`` first."""
         if self._is_paused:
             self._unsent.append(line)
             self._unsent_bytes += len(line)

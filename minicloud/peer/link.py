@@ -38,18 +38,17 @@ from minicloud.wire.limits import MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES
 from minicloud.wire.messages import decode_message
 
 HANDSHAKE_TIMEOUT_S = 5.0
-"""Time limit for the whole handshake. Its four lines take well below a second, even on a slow link and a busy machine."""
+"""Time limit for the whole handshake. It normally takes well under a second, even on a slow link and a busy machine."""
 
 CLOSE_TIMEOUT_S = 1.0
-"""How long sending the last lines may take. Then the connection is aborted: the other side may have stopped reading."""
+"""Time limit for a clean close. After it, we abort the connection, because the other side may have stopped reading."""
 
 KEEP_ALIVE_INTERVAL_S = 1.0
-"""Both sides of a link send an empty line this often. If nothing arrives, the connection is dead: a machine has lost its power, or
-a cable was pulled out."""
+"""Both sides of a link send an empty line this often. Silence therefore means that the connection is dead."""
 
 MAX_SILENT_INTERVALS = 5
-"""The link closes after this many intervals without a byte; TCP alone would need many minutes. Intervals are counted, not measured:
-if this process itself was stopped for a minute, that counts as one."""
+"""The link closes after this many intervals without a byte; TCP alone would need many minutes. We count timer ticks instead of
+reading the clock, so that a pause of our own process does not close the link."""
 
 _KEEP_ALIVE = b""
 
@@ -57,7 +56,7 @@ _MEMBERS = b"="
 """First byte of a line with a MemberList."""
 
 OWN_LINES_FORMAT = 2
-"""Peers with this format or a newer one understand the link's own lines. Older ones would close the link."""
+"""The first format with control lines (see ``peer.lines``). An older peer would close the link if it received one."""
 
 Handshake = DiallerHandshake | AcceptorHandshake
 Deliver = Callable[[str, Message], None]
@@ -76,7 +75,7 @@ class LinkOwner(Protocol):
         """Record a link after its handshake; set its ``is_member`` and ``deliver``."""
 
     def still_arriving(self, link: Link) -> None:
-        """Record that the other side has read more of the lines that we send in order."""
+        """Record that the other side has confirmed more data from ``send_in_order``."""
 
     def told_members(self, link: Link, members: MemberList) -> None:
         """Record the newest configuration that the other side reported."""
@@ -92,7 +91,7 @@ class LinkClosed(Exception):
     """The connection closed before the handshake was complete."""
 
     def __init__(self, reason: str, is_explained: bool) -> None:
-        """``is_explained``: whether we closed the connection ourselves, so that the owner already knows the reason."""
+        """``is_explained`` is True if we closed the connection ourselves. The owner then already knows the reason."""
         super().__init__(reason)
         self.is_explained = is_explained
 
@@ -111,7 +110,7 @@ class Link(LineProtocol):
 
         Args:
             owner: see LinkOwner.
-            clock: for deadlines.
+            clock: runs the timeouts.
             begin: creates the handshake when the connection opens.
             dialled_id: node id of the peer that this side dials; empty if the other side dialled.
         """
@@ -124,7 +123,7 @@ class Link(LineProtocol):
         self.deliver: Deliver = _ignore
         """Called with the sender's id and each message."""
         self.session: IProtocol | None = None
-        """The protocol by which ClientService watches a dialled link. Its ``connectionLost`` is called after the owner's ``closed``."""
+        """Tells ClientService when a dialled link closes. Its ``connectionLost`` is called after the owner's ``closed``."""
         self._owner = owner
         self._clock = clock
         self._begin = begin
@@ -143,7 +142,7 @@ class Link(LineProtocol):
             CONFIRMATION: self._take_confirmation,
             _MEMBERS: self._take_members,
         }
-        """Handlers of the link's own lines, by their first byte. All other lines are messages."""
+        """Handlers of control lines, by their first byte. All other lines are messages."""
         self._silent_intervals = 0
         self._is_closing = False
 
@@ -154,7 +153,7 @@ class Link(LineProtocol):
 
     @property
     def claimed_id(self) -> str:
-        """The node id that an accepted peer claims, true or not; empty before its first line."""
+        """The node id that the peer claims, possibly unverified; empty before its first line."""
         if isinstance(self._handshake, AcceptorHandshake):
             return self._handshake.claimed_id
         return self._sender
@@ -174,7 +173,7 @@ class Link(LineProtocol):
         return "dialled by us" if self.dialled_id else "dialled by it"
 
     def when_established(self) -> Deferred[None]:
-        """Return a Deferred for the end of the handshake; fails with LinkClosed. Cancelling it aborts the connection.
+        """Return a Deferred that fires after the handshake, or fails with LinkClosed. Cancelling it aborts the connection.
 
         Call this only once.
         """
@@ -187,7 +186,7 @@ class Link(LineProtocol):
         return waiting
 
     def tell_members(self, members: MemberList) -> None:
-        """Send the other side the newest configuration, if it understands that."""
+        """Send our newest configuration, if the peer understands control lines."""
         assert self.remote is not None, "established"
         if self.remote.format >= OWN_LINES_FORMAT:
             self.send_line(_MEMBERS + encode_members(members))
@@ -248,7 +247,7 @@ class Link(LineProtocol):
         try:
             self._owner.closed(self)
         finally:
-            # Even if the owner raised an error: without these calls, the dialler would never dial again.
+            # Without these calls, the dialler would never dial again.
             self._settle(closed)
             if self.session is not None:
                 self.session.connectionLost(reason)
@@ -265,7 +264,7 @@ class Link(LineProtocol):
             self._act(self._handshake.receive(message))
 
     def _take_message_line(self, line: bytes) -> None:
-        """Process a line after the handshake. All consensus messages take this path, so it is kept short."""
+        """Process a line after the handshake. This is the hot path for all Raft messages."""
         try:
             take = self._handlers.get(line[:1])
             if take is None:
@@ -370,6 +369,6 @@ def _ignore(sender: str, message: Message) -> None:
 
 def _set_options(transport: object) -> None:
     if ITCPTransport.providedBy(transport):
-        # A heartbeat must not wait for the acknowledgement of the line before it (RFC 896).
+        # Nagle's algorithm (RFC 896) would delay a heartbeat until earlier data is ACKed.
         transport.setTcpNoDelay(True)
         transport.setTcpKeepAlive(True)

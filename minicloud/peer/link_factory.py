@@ -35,7 +35,7 @@ class LinkFactory:
     owner: LinkOwner
 
     def dialler(self, node_id: str, address: PeerAddress) -> Dialler:
-        """Return a dialler for that peer. It keeps a link once it is started."""
+        """Return a dialler for the peer. The caller must start it."""
 
         def begin(names: CertificateNames) -> DiallerHandshake:
             return DiallerHandshake(self.local, self.secret, node_id, made.address.instance_id, self.new_nonce(), names)

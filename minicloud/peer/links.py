@@ -25,17 +25,17 @@ from minicloud.wire.handshake import MemberList
 from minicloud.wire.messages import encode_message
 
 MAX_HANDSHAKES = 64
-"""How many accepted connections may be in the handshake. With more, the oldest one is closed. Members need only milliseconds for the
-handshake, so they usually finish it before a flood of connections can push them out."""
+"""Limit of concurrent handshakes on incoming connections. Above it, the oldest is closed. A member's handshake takes only
+milliseconds, so it usually finishes before a flood of connections can evict it."""
 
 _IN_ORDER = (AppendEntries, InstallSnapshot)
-"""Messages that can be large, and must arrive in order. All others overtake them."""
+"""Messages that can be large, and must arrive in order. Others may overtake them."""
 
 _REJECTION_CODES = frozenset(cause.value for cause in Cause)
-"""The log is throttled separately for each of these codes. Unknown codes share one limit, so an attacker cannot flood the log."""
+"""The known rejection codes. Warnings are throttled per code. All unknown codes share one limit, so an attacker cannot flood the log."""
 
 BAR_S = 2.0
-"""How long a peer is barred after it has violated the protocol, so that the two sides do not connect again and again."""
+"""How long we reject a peer after it has violated the protocol. This prevents a tight loop of reconnects."""
 
 
 class PeerLinks:
@@ -76,7 +76,7 @@ class PeerLinks:
         self._factory = LinkFactory(reactor, local, secret, jitter, new_nonce, endpoints, self)
         self._diallers: dict[str, Dialler] = {}
         self._accepted: dict[str, Link] = {}
-        """The newest established link that each peer has dialled, by node id."""
+        """The newest established incoming link of each peer, by node id."""
         self._open: dict[Link, None] = {}
         self._in_handshake: dict[Link, None] = {}
         """Accepted connections in the handshake, the oldest first."""
@@ -127,7 +127,7 @@ class PeerLinks:
         configuration_index: int | None,
         possible_members: Collection[PeerIdentity] = (),
     ) -> None:
-        """Keep links to exactly these peers, and accept links only from them (see Network). Done in the next reactor turn."""
+        """Set the peers to keep links with (see Network). The links are updated in the next reactor turn."""
         assert self._local.node_id not in peers, "a node is not its own peer"
         self._admission.set_peers(peers, configuration_index, possible_members)
         self._reconcile_soon()
@@ -195,10 +195,9 @@ class PeerLinks:
         return None
 
     def _tell_members(self, link: Link) -> None:
-        """Send our newest configuration to a member. If its log lags behind, it may not know the leader as a member yet.
+        """Send our newest configuration to a member. If that member lags behind, it may need this to accept the leader.
 
-        A removed node sends its configuration, too: a lagging peer may know only removed nodes, and must learn the current members
-        from them.
+        We send it even after our own removal, because a lagging peer may know only removed nodes.
         """
         admission, local = self._admission, self._local
         configuration_index = local.configuration_index()
@@ -247,7 +246,7 @@ class PeerLinks:
         self._tell_members(link)
 
     def still_arriving(self, link: Link) -> None:
-        """Record that the other side has read more of the lines that we send in order."""
+        """Record that the other side has confirmed more data from ``send_in_order``."""
         if link.is_member and link.remote is not None:
             self._events.still_arriving(link.remote.node_id)
 
@@ -301,7 +300,7 @@ class PeerLinks:
         self._note_if_all_closed()
 
     def _accept(self, link: Link) -> None:
-        """Replace an older link from the same peer with this one. If our dialler for that peer is waiting to retry, dial now."""
+        """Store an incoming link, and close the peer's previous one. If our dialler for the peer is waiting to retry, dial now."""
         assert link.remote is not None, "established"
         node_id = link.remote.node_id
         older = self._accepted.get(node_id)

@@ -1,12 +1,12 @@
-"""The proofs by which each side shows that it knows the cluster secret, without sending it.
+"""Proves knowledge of the cluster secret without sending the secret.
 
 A proof is HMAC-SHA-256 (RFC 2104), keyed with the secret. It covers everything that both sides have sent so far, and the role of
-the side that sends the proof. So nobody can reuse it:
+the side that sends the proof. So nobody can reuse a proof:
 
-- At another time: it covers both nonces, and each side has chosen one of them at random.
-- For the other role: an acceptor's proof cannot be sent back to it as a dialler's proof.
-- Between other nodes, data folders or clusters: it covers all ids of both sides.
-- With the same bytes split into other fields: each field is preceded by its length.
+- Each side's random nonce prevents replay.
+- The role prevents reflection: an acceptor's proof is not valid as a dialler's proof.
+- The ids tie the proof to these nodes, data folders and clusters.
+- Each field has a length prefix, so bytes cannot be moved from one field to the next.
 
 The proof authenticates a peer only when the link opens. An attacker who can change packets can take over the link later. An
 attacker who sees an acceptor's proof can test guesses of the secret offline. So use a long random secret, and mutual TLS across
@@ -27,27 +27,27 @@ _LABEL = "minicloud peer handshake"
 _LENGTH_BYTES = 4
 
 _TOKEN_ROUNDS = 100_000
-"""Rounds of PBKDF2, which take about 50 ms. Every dialler gets a proof, and could test guesses of the token against it. The rounds
-slow that down."""
+"""Rounds of PBKDF2, which take about 50 ms. They slow down brute-force attacks: anyone who connects receives a proof, and could
+use it to guess the token offline."""
 
 
 def secret_from_token(token: str) -> bytes:
-    """Return the secret of a cluster that has a token but no ``cluster_secret``; empty without a token."""
+    """Derive the secret from the token, for a cluster without ``cluster_secret``; empty without a token."""
     if not token:
         return b""
     return hashlib.pbkdf2_hmac("sha256", token.encode(), b"minicloud cluster secret", _TOKEN_ROUNDS)
 
 
 def member_proof(secret: bytes) -> str:
-    """Return the proof that members add to the requests that they forward, in hex; empty if no secret is set.
+    """Return the proof that a member adds to forwarded HTTP requests, in hex; empty if no secret is set.
 
-    It only lets them use the connections that are reserved for members. A request still needs the token.
+    The proof only gives access to the connections reserved for members. A request still needs the token.
     """
     return hmac.new(secret, b"minicloud member", "sha256").hexdigest() if secret else ""
 
 
 def prove(secret: bytes, role: str, hello: Hello, challenge: Challenge) -> str:
-    """Return the proof of the side in that role, in hex; empty if no secret is set.
+    """Return the proof for ``role``, in hex; empty if no secret is set.
 
     Args:
         secret: the cluster secret; empty if none is set.
@@ -61,7 +61,7 @@ def prove(secret: bytes, role: str, hello: Hello, challenge: Challenge) -> str:
 
 
 def is_proof(claimed: str, secret: bytes, role: str, hello: Hello, challenge: Challenge) -> bool:
-    """Return whether the other side's proof is correct. The time that this takes does not depend on the proof."""
+    """Return whether the other side's proof is correct. The comparison takes constant time."""
     return hmac.compare_digest(claimed.encode(), prove(secret, role, hello, challenge).encode())
 
 

@@ -7,10 +7,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 INTERVAL_S = 60.0
-"""An unreachable peer is dialled every two seconds. One log line a minute is enough."""
+"""Shortest time between log lines about the same problem. An unreachable peer would otherwise be logged every two seconds."""
 
 MAX_REMEMBERED = 1024
-"""How many problems are remembered: enough for every cause and every member. With more, some are logged again too early."""
+"""How many problems are remembered: enough for every cause and every member. Beyond this, repeats may be logged early."""
 
 
 @define

@@ -2,7 +2,7 @@
 
 Each node has a certificate, issued by the cluster's own authority, with the node id among its DNS names (subject alternative
 name, RFC 5280, section 4.2.1.6). Both sides check the issuer and the node id, so a stolen key of node 3 is not valid for node 1.
-They do not check the host name, because the acceptor does not know the dialler's.
+Host names are not checked, because the acceptor cannot know the dialler's host name.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _Key: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed255
 
 
 class PeerTlsError(Exception):
-    """A file for TLS between peers is missing or invalid. The message is one line that names it."""
+    """A file for TLS between peers is missing or invalid. The message is one line that names the file."""
 
 
 @frozen
@@ -38,7 +38,7 @@ class PeerTls:
     key_file: str
     """Its private key, without a passphrase."""
     ca_file: str
-    """Certificate of the authority that issues the certificates of all members. It must not issue any others."""
+    """Certificate of the authority that issues the certificates of all members. It must not issue any other certificates."""
 
     def load(self) -> SSL.Context:
         """Read the files.
@@ -74,7 +74,7 @@ class PeerConnections:
         This reads the files again, because they may have been renewed. Incoming connections do not trigger a reload: otherwise, an
         attacker could keep the node busy reading files by opening many connections.
         """
-        with suppress(PeerTlsError):  # perhaps only some of the files are replaced yet
+        with suppress(PeerTlsError):  # the renewal may be only half done
             self._context = self._files.load()
         return SSL.Connection(self._context, None)
 

@@ -10,20 +10,20 @@ from collections import deque
 from collections.abc import Callable
 
 PIECE_BYTES = 16 * 1024
-"""On a slow link, a peer confirms this much at a time. At 2 Mbit/s it takes 65 ms."""
+"""The smallest piece size for long lines. At 2 Mbit/s, sending one piece takes 65 ms."""
 
 FIRST_BYTES = 2 * PIECE_BYTES
-"""The smallest window. It is also the first one, before anything is known about the link."""
+"""The initial and smallest window size."""
 
 MAX_BYTES = 16 * 1024 * 1024
 """The largest window. It is enough to fill a link of 1 Gbit/s with a round-trip time of 100 ms."""
 
 MAX_DELAY_S = 0.1
-"""How long bytes may queue, on top of the round-trip time of the idle link. This limit equals the default heartbeat interval."""
+"""Target queueing delay, on top of the round-trip time of the idle link. It equals the default heartbeat interval."""
 
 
 class Window:
-    """Grows while bytes queue for less than MAX_DELAY_S, and shrinks when they queue for longer."""
+    """A send window. It grows while the queueing delay is below MAX_DELAY_S, and shrinks above it."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.bytes = FIRST_BYTES
@@ -32,11 +32,11 @@ class Window:
         self._unmarked = 0
         """Bytes sent since the last mark."""
         self._expected: deque[tuple[float, int, int]] = deque()
-        """For each expected confirmation: when its bytes were sent, how many they are, and how many others were in flight then."""
+        """For each expected confirmation: (send time, bytes to confirm, other bytes in flight at the send time)."""
         self._idle_s = float("inf")
-        """The round-trip time of the idle link. A measurement replaces it if it is shorter, or if nothing else was in flight."""
+        """The round-trip time of the idle link. Updated by any shorter sample, and by any sample with nothing else in flight."""
         self._is_draining = False
-        """Whether sending is paused until all confirmations have arrived, to measure ``_idle_s`` again: it may have grown."""
+        """Whether sending pauses until all bytes are confirmed. The idle link then shows whether ``_idle_s`` has grown."""
 
     @property
     def has_room(self) -> bool:
@@ -45,7 +45,7 @@ class Window:
 
     @property
     def piece_bytes(self) -> int:
-        """Size of a piece. Larger on a fast link, where the cost per piece matters more than the cost per byte."""
+        """Size of a piece. It grows with the window, to reduce the overhead on fast links."""
         return max(PIECE_BYTES, self.bytes // 8)
 
     def sent(self, size_bytes: int) -> bool:
@@ -55,7 +55,7 @@ class Window:
         return self._unmarked >= PIECE_BYTES
 
     def marked(self) -> None:
-        """Record that the peer will confirm all bytes up to here."""
+        """Record that the peer will confirm all bytes sent so far."""
         self._expected.append((self._now(), self._unmarked, self._in_flight - self._unmarked))
         self._unmarked = 0
 

@@ -37,14 +37,13 @@ from minicloud.web.events.rates import Rates
 from minicloud.web.settings import WebSettings, both
 
 ID_BYTES = 16
-"""Random bytes in the id of a cluster or a data folder, so that every id is unique. They are written as 32 hex digits."""
+"""Number of random bytes in a cluster id or instance id: enough to make every id unique."""
 
 
 class Assembly:
     """One node with all its parts, from the data folder to the HTTP server.
 
-    ``endpoints`` connect it to its peers. ``on_failed`` is called if the node cannot take part in a cluster, if the disk fails, or if
-    the node has a bug.
+    ``endpoints`` connect it to its peers. ``on_failed`` is called on a fatal error, such as a disk failure or a bug.
     """
 
     def __init__(
@@ -74,7 +73,7 @@ class Assembly:
     def open(self) -> None:
         """Open or create the data folder, and create all other parts.
 
-        Raises StorageError and StartError; nothing is open then.
+        On StorageError or StartError, nothing is left open.
         """
         settings = self._settings
         self._storage = Storage.open(self._files, node_id=settings.node_id, new_instance_id=_new_id)
@@ -87,7 +86,7 @@ class Assembly:
 
     @inlineCallbacks
     def rebuild(self, damage: Damaged) -> Any:
-        """Replace a damaged data folder, and open the new one. Fails as :func:`~minicloud.service.participation.rebuild`."""
+        """Replace a damaged data folder, and open the new one. For errors, see ``participation.rebuild``."""
         yield Deferred.fromCoroutine(rebuild(self._settings, self._files, damage, self._dependencies))
         self.open()
 

@@ -1,6 +1,6 @@
 """``twistd`` without ``-n``: the node starts in the foreground, and moves to the background once it runs.
 
-twistd itself would move to the background first. If the node could not start, it could not print the reason.
+twistd itself would daemonize first, so errors at startup would not reach the terminal.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _STARTED = b"0"
 
 
 def start_in_background(parent: Any, reactor: Any) -> None:
-    """Continue in a child process, which twistd treats like one in the foreground.
+    """Fork, and continue in the child process with twistd's ``nodaemon`` option set.
 
     The process that the user started waits until the child's reactor runs, and then exits with status 0. If the child exits earlier,
     the waiting process exits with the same status. ``parent``: the options of twistd.

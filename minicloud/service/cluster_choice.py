@@ -1,18 +1,20 @@
-"""Decides which cluster a node belongs to, by its data folder and the responses of the members in join_url. No I/O.
+"""Decides which cluster a node belongs to, from its data folder and the responses of the members in join_url. No I/O.
 
 =================  ==================================  ======================================================
 data folder        members in join_url                 decision
 =================  ==================================  ======================================================
 empty              one is in a cluster                 take part: join that cluster
 empty, bootstrap   one does not respond                wait: that member may be in a cluster
-empty, bootstrap   another one is creating a cluster   the node with the smallest id creates it
+empty, bootstrap   one is also creating a cluster      the node with the smallest id creates it
 empty, bootstrap   none runs, or none is in a cluster  create a cluster
 has a cluster id   they are in our cluster             take part
-has a cluster id   theirs was recovered from ours      suspend: the operator has given up ours
-has a cluster id   ours was recovered from theirs      ignore them
+has a cluster id   their cluster replaces ours (*)     suspend
+has a cluster id   our cluster replaces theirs (*)     ignore them
 has a cluster id   another cluster lists this node     leave ours if it has no data and no other member, else suspend
 has a cluster id   unknown nodes of another cluster    reject the data folder: it is the wrong one
 =================  ==================================  ======================================================
+
+(*) ``cloudctl recover`` created the new cluster from the old cluster's data.
 """
 
 from __future__ import annotations
@@ -64,8 +66,8 @@ class OwnState:
     cluster_id: str = ""
     """Empty if the data folder is empty."""
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log. This node is left out if the configuration names its previous instance. That
-    happens while it catches up after joining again with a new data folder."""
+    """Node ids in the newest configuration in our log. This node is omitted while that configuration still names its old
+    data folder, which happens when it catches up after rejoining."""
     has_stored: bool = False
     """Whether a key may ever have been written."""
 
@@ -78,10 +80,10 @@ class MemberReport:
     silence: str = ""
     """Why the response is missing or invalid; empty if it is valid."""
     is_absent: bool = False
-    """Whether no server runs there: the connection was refused, or the host name is unknown."""
+    """Whether no server runs at the URL: the connection was refused, or the host name is unknown."""
     node_id: str = ""
     cluster_id: str = ""
-    """Empty if it does not belong to a cluster."""
+    """Empty if the responding node is not in a cluster."""
     lists_us: bool = False
     """Whether its cluster has this node as a member."""
     is_founding: bool = False
@@ -92,12 +94,12 @@ def decide(
 ) -> Decision:
     """Decide which cluster this node belongs to.
 
-    ``has_announced``: whether this node's status showed ``founding`` before it asked for the ``reports``. A node must announce
+    ``has_announced``: whether this node's status showed ``founding`` before it asked for the ``reports``. Every founder announces
     itself before it asks. So if two nodes want to found a cluster at the same time, at least one of them sees the other.
 
     ``claim``: a node of another cluster that claims this node as a member. The claim may be outdated, for example if it comes from a
-    machine that was replaced long ago. So it is ignored if any report comes from our own cluster. A claim from a cluster that was
-    recovered from ours always counts.
+    machine that was replaced long ago. So it is ignored if any report comes from our own cluster. But a claim from a cluster that
+    was recovered from ours is never ignored.
     """
     reports = [
         each
@@ -133,12 +135,11 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
     if claim is not None and not is_confirmed:
         claims.append(claim)
     if claims:
-        # Other members may need this node's vote, so it leaves a cluster only if it is the only member.
-        # A node with an empty log stays, too: it has just joined, so its cluster has other members.
+        # Leave only if we are the sole member, because other members may need our vote.
+        # If our log is empty, we have just joined, so there are other members.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
-    # Do not reject our data folder while a member has not responded. That member may be in our cluster. Then our data
-    # folder may be the right one, although other nodes report another cluster.
+    # Do not reject our data folder while a member has not responded, because that member may be in our cluster.
     is_silent = any(each.silence and not each.is_absent for each in reports)
     if others and not is_confirmed and not is_silent and all(each.node_id not in own.members for each in others):
         return Decision(Action.REJECT, _wrong_folder(own, others[0]))

@@ -25,20 +25,20 @@ from minicloud.shipped import find_config
 from minicloud.text import printable
 
 _TWISTD_PIDFILE = "twistd.pid"
-"""twistd's default pid file, in the working folder. We turn it off: it would block a second node in the same folder, and a node in a
-restarted container."""
+"""twistd's default pid file, in the working folder. We turn it off, because it would keep a second node in the same folder from
+starting. A stale file would also block a restarted container."""
 
 _TWISTD_LOGFILE = "twistd.log"
 """Where twistd logs by default in the background."""
 
 _TWIST_OBSERVER = "fileLogObserverFactory"
-"""The option of twist that makes its log observer. twistd has no such option, so we also use it to tell twist from twistd."""
+"""The twist option that holds the log observer factory. twistd lacks it, so it also distinguishes twist from twistd."""
 
 _log = Logger()
 
 
 class Options(usage.Options):
-    """The options after ``minicloud`` on the command line. For invalid ones, prints one line instead of a page of help."""
+    """The options after ``minicloud`` on the command line. An error prints one line instead of a page of help."""
 
     longdesc = "Starts one node of a minicloud cluster. Its settings are in a config file."
     optParameters = [  # noqa: N815 - Twisted looks for this name
@@ -127,7 +127,7 @@ def say(reason: str) -> None:
 
 
 def log_and_say(reason: str) -> None:
-    """Log a line and print it. After the start, the standard error of a node in the background is discarded."""
+    """Print a line and also log it, because a node in the background discards its standard error."""
     _log.critical("{reason}", reason=reason)
     say(reason)
 
@@ -141,7 +141,7 @@ def give_up(reason: str, tell: Callable[[str], None] = say) -> NoReturn:
 def take_over_logging(parent: Any, settings: Settings, reactor: Any) -> LineObserver | None:
     """Make the log use the format in the settings. Returns the observer for twistd's application, if it needs one.
 
-    ``parent``: the options of twistd or twist. If they name another observer (``--logger``, ``--syslog``), that one is kept.
+    ``parent``: the options of twistd or twist. If they name another observer (``--logger``, ``--syslog``), we keep it.
     """
 
     def observe(stream: TextSink) -> LineObserver:

@@ -1,7 +1,7 @@
 """Founds a cluster with the keys of a backup.
 
-The founder writes them to disk as a snapshot, as if a leader had sent it. It covers the log up to an index that the old cluster has never
-reached, see ``first_revision``.
+The founder writes them to disk as a snapshot, as if a leader had sent it. The snapshot's index is higher than any index of the old
+cluster, see ``first_revision``.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ FIRST_TERM = 1
 """Term of the first entry of a cluster."""
 
 REVISIONS_PER_S = 10**5
-"""More than any cluster can use in a second."""
+"""Converts Unix time to a revision, see ``first_revision``. No cluster can write this fast."""
 
 REVISION_GAP = 10**12
 """How many revisions a cluster skips if the clock is wrong. At 30,000 writes a second, the old cluster needs a year to use them up."""
@@ -41,8 +41,8 @@ def first_revision(last: int, now_s: float) -> int:
     The result must be above every revision of the old cluster, and of any earlier cluster that was created from the same data. If
     revisions were reused, a client's lock or ETag from a lost write could match a different write, and watchers would miss changes.
 
-    So the revision is calculated from ``now_s``, the Unix time, and grows faster than any cluster can write. If it is not above
-    ``last``, the clock is or was wrong, and REVISION_GAP is added to ``last`` instead.
+    So we derive the revision from ``now_s``, the Unix time. If that gives no more than ``last``, the clock is or was wrong, and we
+    add REVISION_GAP to ``last`` instead.
     """
     revision = int(now_s * REVISIONS_PER_S)
     return revision if revision > last else last + REVISION_GAP
@@ -50,7 +50,7 @@ def first_revision(last: int, now_s: float) -> int:
 
 @define
 class FirstContent:
-    """The keys of a backup for a new cluster. The backup is read twice, in steps that leave time for other work."""
+    """The keys of a backup for a new cluster. The backup is read twice, in small steps that do not block the reactor."""
 
     _backup: Path
     cluster_id: str
@@ -67,7 +67,7 @@ class FirstContent:
             await deferLater(reactor, 0)
 
     async def write(self, storage: Storage, reactor: IReactorTime) -> None:
-        """Store the keys. All of them are on disk on return; after an error, none is. Raises StartError and StorageError."""
+        """Write the keys to disk atomically. Raises StartError and StorageError."""
         assert self._meta is not None, "check was called"
         incoming = storage.receive_snapshot(self._meta, self._total_bytes)
         try:
@@ -96,7 +96,7 @@ class FirstContent:
         yield footer + snapshot_record(size + len(footer), b"")
 
     def _parts(self) -> Iterator[tuple[int, list[tuple[str, bytes, int]]]]:
-        """Yield the index of the snapshot, together with some of the keys. Raises StartError."""
+        """Yield the keys in batches, each with the snapshot's index. Raises StartError."""
         keys = BackupKeys()
         try:
             with open(self._backup, "rb") as file:

@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from minicloud.addresses import DEFAULT_SERVER
 
 DEFAULT_URL = f"{DEFAULT_SERVER}/livez"
-"""Reaches the node from inside its container, if it uses one of the container configs in ``configs/``."""
+"""The node's URL inside its container, with any of the container configs in ``configs/``."""
 
 TIMEOUT_S = 2.0
-"""A node whose reactor is not blocked responds within milliseconds."""
+"""Request timeout. A healthy node responds within milliseconds."""
 
 
 def main(arguments: Sequence[str]) -> int:

@@ -1,4 +1,4 @@
-"""Requests to the members in join_url: which cluster they belong to, and whether they add this node."""
+"""Sends status and join requests to the members in join_url."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ JOIN_TIMEOUT_S = DEFAULT_TIMEOUT_S + 5.0
 """Timeout of a join request: the leader's timeout for the membership change, plus some time for forwarding the request."""
 
 MAX_DETAIL_CHARACTERS = 300
-"""Longest reason for a rejection that is logged."""
+"""Longest rejection reason that we log."""
 
 _STATUS = ClientRequest("GET", "/cluster/status")
 
@@ -35,8 +35,8 @@ _log = Logger()
 class MemberClient:
     """Sends requests to members on behalf of a node.
 
-    ``bases``: their HTTP base URLs. ``http_addr``: this node's address for others. ``token``: bearer token of the cluster, or
-    empty. It is sent only to ``bases``, with the request to join.
+    ``bases`` are the members' base URLs. ``http_addr`` is this node's advertised address. ``token`` is the cluster's bearer token, or
+    empty. It is sent only in join requests to ``bases``.
     """
 
     def __init__(self, bases: Sequence[str], http_addr: str, token: str, exchange: Exchange) -> None:
@@ -48,7 +48,7 @@ class MemberClient:
         """The last result that was logged for each URL."""
 
     async def ask(self, others: Iterable[str] = ()) -> list[MemberReport]:
-        """Ask all members in join_url, and those at the base URLs ``others``, which cluster they belong to."""
+        """Ask all members in join_url which cluster they belong to. ``others`` are further base URLs to ask."""
         bases = dict.fromkeys((*self._bases, *others))
         return list(await gatherResults([Deferred.fromCoroutine(self._ask(base)) for base in bases], True))
 

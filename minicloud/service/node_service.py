@@ -2,9 +2,9 @@
 
 =========  =============================================================================================
 start      HTTP and peer port bound → data folder opened → parts created; then, when the reactor runs:
-           a damaged folder replaced → HTTP served → node started; if it is new or the only voter, it first
-           asks the members in join_url which cluster they are in
-signal     HTTP port closed, joining ended → leadership transferred → requests finished, which may take
+           data folder replaced if damaged → HTTP served → node started. A new node or sole voter first
+           asks the members in join_url which cluster they are in.
+signal     HTTP port closed, joining stopped → leadership transferred → requests finished, which may take
            up to 10 s → node stopped → links and data folder closed → process ends with status 0
 failure    HTTP port closed → pending responses sent → process ends with status 1
 =========  =============================================================================================
@@ -44,7 +44,7 @@ ERROR_GRACE_S = 0.5
 """How long to wait after a failure, so that responses with the error can be sent."""
 
 GC_THRESHOLDS = (10_000, 10, 10)
-"""Requests leave hardly any reference cycles. With Python's defaults, the search for them would cost a tenth of the throughput."""
+"""Thresholds for the garbage collector. Requests leave few reference cycles, and the defaults would cost a tenth of the throughput."""
 
 LARGE_BLOCK_BYTES = 256 * 1024
 """Memory blocks of this size or more are returned to the system as soon as they are free. By default, glibc raises this limit over
@@ -91,7 +91,7 @@ class NodeService(Service):
         self._endpoints: BoundEndpoints | None = None
         self._assembly: Assembly | None = None
         self._damage: Damaged | None = None
-        """The damage to the data folder, if the cluster must rebuild this node."""
+        """Set if the data folder is damaged and must be rebuilt from the cluster."""
         self._has_failed = False
 
     def setServiceParent(self, parent: Any) -> None:
@@ -234,7 +234,7 @@ class NodeService(Service):
 
 
 def _storage_reason(error: StorageError) -> str:
-    """Return the message for an error of storage: one line that says what to do."""
+    """Return the one-line message for a storage error."""
     advice = "; make room, and start this node again" if isinstance(error, DiskFull) else ""
     return f"data_dir: {error}{advice}"
 

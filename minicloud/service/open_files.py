@@ -20,14 +20,14 @@ WANTED_FILES = 1024 if sys.platform == "darwin" else 10_240
 which can watch only 1024 files."""
 
 FILES_WITHOUT_LIMIT = 512
-"""Used if the system does not report a limit: the number of sockets that ``select`` can handle on Windows."""
+"""The limit on Windows, which does not report one. Its ``select`` can handle this many sockets."""
 
 OTHER_FILES = 150
-"""Reserved for the data folder, peers, the log, name lookups, and health checks. It also covers new connections that briefly exceed the
-limit, until older ones are closed."""
+"""File descriptors reserved for the data folder, peers, logging, name lookups, and health checks. The reserve also covers brief
+overshoots of the connection limit."""
 
 HTTP_SHARE = 0.75
-"""Share of the remaining files that is for clients. The rest is for requests that are forwarded to the leader."""
+"""Share of the unreserved descriptors for client connections. The rest is for forwarding requests to the leader."""
 
 
 @frozen
@@ -55,7 +55,7 @@ def _raised_limit() -> int:
     if soft < wanted:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (OSError, ValueError):  # the system's limit is lower than it says
+        except (OSError, ValueError):  # the real limit is below the reported one
             return int(soft)
         return int(wanted)
     return int(min(soft, WANTED_FILES))

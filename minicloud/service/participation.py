@@ -36,33 +36,31 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
 
 FIRST_DELAY_S = 0.2
-"""Pause after the first failed round. It is short, so that three nodes that start together find each other quickly."""
+"""Pause after the first failed round of requests to the members. It is short, so that starting nodes find each other quickly."""
 
 MAX_DELAY_S = 10.0
 """Longest pause between rounds, so that members do not get needless requests."""
 
 MAX_SETTLING_DELAY_S = 2.0
-"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the node may be out of service until
-then."""
+"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the node may be out of service."""
 
 DELAY_FACTOR = 2.0
 
 FRESH_S = 0.1
-"""A node founds a cluster only if the members' responses are not older than this. Older responses may be outdated: other members
-may have started while this process was paused."""
+"""Maximum age of the members' responses when a node founds a cluster. If the responses are older, this process may have
+been paused while other members started."""
 
 MAX_OLD_ROUNDS = 3
-"""After this many rounds with older responses, the node founds the cluster anyway: the network or a name server is slow."""
+"""How many rounds may exceed FRESH_S. After that, the node assumes a slow network or DNS, and founds the cluster anyway."""
 
 JITTER = 0.5
 """Each pause is shortened at random by up to this share, so that nodes that start together do not keep asking at the same time."""
 
 JOINED_CHECK_S = 1.0
-"""When a member has accepted our join request, we check after this time whether this node is a member. If not, we ask again."""
+"""How long to wait after an accepted join request. If this node is still not a member, it asks again."""
 
 REBUILD_TIMEOUT_S = 15.0
-"""How long a node with a damaged data folder tries to join. If all nodes were started at the same time, the others have a leader by
-then."""
+"""How long a node with a damaged data folder tries to join. This leaves the other nodes time to start and elect a leader."""
 
 _log = Logger()
 
@@ -109,7 +107,7 @@ class Participation:
         self._on_failed = on_failed
         self._running: Deferred[None] | None = None
         self._outdated: set[str] = set()
-        """Other clusters whose members wrongly treat this node as a member. They are ignored from now on."""
+        """Ids of other clusters that wrongly claim this node as a member. Their further claims are ignored."""
         self._suspension = ""
         """Why the node is suspended; empty if it is not."""
         self._first_content: FirstContent | None = None
@@ -186,10 +184,10 @@ class Participation:
 
     @property
     def _is_new(self) -> bool:
-        """Whether this node is in no cluster, or has founded one and not led it yet.
+        """Whether this node is in no cluster, or has founded one but has not become its leader yet.
 
-        The node id alone does not show that this node has just founded the cluster. If the founder loses its data folder and joins again,
-        the leader may send it the first entry, which names the same node id. So the instance id must match, too.
+        The first log entry names the founder. We compare the instance id as well as the node id, because a founder that rejoins
+        with an empty data folder may receive that entry from the leader.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)
@@ -197,7 +195,7 @@ class Participation:
         return not status.cluster_id or (has_founded and status.last_log_index == 1)
 
     async def _store(self, content: FirstContent, reports: Sequence[MemberReport]) -> None:
-        """Put the keys of a backup into the cluster that this node has founded. If the node crashes, it tries again at the next start."""
+        """Load a backup into the newly founded cluster. After a crash, this is retried at the next start."""
         self._first_content = None
         if self._storage.identity.cluster_id != content.cluster_id or not self._is_new:
             _log.warn("bootstrap_from is ignored: {reason}", reason=_why_not_new(reports))
@@ -233,7 +231,7 @@ class Participation:
         )
 
     def _other_members(self) -> list[str]:
-        """Return the base URLs of the other members, by our own configuration."""
+        """Return the base URLs of the other members in our configuration."""
         scheme = self._settings.http_base.partition("://")[0]
         members = self._node.status().configuration.members
         return [f"{scheme}://{member.http_addr}" for member in members if member.node_id != self._settings.node_id]
@@ -268,7 +266,7 @@ class Participation:
         self._node.suspend(problem)
 
     def _claimed(self, node_id: str, cluster_id: str) -> None:
-        """Suspend this node until it is clear whether it belongs to that other cluster."""
+        """Suspend this node until it is clear whether it belongs to ``cluster_id``."""
         is_given_up = is_recovered_from(self._storage.identity.cluster_id, cluster_id)
         if self._suspension or is_given_up or cluster_id in self._outdated:
             return
@@ -280,7 +278,7 @@ class Participation:
     # Joining
 
     async def _join(self) -> None:
-        """Send join requests until this node is a member with its current addresses. A leader records its new addresses itself."""
+        """Send join requests until this node is a member, listed with its current addresses."""
         if set(self._settings.join_url) <= {self._settings.http_base} and not self._node.status().cluster_id:
             _log.info(
                 "waiting for a cluster: {advice}, or run this where a member runs: cloudctl join {node} {raft} --http-addr {http}",
@@ -299,7 +297,7 @@ class Participation:
                 await next(pauses)
 
     async def _request_join(self) -> bool:
-        """Ask to be a member with the current addresses; return whether this node is one now."""
+        """Send a join request with this node's current addresses; return whether it succeeded."""
         request = join_request(self._settings, self._storage.identity)
         if not self._node.status().is_leader:
             return await self._members.request_join(request)
@@ -317,10 +315,10 @@ class Participation:
         return self._node.status().configuration.voters == (self._settings.node_id,)
 
     def _is_settled(self, has_asked: bool) -> bool:
-        """Return whether this node need not ask to join: it is a member with its current addresses, or it is suspended or removed.
+        """Return whether this node can stop asking to join, normally because it is a member with its current addresses.
 
-        Only an operator can add a removed node again. Once this node has asked, only the committed configuration counts: a later one may
-        be lost if the leader fails.
+        Suspended and removed nodes do not ask either; only an operator can add a removed node again. After a join request, we check
+        the committed configuration, because an uncommitted one may be lost if the leader fails.
         """
         status = self._node.status()
         if self._suspension or status.state == "Removed":
@@ -347,7 +345,7 @@ def _why_not_new(reports: Sequence[MemberReport]) -> str:
 
 
 def join_request(settings: Settings, identity: Identity) -> JoinRequest:
-    """Return the join request of a node whose data folder has that identity."""
+    """Return the join request of a node. ``identity`` describes its data folder."""
     return JoinRequest(
         node_id=settings.node_id,
         raft_addr=str(settings.raft_addr),
@@ -384,8 +382,8 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)
     until_s = dependencies.reactor.seconds() + REBUILD_TIMEOUT_S
     while True:
-        # Give up only after a round that began after the deadline. Otherwise, one unresponsive member could use up all the time in a
-        # single round, and there would be no retry.
+        # Run one more round after the deadline. Otherwise, an unresponsive member could use up the whole timeout in the first
+        # round, and there would be no retry.
         is_last = dependencies.reactor.seconds() >= until_s
         identity = evolve(identity, cluster_id=await _cluster_to_join(own, dependencies.members))
         if identity.cluster_id and await dependencies.members.request_join(join_request(settings, identity)):
@@ -398,9 +396,9 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
 
 
 async def _cluster_to_join(own: OwnState, members: MemberClient) -> str:
-    """Ask the members, and return the id of the cluster to join; empty if none of them reports a suitable cluster.
+    """Ask the members, and return the id of the cluster to join; empty if there is none. Raises StartError.
 
-    Our own cluster is suitable, and so is one that was recovered from it. If our cluster id is unknown, any cluster is. Raises StartError.
+    We join only our own cluster, or a cluster recovered from it. If our cluster id is unknown, we join any cluster.
     """
     reports = await members.ask()
     decision = decide(own, reports)
@@ -413,7 +411,7 @@ async def _cluster_to_join(own: OwnState, members: MemberClient) -> str:
 
 
 def _cluster_of(files: Files) -> str:
-    """Return the cluster of a damaged data folder; empty if that cannot be read."""
+    """Return the cluster id of a damaged data folder; empty if it is unreadable."""
     try:
         identity = read_identity(files)
     except (StorageError, OSError):

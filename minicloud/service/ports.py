@@ -1,8 +1,7 @@
 """Binds ports before the parts that serve them exist.
 
 If a port is in use, the start must fail before the data folder is opened. But the parts that serve the port need the data folder.
-So the port is bound first, with a LateFactory. It closes every connection at first. Once the real factory exists, that factory gets
-all new connections.
+So the port is bound first, with a LateFactory, which closes every connection until the real factory exists.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ _log = Logger()
 
 
 class CannotBind(Exception):
-    """We cannot listen on an address. The message fits after the word "expected"."""
+    """We cannot listen on an address. The caller prefixes the message with "expected"."""
 
 
 class LateFactory(Factory):
@@ -64,7 +63,7 @@ class LateFactory(Factory):
         self._factory: Any = None
 
     def pass_to(self, factory: Any) -> None:
-        """Pass all new connections to that factory."""
+        """Pass all new connections to ``factory``."""
         self._factory = factory
         factory.noisy = False
         factory.doStart()
@@ -89,7 +88,7 @@ class LateFactory(Factory):
 class BoundEndpoints:
     """Endpoints for the links between peers, with ports that are bound early.
 
-    ``endpoints`` are the real ones; ``addr`` is the address to listen on. Raises CannotBind.
+    Wraps ``endpoints``. ``addr`` is the address to listen on. Raises CannotBind.
     """
 
     def __init__(self, endpoints: Endpoints, addr: Address) -> None:
@@ -108,8 +107,7 @@ class BoundEndpoints:
     def listen(self, raft_addr: str, factory: IProtocolFactory) -> Deferred[IListeningPort]:
         """Serve the ports that are already bound; ``raft_addr`` is ignored.
 
-        Returns only the first port. Once the caller closes it, the other ports close every new connection at once, but they stay bound
-        until the process ends.
+        Returns only the first port. After the caller closes it, the other ports stay bound but drop every new connection.
         """
         self._factory.pass_to(factory)
         return succeed(self._ports[0])
@@ -131,11 +129,11 @@ class HttpPort:
         self._factory = LateFactory()
         factory = self._factory if tls is None else TlsAcceptor(tls, False, self._factory, reactor)
         self._port: Any = next(bind(addr, lambda ip: listen(reactor, addr.port, factory, HTTP_BACKLOG, ip)))
-        if IReadDescriptor.providedBy(self._port):  # not with the IOCP reactor, which accepts connections itself
+        if IReadDescriptor.providedBy(self._port):  # false with the IOCP reactor, which does its own accepting
             _accept_in_parts(self._port, self._factory)
 
     def serve(self, site: Any) -> None:
-        """Pass all new connections to that site."""
+        """Pass all new connections to ``site``."""
         self._factory.pass_to(site)
 
     def close(self) -> Deferred[None]:
@@ -158,7 +156,7 @@ class HttpPort:
         return closed if isinstance(closed, Deferred) else succeed(None)
 
     def _is_open(self) -> bool:
-        """Return whether the port is open and we can accept connections on it. With the IOCP reactor, we cannot."""
+        """Return whether we can accept connections on the port ourselves. Always False with the IOCP reactor."""
         return IReadDescriptor.providedBy(self._port) and self._port.fileno() >= 0
 
     def _take_waiting(self) -> None:
@@ -175,12 +173,12 @@ class HttpPort:
 def _accept_in_parts(port: Any, factory: LateFactory) -> None:
     """Make a port accept at most ACCEPTED_PER_TURN connections in each reactor turn; the others wait in the system's queue.
 
-    At least one is always accepted, because an idle connection can be closed to make room for it.
+    Even a full server accepts one per turn, because it can close an idle connection to make room.
     """
     accept = port.doRead
 
     def accept_some() -> None:
-        port.numberAccepts = max(1, min(ACCEPTED_PER_TURN, factory.room))  # Twisted changes it in each turn
+        port.numberAccepts = max(1, min(ACCEPTED_PER_TURN, factory.room))  # Twisted overwrites it in each turn
         accept()
 
     port.doRead = accept_some
@@ -189,7 +187,7 @@ def _accept_in_parts(port: Any, factory: LateFactory) -> None:
 def bind(addr: Address, listen: Callable[[str], IListeningPort]) -> Iterator[IListeningPort]:
     """Listen on one IP address of ``addr`` after another, and yield the ports. Raises CannotBind if none works.
 
-    Looking up a host name blocks, but nothing else runs yet.
+    The DNS lookup blocks, which is harmless before the reactor runs.
     """
     error: OSError | None = None
     has_port = False

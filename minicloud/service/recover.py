@@ -2,8 +2,8 @@
 
 ``cloudctl`` does not import the storage code, so it runs this module as a separate process. The node must be stopped.
 
-Everything in the node's log is kept, as a snapshot at an index that the old cluster has never reached (see ``first_revision``). The id of
-the new cluster begins with that of the old one, so that the members of both know which one replaces the other (see ``is_recovered_from``).
+The node's whole log becomes a snapshot, at an index that the old cluster has never reached (see ``first_revision``). The new cluster id
+has the old id as a prefix, so every node can tell that the new cluster replaces the old one (see ``is_recovered_from``).
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ from minicloud.wire.fields import is_id
 from minicloud.wire.snapshots import SnapshotFooter, encode_items, encode_outcomes, encode_snapshot_footer
 
 _DONE, _FAILED, _USAGE, _INTERRUPTED = 0, 1, 2, 130
-"""Exit statuses, as those of ``cloudctl``."""
+"""The exit statuses of ``cloudctl``."""
 
 CONNECT_TIMEOUT_S = 1.0
-"""How long to wait for another node. One that runs accepts a connection at once."""
+"""Timeout for checking whether another node still runs. A running node accepts at once."""
 
 
 @frozen
@@ -52,7 +52,7 @@ class Survivor:
 
     store: Store
     configuration: Configuration
-    """The newest one in the log."""
+    """The newest configuration in the log."""
     last_term: int
     """Term of the last entry."""
 
@@ -63,7 +63,7 @@ class Survivor:
 
 
 def open_survivor(files: Files, settings: Settings) -> Storage:
-    """Open a data folder that has content, and lock it. Raises StartError if there is nothing to recover, and StorageError."""
+    """Open and lock the data folder. Raises StartError if there is nothing to recover. May also raise StorageError."""
     identity = read_identity(files)
     if identity is None or not identity.cluster_id:
         raise StartError(f"{settings.data_dir} has no data of a cluster; run this on a node that has some")
@@ -90,9 +90,9 @@ def read_survivor(storage: Storage) -> Survivor:
 
 
 def recover(settings: Settings, storage: Storage, survivor: Survivor) -> str:
-    """Make the node the only member of a new cluster, and return its id.
+    """Make the node the only member of a new cluster, and return the cluster id.
 
-    Raises StartError and StorageError; then nothing has changed.
+    On StartError or StorageError, nothing has changed.
     """
     cluster_id = recovered_id(storage.identity.cluster_id, secrets.token_hex())
     if not is_id(cluster_id):
@@ -106,7 +106,7 @@ def recover(settings: Settings, storage: Storage, survivor: Survivor) -> str:
 
 
 def _payloads(store: Store, revision: int) -> Iterator[bytes]:
-    """Yield the store for a snapshot, without the keys of an unfinished restore: its client is gone.
+    """Encode the store for a snapshot. An unfinished restore is dropped, because its client is gone.
 
     If a write was lost, its key falls back to an older value. Clients must notice that, so all keys get a new revision.
     """
@@ -169,7 +169,7 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
 
 
 def _give_to_owner(folder: Path) -> None:
-    """If run as root, give root's files to the owner of the data folder. The node may run as that user, for example under systemd."""
+    """If run as root, chown root's files to the data folder's owner, so that a node running as that user can use them."""
     if sys.platform == "win32" or os.geteuid() != 0:
         return
     owner = folder.stat()
@@ -182,7 +182,7 @@ def _give_to_owner(folder: Path) -> None:
 
 
 def _check_stopped(others: Iterable[Member]) -> None:
-    """Raise StartError if one of these members runs: it could be part of a majority."""
+    """Raise StartError if one of these members runs, because the old cluster may still have a majority."""
     for member in others:
         address = parse_address(member.raft_addr)
         with suppress(OSError), socket.create_connection((address.host, address.port), CONNECT_TIMEOUT_S):

@@ -22,7 +22,7 @@ _REOPENING_SIGNALS = tuple(getattr(signal, name) for name in ("SIGHUP", "SIGUSR1
 """Programs that rotate logs send these signals."""
 
 SIGNAL_EXIT_BASE = 128
-"""If a signal has ended a process, shells report its exit status as this plus the number of the signal."""
+"""By shell convention, a process killed by signal N has exit status 128 + N."""
 
 
 def reopen_on_signals(reactor: Any, file: LogFile | None) -> None:
@@ -45,8 +45,8 @@ def reopen_on_signals(reactor: Any, file: LogFile | None) -> None:
 class EndingSignals:
     """Handlers for the signals that end a process.
 
-    They replace the reactor's own handlers, which would let the signal kill the process after the shutdown: a node that has stopped
-    gracefully must exit with status 0.
+    They replace the reactor's own handlers, so that a graceful stop ends with status 0. With the reactor's handlers, the signal would
+    kill the process after the shutdown.
 
     ``stop`` is called once, in the reactor thread. ``exit_at_once`` ends the process with the given status.
     """
@@ -60,12 +60,12 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers. Call this in the main thread, after the reactor has started: its start would overwrite them."""
+        """Install the handlers. Call this in the main thread once the reactor runs, because its startup overwrites them."""
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 
     def received(self, number: int, frame: FrameType | None) -> None:
-        """Handle a signal. Python may call this between any two instructions, so the reactor does the rest."""
+        """Handle a signal. A handler may interrupt any code, so the graceful shutdown is scheduled on the reactor."""
         if self._is_stopping:
             self._exit_at_once(SIGNAL_EXIT_BASE + number)
             return
