@@ -1,7 +1,7 @@
 """``cloudctl``, the command line.
 
-``main`` is the entry point, and ``command`` runs one command line. Its ``COMMANDS`` lists the modules that have the commands. They share
-``options`` and ``group``. ``session`` runs the client on a reactor.
+``main`` is the entry point. ``command`` runs one command line, and lists the modules that define commands. ``options`` and ``group`` hold
+their shared code. ``session`` runs the client on a reactor.
 
 ``output`` writes results to stdout, ``screen`` draws tables and progress bars, ``listing`` writes listings page by page, and ``reports``
 shows the status of members. ``load`` runs benchmarks, and ``failures`` explains errors.

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from minicloud.client.results import RestoreResult
 
 PIECE_BYTES = 1024 * 1024
-"""How much of a backup is checked at once."""
+"""Read size for checking a backup."""
 
 _LINES_WITHOUT_KEYS = 2
-"""The first and the last line of a backup."""
+"""A backup's first and last lines hold no key."""
 
 
 @cli.command(short_help="Save all keys to a file.")
@@ -91,7 +91,7 @@ def restore(ctx: click.Context, file: str, yes: bool) -> int:
 
 
 def _check(file: str, stream: BinaryIO, show: Callable[[], object]) -> BackupStart:
-    """Read the whole backup, and return its first line. Raises click.ClickException if it is cut, damaged or an export."""
+    """Check the whole backup, and return its first line. Raises click.ClickException if the file is not an intact backup."""
     from minicloud.backups import BackupReader, BadBackup, read_object
 
     reader = BackupReader()
@@ -109,7 +109,7 @@ def _check(file: str, stream: BinaryIO, show: Callable[[], object]) -> BackupSta
 
 
 def _is_confirmed(start: BackupStart, servers: tuple[str, ...]) -> bool:
-    """Ask the user. Raises click.UsageError if nobody can answer."""
+    """Ask the user. Raises click.UsageError if stdin is not a terminal."""
     if not sys.stdin.isatty():
         raise click.UsageError("this replaces all keys of the cluster; to do it without a question, give --yes")
     made = f" from {start.time}" if start.time else ""

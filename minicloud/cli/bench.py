@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from minicloud.cli.load import Benchmark, Measured, Plan
 
 MAX_CONNECTIONS = 200 if sys.platform == "win32" else 500
-"""Upper limit for ``--connections``. Each client may open two sockets: to the configured server and to the leader. A process can usually
-open 1,024 files, and on Windows ``select`` can handle only 512 sockets."""
+"""Upper limit for ``--connections``. Each client may need two sockets: one to the configured server and one to the leader. A process can
+usually open 1,024 files. On Windows, ``select`` handles only 512 sockets."""
 
 _COLUMNS = ("load", "requests", "errors", "per second", "p50 ms", "p90 ms", "p99 ms", "max ms")
 
@@ -115,7 +115,7 @@ def _measure(options: SharedOptions, plan: Plan) -> int:
 
 @frozen
 class Summary:
-    """The numbers that are shown for one method, or for both."""
+    """The results for ``put``, for ``get``, or their total."""
 
     requests: int
     """Successful requests."""
@@ -128,7 +128,7 @@ class Summary:
 
     @classmethod
     def of(cls, measured: Measured, seconds: float) -> Summary:
-        """Return the summary of the requests made in ``seconds``."""
+        """Summarize a measurement that lasted ``seconds``."""
         latencies = measured.latencies
         longest_ms = round(latencies.longest_s * 1000, 3) if latencies.count else None
         rate = round(latencies.count / seconds, 1)

@@ -162,7 +162,7 @@ def transfer(ctx: click.Context, node_id: str | None) -> int:
 
     async def change_leader(client: TwistedClient) -> str | None:
         await client.transfer(node_id)
-        with suppress(ClientError):  # The leader has changed, even if the new one is unknown.
+        with suppress(ClientError):  # The transfer has succeeded, even if this lookup fails.
             return node_id or (await client.members()).leader
         return None
 

@@ -32,11 +32,11 @@ COMMANDS = (backups, bench, cluster, completion, keys, locking, recovery, shell,
 def run(arguments: Sequence[str]) -> int:
     """Run the command with these arguments, and return the exit status."""
     try:
-        # Pass the arguments explicitly: on Windows, click would expand * and $ in sys.argv, but keys may contain them.
+        # Keys may contain * and $. On Windows, click expands these unless ``args`` is passed explicitly.
         status = cli.main(args=list(arguments), prog_name="cloudctl", standalone_mode=False)
     except click.ClickException as error:
         return _report_usage_error(error)
-    except click.Abort:  # click's name for KeyboardInterrupt. Once a request is sent, the reactor handles the signal.
+    except click.Abort:  # Ctrl+C before the first request. Later, the reactor handles the signal.
         write_message(f"cloudctl: {exits.INTERRUPTED_EARLY}")
         return exits.INTERRUPTED
     except OSError as error:
@@ -61,7 +61,7 @@ def _report_usage_error(error: click.ClickException) -> int:
 
 
 def _report_write_error(error: OSError) -> int:
-    """Report that the result could not be written. Errors of servers and input files have other types."""
+    """Report that the result could not be written. Network and input errors never arrive as OSError."""
     if error.errno in exits.TOO_MANY_FILES:
         raise error
     if error.errno != errno.EINVAL:  # On Windows, EINVAL means that the reader has closed the pipe, which is normal.
@@ -70,7 +70,7 @@ def _report_write_error(error: OSError) -> int:
 
 
 def _report_client_error(error: Exception) -> int:
-    """Report an error of the client. Any other error is a bug, and keeps its traceback."""
+    """Report a ClientError or an interruption. Any other error is a bug, and is raised again."""
     from minicloud.cli.failures import explain
     from minicloud.cli.session import Interrupted
     from minicloud.client import ClientError

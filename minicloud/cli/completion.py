@@ -1,6 +1,6 @@
-"""``completion``: prints a script with which a shell completes commands, options, keys and members.
+"""``completion``: prints a shell script that completes commands, options, keys and members.
 
-The script runs ``cloudctl`` to get the suggestions. An environment variable tells click to return them.
+The script runs ``cloudctl`` with ``VARIABLE`` set, which makes click print suggestions.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from minicloud.cli import exits
 from minicloud.cli.group import cli
 
 VARIABLE: Final = "_CLOUDCTL_COMPLETE"
-"""click derives this name from that of the command."""
+"""Environment variable that requests completions. click derives it from the program's name."""
 
 SHELLS = ("bash", "zsh", "fish", "powershell")
 
 
 @add_completion_class
 class Bash(BashComplete):
-    """Completion for bash, which splits words also at ``:`` and ``=``, so that a URL arrives in parts."""
+    """Completion for bash. Bash splits words at ``:`` and ``=``, so URLs must be rejoined."""
 
     def get_completion_args(self) -> tuple[list[str], str]:
         """Return the finished words after the command, and the unfinished one."""
@@ -41,10 +41,10 @@ class Bash(BashComplete):
 
 @add_completion_class
 class PowerShell(ShellComplete):
-    """Completion for PowerShell, both Windows' own 5.1 and version 7.
+    """Completion for PowerShell, versions 5.1 and 7.
 
-    The script passes the finished words, one on each line, and the word at the cursor. It gets one line for each suggestion, with kind,
-    value and help separated by tabs. PowerShell completes file names itself.
+    The script passes the finished words, one on each line, and the word at the cursor. ``cloudctl`` prints one suggestion per line:
+    kind, value and help, separated by tabs. PowerShell completes file names itself.
     """
 
     name = "powershell"
@@ -99,7 +99,7 @@ def print_script(shell: str) -> int:
     completion = get_completion_class(shell)
     assert completion is not None, "every name in SHELLS has a class"
     script = completion(cli, {}, "cloudctl", VARIABLE)
-    # Not script.source(): it would check the version of the first bash on the path, which may not be the one that uses the script.
+    # Avoid script.source(): it checks the version of the first bash on the path, but another bash may run the script.
     # Written as bytes, because Windows' line ends would break the script in bash.
     click.echo((script.source_template % script.source_vars()).encode("ascii"), nl=False)
     return exits.OK

@@ -35,7 +35,7 @@ _STATUS_BY_ERROR: Mapping[type[ClientError], int] = {
 }
 
 ASK_ANOTHER_NODE = "ask a node that was not restarted, or start more nodes"
-"""For a stale read from a node that has not heard from a leader since it started."""
+"""Hint after a stale read from a node that has not heard from a leader since it started."""
 
 _HINT_BY_CODE: Mapping[str, str] = {
     "unknown_member": "'cloudctl members' lists the ids of all members",
@@ -130,7 +130,7 @@ def _found_no_server(error: Unavailable) -> bool:
 def _accepted_connection(attempt: FailedAttempt) -> bool:
     """Return whether a server accepted the connection, even if the TLS handshake failed.
 
-    Every reason for a failed handshake contains the word TLS. The reasons for a failed connection never do.
+    ``reason`` contains "TLS" after a failed handshake, but never after a failed connection.
     """
     return attempt.reached or "TLS" in attempt.reason
 

@@ -27,7 +27,7 @@ def open_input(file: str) -> AbstractContextManager[BinaryIO]:
 def open_output(file: str) -> Iterator[BinaryIO]:
     """Open a file, or stdout for ``-``. The file appears under its name only when it is complete and on disk.
 
-    Only the user can read it: values may be secret. A pipe or a device is written to directly. A symbolic link is followed, not replaced.
+    Values may be secret, so only the owner can read the file. Pipes and devices are written directly. Symbolic links are followed.
     """
     if file == "-":
         yield sys.stdout.buffer
@@ -46,7 +46,7 @@ def open_output(file: str) -> Iterator[BinaryIO]:
     file = os.path.realpath(file)
     folder, name = os.path.split(file)
     try:
-        # Each process writes its own temporary file: a backup may still run when the next one starts.
+        # Two backups may run at once, so each needs its own temporary file.
         descriptor, part = mkstemp(".part", f"{name}.", folder)
     except OSError as error:
         raise click.UsageError(f"cannot write {file!r}: {error.strerror or error}") from None

@@ -1,4 +1,4 @@
-"""The ``cloudctl`` command, to which all others are added, and their shared code."""
+"""The ``cloudctl`` command group, and code that its commands share."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ Exit status: 0 done, 1 error, 2 usage, 3 not found, 4 conflict,
 
 
 def explain_missing(name: str) -> str:
-    """Return a hint for a command or an option that exists in other stores; empty for any other word."""
+    """Return a "Did you mean" hint if the name is in ``_SYNONYMS``, otherwise an empty string."""
     if name in _SYNONYMS:
         kind = "option" if name.startswith("-") else "command"
         return f"No such {kind} {name!r}. Did you mean {_SYNONYMS[name]!r}?"
@@ -49,7 +49,7 @@ class _CommandGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find the command. For one that only other stores have, raise UsageError with a hint."""
+        """Find the command. For a name in ``_SYNONYMS``, raise UsageError with a hint."""
         if explanation := explain_missing(args[0]):
             raise click.UsageError(explanation, ctx)
         return super().resolve_command(ctx, args)
@@ -75,7 +75,7 @@ class CommandWithProgram(click.Command):
 
 
 def _with_path(program: list[str]) -> list[str]:
-    """Return the program with its path, which Windows needs to run scripts."""
+    """Replace the program's name with its path, which Windows needs to run scripts."""
     if not program:
         return []
     path = shutil.which(program[0])
@@ -115,9 +115,9 @@ def cli(ctx: click.Context) -> None:
 def call_client(
     ctx: click.Context, call: Callable[[TwistedClient], Awaitable[_Result]]
 ) -> tuple[_Result, SharedOptions]:
-    """Return the result of ``call`` with a new client, and the options."""
+    """Run ``call`` with a new client. Return its result and the options."""
     options = collect(ctx)
-    # Importing Twisted and treq takes most of the start-up time. Commands that need no server must not wait for it.
+    # Imported late: Twisted and treq load slowly, and some commands do not need them.
     from minicloud.cli import session
 
     return session.run(options, lambda running: call(running.new_client())), options

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from minicloud.client import TwistedClient
 
 FENCE_VARIABLE = "CLOUDCTL_FENCE"
-"""Environment variable with the default for ``--fence``. ``lock`` sets it for its program, whose writes then fail if the lock is lost."""
+"""Environment variable with the default for ``--fence``. ``lock`` sets it, so that its program cannot write once the lock is lost."""
 
 
 def check_text(ctx: click.Context, param: click.Parameter, text: str) -> str:
@@ -34,7 +34,7 @@ def check_text(ctx: click.Context, param: click.Parameter, text: str) -> str:
 
 
 def check_key(ctx: click.Context, param: click.Parameter, key: str | None) -> str | None:
-    """Reject an empty key, prefix or fence, and text that cannot be sent."""
+    """Reject an argument that is empty or cannot be sent."""
     if key == "":
         raise click.BadParameter(f"a {param.name} must not be empty")
     return key and check_text(ctx, param, key)
@@ -279,7 +279,7 @@ def list_keys(ctx: click.Context, prefix: str, start: str, limit: int | None, va
 
 
 def _write_count(written: Listing, prefix: str) -> None:
-    """Show the number of keys on a terminal. A script can count them itself."""
+    """Show the number of keys if stdout is a terminal."""
     if not output.is_terminal():
         return
     keys, begin = ("key", "begins") if written.count == 1 else ("keys", "begin")

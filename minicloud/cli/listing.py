@@ -11,7 +11,7 @@ from minicloud.cli import output
 from minicloud.client import Item, Page
 
 MAX_PREVIEW = 60
-"""Longest part of a value that a table shows, in characters."""
+"""Tables truncate values to this many characters."""
 
 _OPENING = '{"items": [\n'
 

@@ -23,8 +23,8 @@ DELETE_AFTER_INTERRUPT_S: Final = 5.0
 """How long the benchmark continues to delete its keys after Ctrl+C, in seconds."""
 
 DELETE_ROUNDS: Final = 2
-"""A client stops deleting after its first error, and leaves the key to the other clients. Keys that remain are deleted in a second round:
-the error may only have been the loss of one connection, or of one leader."""
+"""Number of passes that delete the keys. In each pass, a client stops at its first error. The error may be temporary (a lost connection,
+a leader change), so a second pass retries the remaining keys."""
 
 MAX_LATENCIES: Final = 100_000
 """How many latencies are kept for each method. At this limit, half of them are dropped. The remaining 50,000 are enough to estimate
@@ -55,7 +55,7 @@ class Plan:
 
 @define
 class Measured:
-    """The requests of one method, or of both."""
+    """Measurements of ``put``, ``get`` or both."""
 
     latencies: Latencies = field(factory=lambda: Latencies(MAX_LATENCIES))
     """Latencies of the successful requests."""
@@ -83,10 +83,10 @@ class Benchmark:
     _value: bytes = field(init=False)
     _next_key: int = 0
     _written: int = 0
-    """Keys below this number may have been written."""
+    """Keys with a lower number may have been written."""
     _deleted: int = 0
     _queue: deque[int] = field(factory=deque)
-    """Numbers of the keys that are still to be written before the measurement, or to be deleted after it."""
+    """Numbers of the keys still to write (before the measurement) or to delete (after it)."""
     _running: list[Deferred[Any]] = field(factory=list)
     """The current work of each client."""
     _is_deleting: bool = False
@@ -132,7 +132,7 @@ class Benchmark:
         self._cancel()
 
     def _cancel(self) -> None:
-        """Stop waiting for responses. If the cluster hangs, the requests would otherwise take until their timeout."""
+        """Cancel the pending requests, instead of waiting for their timeout if the cluster hangs."""
         for work in self._running:
             work.cancel()
 

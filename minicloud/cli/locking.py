@@ -1,4 +1,4 @@
-"""``lock``: runs a program while it holds a lock."""
+"""``lock``: runs a program while holding a lock."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from minicloud.client.locks import LockState
 
 CLEAN_UP_S = 5.0
-"""How long a program may clean up after its lock is lost, in seconds. Then it is killed: another client may hold the lock already."""
+"""How long a program may clean up after its lock is lost, in seconds. Kept short, because another client may already hold the lock."""
 
 
 @cli.command(cls=CommandWithProgram, short_help="Run a program while holding a lock.")
@@ -70,7 +70,7 @@ def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, progra
 
 
 async def _run(running: Session, lock: LockState, program: list[str]) -> int:
-    """Run the program, and renew its lock until it has ended. Return its exit status. Raises LockLost."""
+    """Run the program, renewing the lock meanwhile. Return the exit status. Raises LockLost."""
     from twisted.internet.defer import CancelledError, Deferred
 
     from minicloud.cli.programs import Job
@@ -101,7 +101,7 @@ async def _run(running: Session, lock: LockState, program: list[str]) -> int:
     try:
         status: int = await running.in_thread(job.wait)
         if losses:
-            job.end(force=True)  # Programs that it has started may still run.
+            job.end(force=True)  # The program's child processes may still run.
             try:
                 losses[0].raiseException()
             except LockLost as error:

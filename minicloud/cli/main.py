@@ -1,6 +1,6 @@
 """The entry point of ``cloudctl``.
 
-Almost nothing is imported before ``main`` runs, so that it can handle Ctrl+C, or too many open files, during the other imports.
+Most imports happen inside ``main``, so that Ctrl+C or "too many open files" during an import is handled.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def _report(status: int, message: str) -> int:
 
 
 def _exit(status: int) -> NoReturn:
-    """Exit. Ctrl+C is ignored from here on: otherwise the signal would end Python, and the exit status would be lost."""
+    """Exit with ``status``. Ctrl+C is ignored from here on, because it would replace the exit status."""
     import signal
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)
@@ -52,5 +52,5 @@ def _exit(status: int) -> NoReturn:
         if sys.stderr is not None:
             sys.stderr.flush()
     except OSError:
-        sys.stderr = None  # Otherwise, Python would try to write the messages once more, and exit with 120.
+        sys.stderr = None  # Otherwise, Python's own flush would fail too, and set the exit status to 120.
     sys.exit(status)

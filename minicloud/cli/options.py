@@ -1,4 +1,4 @@
-"""Options that can be given before or after the command. Those after it override those before it."""
+"""Options that can be given before or after the command. If given in both places, the later value wins."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MAX_TOKEN_FILE_BYTES = 2 * (MAX_TOKEN_BYTES + 2)
 """How much of a token file is read: enough to detect a token that is too long, even in UTF-16 with a byte order mark."""
 
 _ENCODING_BY_MARK = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
-"""Windows PowerShell 5.1 writes text files with a byte order mark: by default in UTF-16, on request in UTF-8."""
+"""Encoding for each byte order mark. Windows PowerShell 5.1 writes such marks into text files."""
 
 FORMATS = ("plain", "json", "table")
 
@@ -39,7 +39,7 @@ class SharedOptions:
 
 
 def _remember(ctx: click.Context, param: click.Parameter, value: Any) -> None:
-    """Store the value of an option."""
+    """Store an option's value for ``collect``."""
     if value is None or value == ():
         return
     for text in value if isinstance(value, tuple) else (value,):
@@ -48,7 +48,7 @@ def _remember(ctx: click.Context, param: click.Parameter, value: Any) -> None:
 
 
 def _reject_empty(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
-    """Reject an empty value. The cause is usually an unset variable, and the default may not be what the user wants."""
+    """Reject an empty value. It usually comes from an unset shell variable, so using the default would hide a mistake."""
     if value == "":
         raise click.BadParameter("the value is empty; set it, or omit the option")
     return value
@@ -167,7 +167,7 @@ def _read_token(path: str) -> str:
 
 
 def _text(content: bytes) -> str:
-    """Decode the contents of a file. Invalid bytes become a character that is not allowed in tokens."""
+    """Decode the contents of a file. Invalid bytes become U+FFFD, which ``is_token`` rejects."""
     encoding = next((name for mark, name in _ENCODING_BY_MARK.items() if content.startswith(mark)), "ascii")
     return content.decode(encoding, "replace")
 

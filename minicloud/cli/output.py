@@ -20,7 +20,7 @@ NORMAL, GOOD, BAD = "", "good", "bad"
 
 
 def key_cell(key: str) -> str:
-    """Return a key. On a terminal, escape characters that could control it. A program gets the key unchanged."""
+    """Return the key, with control characters escaped only if stdout is a terminal."""
     return printable(key) if is_terminal() else key
 
 
@@ -68,7 +68,7 @@ def write_bytes(value: bytes) -> None:
 
 
 def write_keys(text: str) -> None:
-    """Write lines with keys. For a program, always as UTF-8: the system's code page may lack characters of a key."""
+    """Write text that contains keys. Pipes and files get UTF-8, because the system's code page cannot encode every key."""
     if is_terminal():
         write_text(text)
     else:
@@ -81,7 +81,7 @@ def is_terminal() -> bool:
 
 
 def list_format(chosen: str | None) -> str:
-    """Return the format for several rows: the chosen one, or else a table on a terminal and plain text elsewhere."""
+    """Return the output format for rows. The default is a table on a terminal, and plain text elsewhere."""
     return chosen or ("table" if is_terminal() else "plain")
 
 
@@ -108,7 +108,7 @@ def write_rows(
 def write_page(
     columns: Sequence[str], rows: Sequence[Sequence[object]], widths: Sequence[int], *, heading: bool
 ) -> list[int]:
-    """Write a part of a long table, with columns at least as wide as ``widths``. Returns the new widths."""
+    """Write one page of a long table, with columns at least as wide as ``widths``. Returns the new widths."""
     from minicloud.cli import screen
 
     texts = _texts(rows)

@@ -33,7 +33,7 @@ def _start(program: Sequence[str], variables: Mapping[str, str], **options: Any)
 
 
 class Job:
-    """A program, and all programs that it starts, which can be ended together.
+    """A program and its child processes, which are ended together.
 
     On POSIX systems, they are a process group. If cloudctl is in the foreground, it hands the terminal to this group, so that input and
     Ctrl+C go to the job.
@@ -56,7 +56,7 @@ class Job:
             os.killpg(self._process.pid, signal.SIGCONT)
 
     def wait(self) -> int:
-        """Return the exit status of the program when it has ended."""
+        """Wait for the program, and return its exit status."""
         status = _exit_status(self._process.wait())
         if sys.platform != "win32" and self._has_terminal:
             with suppress(OSError):  # The terminal was closed.
@@ -64,7 +64,7 @@ class Job:
         return status
 
     def end(self, force: bool = False) -> None:
-        """End all programs. On POSIX systems, they can clean up first, unless ``force`` is set."""
+        """End all processes of the job. On POSIX systems, send SIGTERM, or SIGKILL with ``force``."""
         if sys.platform == "win32":
             taskkill = ["taskkill", "/T", "/F", "/PID", str(self._process.pid)]
             subprocess.run(taskkill, capture_output=True, check=False)

@@ -18,11 +18,11 @@ class Display(Protocol):
     """Shows the progress."""
 
     def show(self, what: str, fraction: float, text: str) -> None:
-        """Show which fraction (0 to 1) of ``what`` is done, and a text."""
+        """Update the bar. ``what`` is its label, ``fraction`` is 0 to 1, and ``text`` follows the bar."""
 
 
 def display(hidden: bool = False) -> AbstractContextManager[Display]:
-    """Return a progress bar, or one that shows nothing if ``hidden`` is set or stderr is not a terminal."""
+    """Return a progress bar. It shows nothing if ``hidden`` is set or stderr is not a terminal."""
     if hidden or not sys.stderr.isatty():
         return nullcontext(_NoDisplay())
     from minicloud.cli.screen import ProgressBar
@@ -31,14 +31,14 @@ def display(hidden: bool = False) -> AbstractContextManager[Display]:
 
 
 class _NoDisplay:
-    """Replaces the progress bar if stderr is not a terminal."""
+    """A display that shows nothing."""
 
     def show(self, what: str, fraction: float, text: str) -> None:
         """Do nothing."""
 
 
 class ProgressTimer:
-    """A context in which ``show`` is called regularly, as long as the terminal exists."""
+    """A context manager that calls ``show`` periodically. Stops if the terminal is closed."""
 
     def __init__(self, reactor: Any, show: Callable[[], None]) -> None:
         self._loop = LoopingCall(show)
@@ -53,5 +53,5 @@ class ProgressTimer:
 
 
 def _ignore_closed_terminal(failure: Failure) -> None:
-    """Continue without showing progress: the work matters more."""
+    """Let the command continue without a progress bar."""
     failure.trap(OSError)

@@ -22,6 +22,6 @@ def recover(config: str, yes: bool) -> int:
     \b
     cloudctl recover --config configs/node2.yaml
     """
-    # The code that reads data folders belongs to the node, and cloudctl does not import it.
+    # cloudctl must not import the node's storage code, so recovery runs in a subprocess.
     program = [sys.executable, "-m", "minicloud.service.recover", *(["--yes"] if yes else []), "--", config]
     return subprocess.run(program, check=False).returncode

@@ -56,7 +56,7 @@ def watch(options: SharedOptions, interval_s: float) -> int:
 
 
 async def _update(session: Session, view: _View, interval_s: float) -> None:
-    """Request the status again and again. Raise an error only if the first request fails: later, the cluster may recover."""
+    """Poll the status. If the first request fails, raise its error. Later errors are only shown, because the cluster may recover."""
     from twisted.internet.task import deferLater
 
     from minicloud.client import ClientError
@@ -163,7 +163,7 @@ def _row(report: NodeReport) -> tuple[object, ...]:
 
 
 def _note(report: NodeReport) -> str:
-    """Return the problem of a member; empty if it has none."""
+    """Return the member's problem, or an empty string."""
     if report.status is None:
         return report.reason
     if report.status.get("node_id") != report.node_id:

@@ -18,7 +18,7 @@ from rich.text import Text
 from minicloud.cli.output import cell
 
 UNLIMITED_WIDTH = 100_000
-"""Width in characters if stdout is not a terminal: lines in a file must not be wrapped."""
+"""Console width if stdout is not a terminal. Large enough that no line wraps."""
 
 GAP = 2
 """Spaces between columns."""
@@ -77,7 +77,7 @@ def write_table(
 
 
 def write(drawn: Table) -> None:
-    """Write a table to stdout. If that is not a terminal, write it in full width, without trailing spaces."""
+    """Write a table to stdout. For a pipe or file, do not wrap lines, and strip trailing spaces."""
     if sys.stdout.isatty():
         _console(sys.stdout).print(drawn)
         return
@@ -152,6 +152,6 @@ class ProgressBar(AbstractContextManager["ProgressBar"]):
             self._progress.stop()
 
     def show(self, what: str, fraction: float, text: str) -> None:
-        """Show which fraction (0 to 1) of ``what`` is done, and a text."""
+        """Update the bar. See ``progress.Display.show``."""
         self._progress.update(self._task, description=what, completed=min(fraction, 1.0), text=text)
         self._progress.refresh()

@@ -25,7 +25,7 @@ from minicloud.clock import make_monotonic
 from minicloud.http.sending.names import look_up_in_daemon_threads
 
 MAX_WAIT_S = 0.1
-"""Longest wait without a check for Ctrl+C, in seconds."""
+"""Time between two checks for Ctrl+C, in seconds."""
 
 _Result = TypeVar("_Result")
 
@@ -46,13 +46,13 @@ class Session:
     now: Callable[[], float] = time.perf_counter
     """Returns a monotonic time in seconds."""
     interrupted_twice: Deferred[None] = field(factory=Deferred)
-    """Fires when the user interrupts the program a second time. It must then exit at once, without cleaning up."""
+    """Fires at the second interruption. The command must then exit at once, without cleaning up."""
 
 
 def run(options: SharedOptions, work: Callable[[Session], Awaitable[_Result]]) -> _Result:
     """Run the reactor for ``work``, and return its result.
 
-    This is possible only once in a process, unless :func:`keep_running` was called. Raises ClientError, Interrupted and click.UsageError.
+    Works only once per process, unless :func:`keep_running` was called. Raises ClientError, Interrupted and click.UsageError.
     """
     try:
         servers = parse_servers(options.servers)
@@ -113,7 +113,7 @@ class _Background:
         Thread(target=self._reactor.run, kwargs={"installSignalHandlers": False}, daemon=True).start()
 
     def run(self, new_client: Callable[[Any], TwistedClient], work: Callable[[Session], Awaitable[_Result]]) -> _Result:
-        """Return the result of ``work``. Ctrl+C cancels it."""
+        """Return the result of ``work``. Ctrl+C cancels the work."""
         outcomes: Queue[_Result | Failure] = Queue()
         begun: list[Deferred[Any]] = []
 
@@ -158,14 +158,14 @@ def _running(reactor: Any) -> Deferred[None]:
 
 
 def _stop_on_hangup(reactor: Any) -> None:
-    """Clean up when the terminal is closed. Otherwise, the program that ``cloudctl lock`` runs would go on without its lock."""
+    """Treat SIGHUP like SIGTERM. Otherwise, closing the terminal would leave the program of ``cloudctl lock`` running without its lock."""
     number = getattr(signal, "SIGHUP", None)
-    if number is not None and signal.getsignal(number) is signal.SIG_DFL:  # nohup makes programs ignore it.
+    if number is not None and signal.getsignal(number) is signal.SIG_DFL:  # Under nohup, keep ignoring SIGHUP.
         signal.signal(number, reactor.sigTerm)
 
 
 def _handle_next_signal(reactor: Any, interrupted_twice: Deferred[None]) -> None:
-    """Make the next signal fire the Deferred. Twisted can stop only once, and would print a traceback for a second signal."""
+    """Make the next signal fire ``interrupted_twice``. Twisted's own handler would try to stop again, and print a traceback."""
 
     def fire() -> None:
         if not interrupted_twice.called:

@@ -26,7 +26,7 @@ PROMPT: Final = "minicloud> "
 HISTORY_LINES: Final = 1000
 
 _LASTING: Final = frozenset({"bench", "lock", "shell", "watch", "--watch"})
-"""A line with one of these words runs in its own process. These commands run until Ctrl+C, clean up after Ctrl+C, or start programs."""
+"""A line with one of these words runs in its own process, because the command handles Ctrl+C itself or starts programs."""
 
 
 @cli.command(short_help="Enter commands at a prompt.")
@@ -109,7 +109,7 @@ def _run(given: list[str], words: list[str]) -> int:
         return run([*given, *words])
     import subprocess
 
-    before = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl+C is for the command.
+    before = signal.signal(signal.SIGINT, lambda *_: None)  # Only the subprocess reacts to Ctrl+C.
     try:
         return subprocess.run([sys.executable, "-m", "minicloud.cli", *given, *words], check=False).returncode
     finally:
@@ -152,7 +152,7 @@ def suggest(before: str, word: str) -> list[str]:
     """Return the completions of the unfinished ``word`` after the words in ``before``."""
     try:
         items = ShellComplete(cli, {}, "cloudctl", "").get_completions(split(before), word)
-    except ValueError:  # a quote is open
+    except ValueError:  # unclosed quote
         return []
     found = [value for item in items for value in (glob(f"{word}*") if item.type == "file" else [item.value])]
     return [f"{found[0]} "] if len(found) == 1 and not found[0].endswith("/") else found

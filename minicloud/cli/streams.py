@@ -22,7 +22,7 @@ def make_ready() -> None:
     if sys.stderr is None:
         sys.stderr = _text_stream(_Discard())
     for stream in (sys.stdout, sys.stderr):
-        # A console or file in an old Windows code page must not turn a result into an error.
+        # Old Windows code pages lack many characters. Escape those instead of failing.
         with suppress(AttributeError, ValueError):
             stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]  # Only some kinds of TextIO have it.
 

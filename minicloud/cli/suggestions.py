@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from minicloud.client import TwistedClient
 
 TIMEOUT_S: Final = 1.0
-"""How long a user who has pressed Tab waits for a node, in seconds."""
+"""Timeout for fetching suggestions, in seconds."""
 
 MAX_KEYS: Final = 200
-"""How many keys are suggested at most."""
+"""Maximum number of suggested keys."""
 
 _PLAIN_WORD = re.compile(r"[\w./][\w./%+@-]*")
 """Matches words that are safe in any shell without quotes. Tab must never insert a key such as ``$(reboot)`` into a command line."""
@@ -34,17 +34,17 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             found = [*(item.key for item in page.items), *page.prefixes]
             if len(found) != 1 or page.items:
                 break
-            # The only match is a folder. A shell would complete it and add a space, so suggest the folder's contents instead.
+            # The only match is a prefix such as "users/". A shell would add a space after it, so suggest the keys below it instead.
             prefix = page.prefixes[0]
-        # A shell completes the word as far as all suggestions agree. That could rule out keys on later pages.
-        # Suggesting ``prefix`` itself stops the shell from completing further.
+        # A shell inserts the common prefix of all suggestions, which keys on later pages may not share.
+        # So if there are more pages, also suggest ``prefix``: the shell then inserts no more than that.
         return [*found, prefix] if page.next_cursor else found
 
     return _ask(ctx, find)
 
 
 def suggest_members(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Return the ids of the members that begin with ``incomplete``."""
+    """Return the member ids that begin with ``incomplete``."""
 
     async def find(client: TwistedClient) -> list[str]:
         members = (await client.members()).members
@@ -54,7 +54,7 @@ def suggest_members(ctx: click.Context, param: click.Parameter, incomplete: str)
 
 
 def _ask(ctx: click.Context, question: Callable[[TwistedClient], Awaitable[list[str]]]) -> list[str]:
-    """Return the answer of a node, without words that a shell could misunderstand. If no node responds, there is nothing to suggest."""
+    """Run ``question``, and return the suggestions that are safe in a shell. On an error, return no suggestions."""
     from minicloud.cli import session
     from minicloud.client import ClientError
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from minicloud.client import TwistedClient
 
 CHUNK_BYTES = 2 * 1024 * 1024
-"""Approximate size of one import request, in bytes. If a node fails, this much is sent again."""
+"""Approximate size of one import request, in bytes. Limits how much a retry must resend."""
 
 
 @cli.command("export", short_help="Write keys as lines of JSON.")

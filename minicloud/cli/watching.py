@@ -69,7 +69,7 @@ def watch(
 
 
 def _given_to_program(event: WatchEvent) -> tuple[dict[str, str], bytes]:
-    """Return the environment variables and the stdin."""
+    """Return the program's environment variables and input."""
     variables = {"CLOUDCTL_EVENT": event.kind, "CLOUDCTL_KEY": event.key, "CLOUDCTL_REVISION": str(event.revision)}
     return variables, event.value or b""
 

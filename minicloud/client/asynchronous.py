@@ -21,7 +21,7 @@ from minicloud.durations import DEFAULT_TIMEOUT_S
 
 
 class AsyncClient(Keys):
-    """A client for the keys of a cluster, with the same methods as ``Client``. They are coroutines, or asynchronous iterators.
+    """A client for the keys of a cluster, with asynchronous versions of the methods of ``Client``.
 
     ::
 
@@ -67,7 +67,7 @@ class AsyncClient(Keys):
             async with kv.lock("deploy") as lock:
                 await kv.put("config/x", b"2", fence=lock)
 
-        The block starts when no other client holds the lock. A task renews it until the block ends. If that fails, the block is cancelled,
+        The block starts when no other client holds the lock. A background task renews the lock. If renewal fails, the block is cancelled,
         and raises LockLost. The arguments are as in ``Client.lock``.
         """
         return AsyncClusterLock(LockState(self, self._transport, name, ttl, value, timeout_s))
@@ -79,11 +79,11 @@ class AsyncClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use = asyncio.Lock()
-        """Makes tasks that share this object enter the block one at a time. Otherwise, a task that has lost the cluster lock could
-        write with the ``fence`` of the task that acquired it next."""
+        """Makes tasks that share this object enter the block one at a time. Otherwise, a task that has lost the lock could write
+        with the next holder's ``fence``."""
         self._renewing: asyncio.Task[None] | None = None
         self._cancellations = 0
-        """How often the task had been cancelled before the block."""
+        """The task's ``cancelling()`` count on entering the block."""
         self._loss: LockLost | None = None
 
     @property
@@ -123,7 +123,7 @@ class AsyncClusterLock:
             try:
                 await self._state.release()
             except LockLost:
-                if error is None:  # Otherwise, the error of the block matters more.
+                if error is None:  # Do not hide an error from the block.
                     raise
         finally:
             self._in_use.release()

@@ -79,7 +79,7 @@ class Client:
 
     It finds the leader, and retries on another server if one fails. A retry never writes twice. All errors are subclasses of ClientError.
 
-    - ``servers``: base URLs, separated by commas or in a list. The client starts with the first one, and stays with the one that responds.
+    - ``servers``: base URLs, separated by commas or in a list. The client tries them in order, and keeps using a server that responds.
     - ``token``: sent only to these servers and to the members of their cluster.
     - ``timeout_s``: timeout for one call, in seconds, including all retries.
     - ``ssl_context``: for HTTPS; by default, the system's certificates are trusted.
@@ -114,7 +114,7 @@ class Client:
         self._http.close()
 
     def with_timeout(self, timeout_s: float) -> Self:
-        """Return the same client with another timeout for each call, in seconds. It shares the connections."""
+        """Return a copy of the client with another timeout per call, in seconds. Both share their connections."""
         other = copy(self)
         other._keys = self._keys.with_timeout(timeout_s)
         return other
@@ -142,16 +142,16 @@ class Client:
             with kv.lock("deploy") as lock:
                 kv.put("config/x", b"2", fence=lock)
 
-        The block starts when no other client holds the lock. A thread renews it until the block ends. If that fails, writes with this
+        The block starts when no other client holds the lock. A background thread renews the lock. If renewal fails, writes with this
         ``fence`` raise LockLost, and so does the end of the block.
 
-        The lock is the key ``name``. ``ttl``: seconds until it is free if this process dies. ``value``: what the key contains; by default,
-        the name of this machine and the id of this process. ``timeout_s``: raise LockTaken after waiting so long; by default, wait forever.
+        The lock is stored in the key ``name``. ``ttl``: seconds until it expires if this process dies. ``value``: the key's value; by
+        default, the host name and process id. ``timeout_s``: seconds to wait before raising LockTaken; by default, wait forever.
         """
         return ClusterLock(LockState(self._keys, self._transport, name, ttl, value, timeout_s))
 
     def __getitem__(self, key: str) -> bytes:
-        """Return the value of ``key``. Raises NotFound, a KeyError."""
+        """Return the value of ``key``. Raises NotFound (a subclass of KeyError)."""
         return self.get(key).value
 
     def __setitem__(self, key: str, value: bytes) -> None:
@@ -182,10 +182,10 @@ class ClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
-        """Makes threads that share this object enter the block one at a time. Otherwise, a thread that has lost the cluster lock could
-        write with the ``fence`` of the thread that acquired it next.
+        """Makes threads that share this object enter the block one at a time. Otherwise, a thread that has lost the lock could write
+        with the next holder's ``fence``.
 
-        Each process id has its own ``threading.Lock``: a forked child may inherit one that is held, and would never release it."""
+        Keyed by process id, because a forked child may inherit a held ``threading.Lock`` that is never released."""
         self._process = 0
         """Id of the process that holds the lock."""
         self._ended = threading.Event()
@@ -222,12 +222,12 @@ class ClusterLock:
             self._renewing.join()
             run(self._state.release())
         except LockLost:
-            if error is None:  # Otherwise, the error of the block matters more.
+            if error is None:  # Do not hide an error from the block.
                 raise
         finally:
             self._in_use[os.getpid()].release()
 
     def _renew(self) -> None:
-        with suppress(LockLost):  # The state remembers it, and raises it again.
+        with suppress(LockLost):  # ``fence`` and ``release`` will raise LockLost again.
             while not self._ended.wait(self._state.renewal_in_s()):
                 run(self._state.renew())

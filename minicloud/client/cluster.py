@@ -1,7 +1,7 @@
 """Collects the state of a cluster: its members as the leader sees them, and the status of each member.
 
-The addresses that members advertise may be unreachable from here, for example in a container network. So the configured servers are asked,
-too: their responses show which member each of them is.
+The addresses that members advertise may be unreachable from here, for example in a container network. So the client also asks the
+configured servers, and matches them to members by node id.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class ClusterQuery:
         self._deadline = now() + timeout_s
 
     async def members(self) -> ClusterMembers:
-        """Return the members as the leader sees them. If it cannot be reached, return them as the first responding server sees them."""
+        """Return the members as the leader sees them. If the leader is unreachable, use the list of the first server that responds."""
         response = await self._router.call(MEMBERS, self._remaining_s())
         found = responses.members(response)
         self._router.remember_members(response.server, found)
@@ -65,7 +65,7 @@ class ClusterQuery:
         return reports + _suspended_nodes(configured, {member.node_id for member in known.members})
 
     def _servers_to_try(self, leader: ClusterMember, named_by: str) -> Iterator[str]:
-        """Yield the servers that may be the leader. ``named_by``: the server that listed it as a member."""
+        """Yield the servers that may be the leader. ``named_by``: the server that sent the member list."""
         advertised = member_server(leader.http_addr, named_by)
         if advertised is None or not self._router.is_configured(advertised):
             yield from (server for server in self._router.configured if server != named_by)
@@ -130,7 +130,7 @@ def _suspended_nodes(configured: _ConfiguredServers, members: set[str]) -> list[
 
 
 def _members_or(found: ClusterMembers, response: NodeResponse) -> ClusterMembers:
-    """Return the members in the response, or ``found`` if it has none."""
+    """Return the members in the response, or ``found`` if it is an error."""
     try:
         return responses.members(response)
     except ClientError:

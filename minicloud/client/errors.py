@@ -55,7 +55,7 @@ class ClientError(Exception):
 
 @define(eq=False)
 class ErrorResponse(ClientError):
-    """A node rejected the request. Nothing was changed, unless an import, a large ``delete_prefix`` or a ``transfer`` had already begun."""
+    """A node rejected the request. Usually nothing was changed, but an import, ``delete_prefix`` or ``transfer`` may be partly done."""
 
     server: str
     problem: ProblemDetails
@@ -87,11 +87,11 @@ class Unauthorized(ErrorResponse):
 
 
 class Compacted(ErrorResponse):
-    """410: the cluster no longer has all changes since that revision. Read the keys again, and start a new watch."""
+    """410: the cluster no longer has all changes since the given revision. Read the keys again, and start a new watch."""
 
 
 class NotModified(ClientError):
-    """304, for ``get`` with ``wait_s`` or ``unless_revision``: the key has not changed."""
+    """304: the key has not changed. Raised by ``get`` with ``wait_s`` or ``unless_revision``."""
 
 
 @define(eq=False)
@@ -101,8 +101,8 @@ class Unavailable(ClientError):
     attempts: tuple[FailedAttempt, ...]
     """The last attempt at each server."""
     timed_out: bool
-    """Whether the timeout passed. False if the client gave up earlier: because no server could be reached, because a node responded with
-    an error that is not retried, or because the connection broke during an export or a backup."""
+    """Whether the timeout passed. False if the client gave up earlier, for example because no server was reachable or an export was
+    cut off."""
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.attempts)) or "the request timed out"
@@ -130,7 +130,7 @@ class InvalidResponse(_ServerError):
 
 @define(eq=False)
 class ForeignRedirect(ClientError):
-    """A server redirected to an address that is not a member of the cluster. Nothing was sent there."""
+    """A server redirected to an address that is not a member of the cluster. The redirect was not followed."""
 
     server: str
     location: str
@@ -151,7 +151,7 @@ class LockTaken(ClientError):
 
 @define(eq=False)
 class LockLost(ClientError):
-    """The lock has expired or its key was deleted, so another client may hold it. A write with this lock as ``fence`` was not made."""
+    """The lock has expired or its key was deleted, so another client may hold it. Writes with this lock as ``fence`` are rejected."""
 
     reason: str
 

@@ -23,14 +23,14 @@ from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
 CONNECTIONS = 128
-"""How many connections a client may have, including one for each watch. Further requests wait for a free one."""
+"""Maximum connections per client. Each watch uses one. Further requests wait for a free connection."""
 
 _DISCARD_UNSENT = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("hh" if os.name == "nt" else "ii", 1, 0))
-"""Makes the kernel discard undelivered data when a connection closes. Otherwise, it would retransmit the data for minutes. An abandoned
-write could then arrive after the nodes have forgotten its Idempotency-Key. They would apply it again, and might overwrite later writes."""
+"""Socket option that discards undelivered data on close. Otherwise, the kernel would retransmit the data for minutes. An abandoned
+write could arrive after the nodes have forgotten its Idempotency-Key. It would then be applied twice, and might overwrite later writes."""
 
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL)
-"""Errors that occur before a server can have received anything."""
+"""Errors that guarantee that the request was not sent."""
 
 _FAILURES = (httpx.HTTPError, httpx.InvalidURL)
 
@@ -58,7 +58,7 @@ class _HttpxResponse:
         return str(self._response.headers.get(name, ""))
 
     def add(self, piece: bytes) -> FailedAttempt | None:
-        """Add a piece of the body. If the rest must not be read, return the reason."""
+        """Add a piece of the body. Return a FailedAttempt if the body is too long or too late."""
         self._pieces.append(piece)
         self._size_bytes += len(piece)
         if self._size_bytes > MAX_RESPONSE_BYTES:
@@ -156,7 +156,7 @@ class AsyncTransport:
         return monotonic()
 
     async def pause(self, seconds: float) -> None:
-        """Let other tasks run for this time."""
+        """Sleep without blocking the loop."""
         await asyncio.sleep(seconds)
 
     async def send(
@@ -181,7 +181,7 @@ class AsyncTransport:
 
 
 class ConnectionsOfProcess(httpx.BaseTransport):
-    """Opens new connections after a fork, as in the workers of many web servers.
+    """Opens new connections after a fork. Many web servers fork their workers.
 
     If two processes used one connection, each could get the responses to the other's requests.
     """
@@ -189,7 +189,7 @@ class ConnectionsOfProcess(httpx.BaseTransport):
     def __init__(self, open_pool: Callable[[], httpx.BaseTransport]) -> None:
         self._open_pool = open_pool
         self._current = os.getpid(), open_pool()
-        """The process and its connections."""
+        """A process id and its connection pool."""
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request."""
@@ -208,9 +208,9 @@ class ConnectionsOfProcess(httpx.BaseTransport):
 
 
 class ConnectionsByLoop(httpx.AsyncBaseTransport):
-    """Opens new connections for each event loop, because ``asyncio.run`` makes a new one every time.
+    """Keeps one connection pool per event loop, because each ``asyncio.run`` creates a new loop.
 
-    On a connection of a closed loop, a request can still be sent, but its response cannot be read.
+    A connection whose loop is closed could still send a request, but not read the response.
     """
 
     def __init__(self, open_pool: Callable[[], httpx.AsyncBaseTransport]) -> None:
@@ -278,10 +278,10 @@ def _build(
 
 
 def _check_age(until: float, event: str, _info: object) -> None:
-    """Raise ConnectTimeout instead of sending a request too late. httpx calls this at each step of a request.
+    """Raise ConnectTimeout if a request is about to be sent after ``until``. httpx calls this at each step of a request.
 
-    If the process or the machine is paused while it connects, httpx does not notice. A retried write could then arrive so late that the
-    nodes have forgotten its outcome, and apply it again.
+    httpx does not notice if the process is paused while it connects. A retried write could then arrive after the nodes have forgotten its
+    Idempotency-Key, and be applied twice.
     """
     if event == "http11.send_request_headers.started" and monotonic() > until:
         raise httpx.ConnectTimeout("")
@@ -292,7 +292,7 @@ async def _check_age_async(until: float, event: str, info: object) -> None:
 
 
 def _failed(server: str, error: Exception, silence_s: float) -> FailedAttempt:
-    """Return in a few words why there is no response, and whether the server may have received the request."""
+    """Convert an httpx error to a FailedAttempt."""
     reason = " ".join(str(error).split()) or type(error).__name__
     if isinstance(error, httpx.ConnectTimeout):
         return FailedAttempt(server, f"no connection within {min(CONNECT_TIMEOUT_S, silence_s):.3g} s", reached=False)

@@ -60,7 +60,7 @@ class Keys:
         self._router = Router(parse_servers(servers), token, transport, random)
 
     def with_timeout(self, timeout_s: float) -> Self:
-        """Return the same client with another timeout for each call, in seconds. It shares the connections."""
+        """Return a copy of the client with another timeout per call, in seconds. Both share their connections."""
         other = copy(self)
         other._timeout_s = timeout_s
         return other
@@ -77,8 +77,8 @@ class Keys:
     ) -> PutResult:
         """Store ``value`` under ``key``.
 
-        ``ttl``: seconds until the key expires; by default, never. ``if_revision``: only if the key is at that revision. ``if_absent``:
-        only if the key does not exist. Otherwise, raises PreconditionFailed. ``fence``: only if that lock is still held.
+        ``ttl``: seconds until the key expires; by default, never. ``fence``: a lock that must still be held.
+        Raises PreconditionFailed if the key is not at ``if_revision``, or if ``if_absent`` is set and the key exists.
         """
         if not isinstance(value, bytes):
             raise TypeError(f"a value must be bytes, not {type(value).__name__}; to store text, use text.encode()")
@@ -96,9 +96,9 @@ class Keys:
         unless_revision: int | None = None,
         wait_s: float | None = None,
     ) -> Value:
-        """Return the value of ``key`` and its revision. Raises NotFound, a KeyError, if the key does not exist.
+        """Return the value of ``key`` and its revision. Raises NotFound (a subclass of KeyError) if the key does not exist.
 
-        ``stale``: return what the server has, without asking the cluster. ``min_revision``: wait until the server has applied that
+        ``stale``: read the server's local copy, which may lag behind. ``min_revision``: wait until the server has applied that
         revision. ``unless_revision``: raise NotModified if the key is still at that revision. ``wait_s``: wait up to this many
         seconds for the key to change, and raise NotModified if it does not.
 
@@ -129,8 +129,7 @@ class Keys:
     ) -> DeleteResult:
         """Delete ``key``. Succeeds even if the key does not exist; the result says so.
 
-        ``if_revision``: only if the key is at that revision; otherwise, raises PreconditionFailed. ``fence``: only if that lock is still
-        held.
+        Raises PreconditionFailed if the key is not at ``if_revision``. ``fence``: a lock that must still be held.
         """
         target = key_path(key) + query({"fence": fence_text(fence)})
         response = await self._send(write_request("DELETE", target, condition(if_revision)))
@@ -139,8 +138,8 @@ class Keys:
     async def delete_prefix(self, prefix: str, *, fence: Fenced | str | None = None) -> DeletePrefixResult:
         """Delete all keys that begin with ``prefix``, which must not be empty.
 
-        More than 10,000 keys are deleted in several steps, so other clients may see a partial result. If the ``fence`` lock is lost
-        between two steps, the remaining keys stay.
+        Keys are deleted in steps of up to 10,000, so other clients may see a partial result. If the ``fence`` lock is lost
+        between two steps, the remaining keys are not deleted.
         """
         if not prefix:
             raise ValueError("the prefix must not be empty")
@@ -153,8 +152,8 @@ class Keys:
     ) -> AddResult:
         """Add ``by`` to the number in ``key``, and return the new number. A key that does not exist counts as 0.
 
-        Concurrent additions all count. ``ttl``: seconds until the key expires, if this call creates it. Raises Conflict if the value is not
-        a number. ``fence``: only if that lock is still held.
+        The addition is atomic. Raises Conflict if the value is not a number.
+        ``ttl``: seconds until the key expires, if this call creates it. ``fence``: a lock that must still be held.
         """
         parameters = {"add": str(by), "ttl": _duration("ttl", ttl), "fence": fence_text(fence)}
         return responses.add_result(key, await self._send(write_request("POST", key_path(key) + query(parameters))))
@@ -169,8 +168,8 @@ class Keys:
     ) -> TxnResult:
         """Carry out the operations in ``then`` if all conditions in ``when`` are true, and those in ``otherwise`` if not.
 
-        No other write comes in between. If one operation fails, none is carried out, and the call raises Conflict. For example, rename a
-        key, unless somebody has changed it or the new name exists::
+        No other write comes in between. If one operation fails, none is carried out, and the call raises Conflict. This example renames a
+        key if it is unchanged and the new name is free::
 
             old = kv.get("users/ann")
             kv.txn(
@@ -181,7 +180,7 @@ class Keys:
         return await self.txn_json(txn.document(when, then, otherwise), fence=fence)
 
     async def txn_json(self, document: Mapping[str, Any], *, fence: Fenced | str | None = None) -> TxnResult:
-        """Carry out a transaction in the form of the HTTP interface, with ``if``, ``then`` and ``else``. See :meth:`txn`."""
+        """Carry out a transaction in the HTTP API's JSON format, with ``if``, ``then`` and ``else``. See :meth:`txn`."""
         target = "/txn" + query({"fence": fence_text(fence)})
         body = json.dumps(document).encode("ascii")
         return responses.txn_result(await self._send(write_request("POST", target, _JSON, body)))
@@ -189,7 +188,7 @@ class Keys:
     async def count(
         self, prefix: str = "", *, start: str = "", stale: bool = False, min_revision: int | None = None
     ) -> int:
-        """Count the keys that begin with ``prefix``, without those before ``start``. The other arguments are as in :meth:`get`."""
+        """Count the keys that begin with ``prefix``, from the key ``start`` on. The other arguments are as in :meth:`get`."""
         target = "/kv" + _read_query({"prefix": prefix, "start": start}, ["count"], stale, min_revision)
         return responses.count(await self._send(ClientRequest("GET", target, waits=True)))
 
@@ -207,9 +206,9 @@ class Keys:
     ) -> Page:
         """Return one page of the keys that begin with ``prefix``, in the order of their UTF-8 bytes.
 
-        ``start``: skip the keys before this one. ``limit``: how many keys a page may have, 1 to 1000. If values are large, it has fewer.
+        ``start``: skip the keys before this one. ``limit``: maximum keys per page, 1 to 1000. Large values make pages shorter.
         ``keys_only``: leave out the values. ``cursor``: the ``next_cursor`` of the previous page, with the same prefix.
-        ``delimiter``, such as ``/``: list folders as ``prefixes``, instead of the keys in them.
+        ``delimiter``: with ``/``, the keys ``a/b`` and ``a/c`` are listed as ``a/`` in ``prefixes``.
         ``stale`` and ``min_revision`` are as in :meth:`get`. :meth:`pages` returns all pages, and :meth:`list` all keys.
         """
         parameters = {"prefix": prefix, "start": start, "limit": str(limit), "cursor": cursor, "delimiter": delimiter}
@@ -228,7 +227,7 @@ class Keys:
     ) -> AsyncGenerator[Page, None]:
         """Iterate over all pages of a listing. The arguments are as in :meth:`page`.
 
-        Each page shows the state at one revision, and the next page may show a later one. A key that exists all the time is listed
+        Each page shows the state at one revision, and the next page may show a later one. A key that exists throughout is listed
         exactly once. A key that is created or deleted meanwhile may or may not be listed.
         """
         cursor = ""
@@ -258,7 +257,7 @@ class Keys:
     ) -> AsyncGenerator[Item, None]:
         """Iterate over all keys that begin with ``prefix``, in the order of their UTF-8 bytes. The arguments are as in :meth:`page`.
 
-        The keys are read while you iterate, a page at a time, see :meth:`pages`.
+        Pages are fetched as you iterate; see :meth:`pages`.
         """
         pages = self.pages(prefix, start=start, keys_only=keys_only, stale=stale, min_revision=min_revision)
         async for page in pages:
@@ -270,15 +269,15 @@ class Keys:
     ) -> AsyncGenerator[WatchEvent, None]:
         """Iterate over all changes of the keys that begin with ``prefix``, or of one ``key``, as they happen.
 
-        ``initial``: first yield a ``put`` event for each current key, then one ``synced`` event, then the changes. ``after``: begin
-        with the first change after that revision, or after the event with that ``id``; by default, with the next change.
+        ``initial``: first yield a ``put`` event for each current key, then one ``synced`` event, then the changes.
+        ``after``: begin right after this revision or event ``id``. By default, the watch begins with the next change.
 
-        If a connection breaks, the watch continues on another node, without gaps or duplicates. It waits for as long as the whole cluster
-        is down.
+        If a connection breaks, the watch continues on another node, without gaps or duplicates. If the whole cluster is down, the watch
+        waits.
 
         If the nodes no longer have all changes since the last event, the watch raises Compacted. A watch with ``initial`` recovers instead:
         it lists the keys again, and yields a ``put`` for each key with a new revision and a ``delete`` for each key that is gone. After a
-        restore, every key has a new revision. Such a watch keeps the revision of each watched key in memory.
+        restore, every key has a new revision. To recover, the watch keeps each key's revision in memory.
         """
         watched = {"key": key} if key is not None else {"prefix": prefix}
         return watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after).events()
@@ -294,7 +293,7 @@ def _duration(name: str, seconds: float | None) -> str | None:
 
 
 def fence_text(fence: Fenced | str | None) -> str | None:
-    """Return the text for ``?fence=``, or None without a lock. An empty text is a mistake: nothing would protect the write."""
+    """Return the text for ``?fence=``, or None without a lock. Reject an empty string: the write would be unprotected."""
     if fence == "":
         raise ValueError("a fence must not be empty")
     return fence if fence is None or isinstance(fence, str) else fence.fence

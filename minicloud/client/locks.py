@@ -1,7 +1,7 @@
-"""Locks: a key that expires, and that only one client can create.
+"""Locks. A client acquires a lock by creating a key with a ttl.
 
-The revision at which the key was created proves who holds the lock. The holder renews the key, and sends that revision as ``fence`` with
-its writes, so that a client that has lost the lock cannot write.
+The holder renews the key, and sends the key's ``create_revision`` as ``fence`` with each write. Once the lock is lost, that revision no
+longer matches, and nodes reject the write.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ RENEW_AFTER = 1 / 3
 """A lock is renewed after this fraction of its ttl, which leaves time for retries."""
 
 WAIT_S = 30.0
-"""How long one request waits for the release of a lock, in seconds. Then the client sends the next one."""
+"""How long one request waits for the release of a lock, in seconds. Longer waits use several requests."""
 
 RETRY_AFTER = 1 / 20
 """A failed renewal is retried after this fraction of the ttl."""
 
 
 class LockState:
-    """A lock, and what this client knows about it.
+    """This client's state of one lock.
 
-    ``ttl``: seconds until the lock expires if it is not renewed. ``value``: what the key contains, for people who look at it.
+    ``ttl``: seconds until the lock expires if it is not renewed. ``value``: the key's value, for information only.
     ``timeout_s``: how long to wait for the lock; None waits forever.
     """
 
@@ -98,9 +98,9 @@ class LockState:
                 return
 
     async def renew(self) -> None:
-        """Try to renew the lock. Raises LockLost if that is no longer possible.
+        """Try to renew the lock. Raises LockLost if the lock is lost or has expired.
 
-        After any other error, it returns, and :meth:`renewal_in_s` says when to retry.
+        Other errors are ignored; :meth:`renewal_in_s` says when to retry.
         """
         fence, sent_at = self.fence, self._transport.now()
         try:
@@ -123,7 +123,7 @@ class LockState:
         return due_in_s if due_in_s > 0 else self._ttl * RETRY_AFTER
 
     async def keep(self) -> None:
-        """Renew the lock until the caller cancels this. Raises LockLost."""
+        """Renew the lock until cancelled. Raises LockLost."""
         while True:
             await self._transport.pause(self.renewal_in_s())
             await self.renew()

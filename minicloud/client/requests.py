@@ -12,11 +12,10 @@ from attrs import evolve, frozen
 from minicloud import __version__
 
 MAX_RESPONSE_BYTES = 50 * 1024 * 1024
-"""Longest response that is accepted. It fits the largest value that a node can be configured to store, 8 MiB, even if the value
-consists of control characters: JSON encodes each of them in six bytes."""
+"""Maximum size of a response. A value can have up to 8 MiB. JSON needs six bytes per control character, so the value can grow to 48 MiB."""
 
 SLOWEST_UPLOAD = 125_000
-"""Bytes per second (1 Mbit/s). A server may be silent for as long as an upload takes at this speed."""
+"""Slowest expected upload speed, in bytes per second (1 Mbit/s). Used to allow extra time for large requests."""
 
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 
@@ -24,7 +23,7 @@ STREAM_SILENCE_S = 10.0
 """How long a stream may be silent, in seconds. Nodes send a heartbeat every 2 s, unless they have lost their leader."""
 
 _ID_BYTES = 16
-"""Length of a random id: as long as a UUID, so no two requests have the same."""
+"""Size of a random Idempotency-Key. As long as a UUID, to avoid collisions."""
 
 _DOT_SEGMENTS = {".": "%2E", "..": "%2E%2E"}
 """HTTP clients and proxies remove a ``.`` or ``..`` at the end of a path, unless it is encoded."""
@@ -40,9 +39,9 @@ class ClientRequest:
     headers: tuple[tuple[str, str], ...] = ()
     body: bytes | None = None
     upload: Callable[[], Any] | None = None
-    """Instead of ``body``: returns a new ArrivingBody for each attempt. Only TwistedClient can send it."""
+    """Returns a streamed body (an ArrivingBody) for each attempt. Replaces ``body``. Only TwistedClient supports it."""
     writes: bool = False
-    """Whether the request changes anything. Then it is retried only if that is safe."""
+    """Whether the request changes anything. Such a request is retried only when safe."""
     waits: bool = False
     """Whether the node may have to wait for other nodes. If so, it accepts ``?timeout=``."""
     delay_s: float = 0.0
@@ -54,7 +53,7 @@ class ClientRequest:
 
     @property
     def can_repeat(self) -> bool:
-        """Whether a write may be sent again although the first one may have taken effect."""
+        """Whether a retry is safe even if an earlier attempt took effect."""
         return self.overwrites or any(name == IDEMPOTENCY_KEY for name, _ in self.headers)
 
     def with_query(self, parameter: str) -> ClientRequest:
@@ -66,7 +65,7 @@ class ClientRequest:
         return evolve(self, headers=tuple(header for header in self.headers if header[0] != IDEMPOTENCY_KEY))
 
     def all_headers(self, token: str) -> list[tuple[str, str]]:
-        """Return the headers to send. ``token``: may be empty."""
+        """Return the headers to send. ``token`` may be empty."""
         headers = [("User-Agent", f"minicloud-client/{__version__}"), *self.headers]
         return [*headers, ("Authorization", f"Bearer {token}")] if token else headers
 
@@ -83,8 +82,8 @@ def write_request(
 def key_path(key: str) -> str:
     """Return the path of a key. Everything except letters, digits and ``_.-~`` is encoded, so that any key arrives unchanged.
 
-    Bytes of a command line that are not UTF-8 (PEP 383) are encoded, too; the node rejects them. Raises ValueError for an empty key,
-    which no node accepts, and for half a surrogate pair.
+    Invalid UTF-8 from a command line (PEP 383) is sent too, and the node rejects it. Raises ValueError if the key is empty or cannot be
+    encoded.
     """
     if not key:
         raise ValueError("a key must not be empty")

@@ -89,7 +89,7 @@ def txn_result(response: NodeResponse) -> TxnResult:
 
 
 def _operation_result(response: NodeResponse, result: object) -> OperationResult:
-    """Return the result of one operation. Its fields show which kind it was."""
+    """Return the result of one operation. The JSON fields identify its type."""
     if result is None:
         return None
     if not isinstance(result, dict) or "version" in result:
@@ -119,7 +119,7 @@ def page(response: NodeResponse) -> Page:
         raise invalid(response, "has no list of keys")
     next_cursor = document.get("next_cursor", False)
     if not isinstance(next_cursor, str | None):
-        # If this counted as the last page, the remaining keys would be missing.
+        # Treating this as the last page could silently drop keys.
         raise invalid(response, "does not say whether more keys follow")
     items = tuple(_item(response, item) for item in listed)
     prefixes = tuple(_text(entry.get("prefix")) for entry in document.get("prefixes", ()))
@@ -234,10 +234,10 @@ def succeed_or_raise(response: NodeResponse) -> None:
     if response.status == 304:
         raise NotModified
     if response.status == 404 and not is_problem(response):
-        # Some proxies send this while the nodes behind them restart. It does not say whether the key exists.
+        # Some proxies send 404 while the nodes behind them restart, so the key may still exist.
         raise invalid(response, "has status 404")
     found = problem(response)
-    # Unavailable promises that nothing was changed. It does not fit a failed transfer, which may still have changed the leader.
+    # A failed transfer may still have changed the leader. So it must not raise Unavailable, which promises that nothing changed.
     if response.status in (503, 504) and found.code != "transfer_failed":
         raise Unavailable((FailedAttempt(response.server, str(found), found),), timed_out=False)
     if found.code == "fence_lost":

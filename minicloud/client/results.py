@@ -35,7 +35,7 @@ class DeletePrefixResult:
     prefix: str
     revision: int
     deleted: int
-    """How many keys there were."""
+    """Number of deleted keys."""
 
 
 @frozen
@@ -78,7 +78,7 @@ class Item:
     create_revision: int
     """Revision at which the key was last created."""
     version: int
-    """Number of writes since then, from 1."""
+    """Number of writes; 1 for a new key."""
     size_bytes: int
     """Length of the value, even if the value is not included."""
     expires_in_s: float | None = None
@@ -96,7 +96,7 @@ class TxnResult:
     """A transaction that was carried out."""
 
     succeeded: bool
-    """Whether all conditions were true, so that the operations in ``then`` were carried out, and not those in ``otherwise``."""
+    """Whether all conditions were true. If so, ``then`` was carried out; if not, ``otherwise``."""
     revision: int
     results: tuple[OperationResult, ...]
     """One for each operation, in order."""
@@ -124,8 +124,8 @@ class WatchEvent:
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object that the node sent."""
     id: str = ""
-    """Pass this as ``after`` to resume a watch right after this event. The revision is not enough for that: a transaction or an import
-    changes several keys at one revision. Empty for the keys that ``initial`` lists."""
+    """Pass this as ``after`` to resume a watch right after this event. A revision is not precise enough, because several events can
+    share one revision. Empty for the keys that ``initial`` lists."""
 
 
 @frozen
@@ -140,13 +140,13 @@ class Page:
     prefixes: tuple[str, ...] = ()
     """The common prefixes of keys, up to the delimiter."""
     last_contact_ms: int | None = None
-    """For a stale page: how long ago the node heard from a leader. None if it has not heard from one since its start. Then keys may be
-    missing, because the node does not know yet which of its log entries are committed."""
+    """Time since the node last heard from a leader; set only for stale reads. If a stale read has None, the node has heard from no leader
+    since it started. Keys may be missing, because the node does not know yet which log entries are committed."""
 
 
 @frozen
 class ClusterMember:
-    """A member as the responding node sees it. None means that this node does not know."""
+    """A member as the responding node sees it. Unknown fields are None."""
 
     node_id: str
     raft_addr: str
@@ -187,6 +187,6 @@ class NodeReport:
     status: Mapping[str, Any] | None
     """Its ``/raft/status``; None if it did not respond."""
     reason: str
-    """Why ``status`` is missing; empty if it is there."""
+    """Why ``status`` is missing; empty otherwise."""
     member: ClusterMember | None
     """The node's entry in the list of members; None if it is not a member."""

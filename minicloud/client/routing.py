@@ -22,12 +22,11 @@ any other response                    return it          return it              
 
 "Ask to forward": the client resends the request with ``?forward`` to the server that redirected it.
 
-The response to a HEAD has no body, so it cannot contain ``retryable``. The client goes by the status instead: for a read, a node's 408, 503
-and 504 are always retryable.
+The response to a HEAD has no body, so it cannot contain ``retryable``. The client uses the status instead: for reads, 408, 503 and 504
+are always retryable.
 
 After the last server, the client pauses, and starts again with the first. It gives up at once if it could not connect to any server, or if
-a response was too long: a retry would get the same response. If the outcome of a write is still unknown in the end, it raises
-OutcomeUnknown.
+a response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
 """
 
 from __future__ import annotations
@@ -55,31 +54,28 @@ from minicloud.client.transport import NodeResponse, Transport
 from minicloud.durations import MAX_TIMEOUT_S
 
 FIRST_PAUSE_S = 0.05
-"""Pause after all servers have failed once, in seconds. It then doubles each time, because an election takes about a second."""
+"""First backoff after all servers have failed, in seconds. It doubles after each round."""
 
 LONGEST_PAUSE_S = 1.0
-"""The pause doubles up to this many seconds, which is also the ``Retry-After`` of nodes."""
+"""Longest backoff, in seconds. An election takes about this long, and nodes send the same value as ``Retry-After``."""
 
 SILENCE_S = 2.0
-"""How long a server may be silent, in seconds, before the next one is tried. So a frozen server does not use up the whole timeout. A long
-response may take longer, as long as pieces of it arrive."""
+"""Seconds without any data from a server before the client tries the next one. Keeps a frozen server from using up the whole timeout."""
 
 REPEAT_S = 50.0
-"""How long a write with an unknown outcome is retried, in seconds. Nodes remember outcomes for 60 s, and a retry takes some time to
-arrive."""
+"""How long a write with an unknown outcome is retried, in seconds. Nodes remember outcomes for 60 s; the last retry must arrive earlier."""
 
 RESPONSE_MARGIN_S = 0.25
-"""How much earlier the node times out than the client, in seconds. So the client gets the node's response, which says whether a write may
-have taken effect."""
+"""The node's timeout is this many seconds shorter than the client's. The client thus still receives the node's response, which says
+whether a write may have taken effect."""
 
 MAX_HOPS = 4
-"""How many requests a chain of redirects may have. One redirect is normal, and an election may cause a few. A longer chain means
+"""Maximum number of requests in a redirect chain. One redirect is normal, and an election may cause a few. A longer chain means
 that the nodes do not agree on a leader."""
 
 UNREACHABLE_S = 10.0
-"""How long the client avoids a member that it could not reach, in seconds. If a server redirects there meanwhile, the client asks that
-server to forward the request. This saves a connection timeout on every write. The time is short, so a restarted member is soon used
-again."""
+"""How long the client avoids a member that it could not reach, in seconds. Meanwhile, it asks for forwarding instead of following a
+redirect to that member. This saves a connection timeout on every write. Kept short, so that a restarted member is soon used again."""
 
 MEMBERS = ClientRequest("GET", "/cluster/members")
 
@@ -94,7 +90,7 @@ class _Call:
     attempts: dict[str, FailedAttempt] = field(factory=dict)
     """The failed attempts since the last pause, by server."""
     unknown: FailedAttempt | None = None
-    """The last attempt after which the write may have taken effect."""
+    """The last attempt whose outcome is unknown."""
     has_reached: bool = False
     """Whether any attempt has reached a server."""
 
@@ -119,11 +115,11 @@ class _Call:
 
     @property
     def is_unreachable(self) -> bool:
-        """Whether no server could be reached so far. The addresses may be wrong, and the user must know that at once."""
+        """Whether no server could be reached so far. If so, the call fails at once, because the addresses may be wrong."""
         return bool(self.attempts) and not self.has_reached
 
     def error(self) -> ClientError:
-        """Return the error for a call that is given up."""
+        """Return the error to raise when giving up."""
         if self.unknown is not None:
             return self._outcome_unknown(self.unknown)
         return Unavailable(tuple(self.attempts.values()), timed_out=not self.is_unreachable)
@@ -136,8 +132,8 @@ class _Call:
 class Router:
     """Finds a server that responds. Remembers the server that responded last, the leader and the members.
 
-    ``servers``: the configured servers as base URLs, in order of preference. ``token``: may be empty. ``random``: returns numbers
-    from 0 to 1, to spread the retries of many clients.
+    ``servers``: the configured servers as base URLs, in order of preference. ``token`` may be empty. ``random``: returns numbers
+    from 0 to 1, for backoff jitter.
 
     Several threads may share a router: it replaces its collections instead of changing them in place.
     """
@@ -159,11 +155,11 @@ class Router:
         return self._servers
 
     def is_configured(self, server: str) -> bool:
-        """Return whether it is one of the configured servers."""
+        """Return whether ``server`` is a configured server."""
         return server in self._servers
 
     async def call(self, request: ClientRequest, timeout_s: float) -> NodeResponse:
-        """Try one server after another for ``timeout_s`` seconds. Return the first response that is final, see the table above.
+        """Try one server after another for ``timeout_s`` seconds. Return the first final response (see the table above).
 
         Raises Unavailable, OutcomeUnknown, ForeignRedirect, InvalidResponse.
         """
@@ -175,7 +171,7 @@ class Router:
             for server in self._order(request):
                 if self._remaining(call.deadline) <= 0:
                     break
-                if server in call.attempts:  # Another server has redirected to it.
+                if server in call.attempts:  # Already tried through a redirect.
                     continue
                 outcome = await self._attempt(server, call)
                 if not isinstance(outcome, FailedAttempt):
@@ -244,7 +240,7 @@ class Router:
     async def _ask_to_forward(
         self, server: str, request: ClientRequest, deadline: float
     ) -> NodeResponse | FailedAttempt:
-        """Ask a server to forward a request to a leader that the client cannot reach, for example because it is on another network."""
+        """Ask a server to forward a request to the leader. Used if the client cannot reach the leader directly."""
         self._leader = None
         outcome = await self._send(
             server, request.with_query("forward"), deadline, self._max_silence_s(server, request)
@@ -256,7 +252,7 @@ class Router:
     async def _follow(
         self, server: str, response: NodeResponse, request: ClientRequest, deadline: float
     ) -> tuple[str, ClientRequest] | FailedAttempt:
-        """Return the server and the request to which a 307 leads. Raises ForeignRedirect if that server is not a member."""
+        """Return the target server of a 307, and the request to send to it. Raises ForeignRedirect if the target is not a member."""
         location = response.header("Location")
         leader = origin_of(location)
         if leader is not None and not self._is_trusted(leader):
@@ -274,11 +270,11 @@ class Router:
         return leader, evolve(request, target=parts.path + (f"?{query}" if query else ""))
 
     def _is_trusted(self, server: str) -> bool:
-        """Return whether the server gets the token."""
+        """Return whether the token may be sent to the server."""
         return self.is_configured(server) or any(server in listed for listed in self._members.values())
 
     def remember_members(self, server: str, found: ClusterMembers) -> None:
-        """Remember the members that a server lists. Only configured servers are trusted with this."""
+        """Remember the members that a server lists. Only lists from configured servers are trusted."""
         if self.is_configured(server):
             listed = (member_server(member.http_addr, server) for member in found.members)
             known = frozenset(member for member in listed if member is not None)
@@ -334,7 +330,7 @@ def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | Fai
     found = problem(response)
     failed = FailedAttempt(response.server, str(found), found)
     if request.writes:
-        # An import or a large ``delete_prefix`` that fails says how many keys it has changed.
+        # An import or ``delete_prefix`` can fail midway. The response then says how many keys were changed.
         has_begun = any(found.document.get(count) for count in ("deleted", "written"))
         is_known = is_problem(response) and found.code != "outcome_unknown" and response.status not in (500, 502)
         if has_begun or not (is_known or was_not_read):
@@ -356,6 +352,6 @@ def _uncertain(attempt: FailedAttempt, request: ClientRequest) -> FailedAttempt:
 
 
 def _node_timeout_ms(silence_s: float) -> int:
-    """Return the timeout for the node, in milliseconds, if the client tolerates ``silence_s`` seconds without a response."""
+    """Return the node's ``?timeout=`` in milliseconds. It is shorter than the client's ``silence_s``."""
     wait_s = max(silence_s - RESPONSE_MARGIN_S, silence_s / 2)
     return max(1, round(min(wait_s, MAX_TIMEOUT_S) * 1000))

@@ -1,4 +1,4 @@
-"""Parses the addresses of servers into base URLs, in one form, so that they can be compared."""
+"""Normalizes server addresses to base URLs, so that they can be compared."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ def parse_server(text: str) -> str:
 
 
 def parse_servers(texts: str | Iterable[str]) -> tuple[str, ...]:
-    """Return the base URLs in order, without duplicates. Each text may contain several, separated by commas.
+    """Return the base URLs in order, without duplicates. Each text may be a comma-separated list.
 
-    Raises ValueError if there is none, or if one is invalid.
+    Raises ValueError if an address is invalid or none is given.
     """
     parts = [
         part for text in ([texts] if isinstance(texts, str) else texts) for part in text.split(",") if part.strip()
@@ -46,7 +46,7 @@ def parse_servers(texts: str | Iterable[str]) -> tuple[str, ...]:
 def member_server(http_addr: str, named_by: str) -> str | None:
     """Return the base URL of a member with the HTTP address ``host:port``, or None if the address is invalid.
 
-    ``named_by``: base URL of the server that named the member. The member gets the same scheme, because either all members use HTTPS
+    ``named_by``: base URL of the server that listed the member. The member gets the same scheme, because either all members use HTTPS
     or none does. So a token for an HTTPS server is never sent unencrypted.
     """
     scheme = named_by.partition("://")[0]

@@ -1,8 +1,8 @@
-"""What the client needs from outside: connections and time.
+"""The client's interface to the network and the clock.
 
-The clients share all other code, as coroutines that call a :class:`Transport`. Each client has its own transport: ``TwistedClient``
-on treq, ``AsyncClient`` on httpx and asyncio. The transport of ``Client`` blocks the thread instead of waiting for an event loop, so
-:func:`run` can complete its coroutines in one step.
+The clients' shared code consists of coroutines that call a :class:`Transport`. The transport of ``TwistedClient`` uses treq, and that of
+``AsyncClient`` uses httpx and asyncio. The transport of ``Client`` blocks the thread. Its coroutines therefore never suspend, and
+:func:`run` needs no event loop.
 """
 
 from __future__ import annotations
@@ -37,40 +37,40 @@ class NodeResponse(Protocol):
 
 @runtime_checkable
 class BodyStream(NodeResponse, Protocol):
-    """A response whose body is read piece by piece, for as long as it takes."""
+    """A response whose body is read piece by piece, without a deadline."""
 
     @property
     def is_complete(self) -> bool:
         """Whether the whole body has arrived."""
 
     async def read(self) -> bytes:
-        """Return the next piece of the body. Empty if the body has ended, the connection is lost, or STREAM_SILENCE_S pass without data."""
+        """Return the next piece of the body; empty at its end. Also empty after a lost connection or a STREAM_SILENCE_S timeout."""
 
     async def close(self) -> None:
         """Close the connection."""
 
 
 class Transport(Protocol):
-    """Connections to servers, and time."""
+    """Network access and a clock."""
 
     def now(self) -> float:
         """Return a monotonic time in seconds."""
 
     async def pause(self, seconds: float) -> None:
-        """Return after this time."""
+        """Sleep."""
 
     async def send(
         self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
     ) -> NodeResponse | FailedAttempt:
-        """Send a request once, without following redirects, and return the response, or the reason why there is none.
+        """Send a request once, without following redirects. Return the response or a FailedAttempt.
 
-        ``server``: a base URL. ``token``: may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``:
-        timeout for its head, and then for each piece of its body. If the request ``streams``, a successful response is a BodyStream.
+        ``server``: a base URL. ``token`` may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``:
+        timeout for the headers, and for each piece of the body. With ``request.streams``, a successful response is a BodyStream.
         """
 
 
 def run(coroutine: Coroutine[Any, Any, _Result]) -> _Result:
-    """Return the result of a coroutine that uses a blocking transport. It never suspends, so one step completes it."""
+    """Run a coroutine that uses a blocking transport, and return its result. Such a coroutine never suspends."""
     try:
         coroutine.send(None)
     except StopIteration as done:

@@ -28,7 +28,7 @@ from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.sending.sender import NoResponse, NotSent, ResponseTooLong, Sender
 
 _Reports: TypeAlias = list[NodeReport]
-"""Inside TwistedClient, the method ``list`` shadows the built-in type."""
+"""An alias, because the method ``list`` shadows the built-in type inside TwistedClient."""
 
 
 class TreqTransport:
@@ -43,7 +43,7 @@ class TreqTransport:
         return float(self._reactor.seconds())
 
     async def pause(self, seconds: float) -> None:
-        """Let the reactor run for this time."""
+        """Sleep without blocking the reactor."""
         slept: Deferred[None] = Deferred(lambda _: timer.cancel())
         timer = self._reactor.callLater(seconds, slept.callback, None)
         await slept
@@ -63,11 +63,11 @@ class TreqTransport:
 class TwistedClient(Keys):
     """A client for the keys and the members of a cluster. Its methods are coroutines.
 
-    The methods for keys are those of ``Client``, and so are ``servers``, ``token`` and ``timeout_s``.
+    See ``Client`` for the key methods, and for ``servers``, ``token`` and ``timeout_s``.
 
     - ``reactor``: by default the global one.
     - ``agent``: replaces real connections in tests.
-    - ``random``: returns numbers from 0 to 1, to spread the retries of many clients.
+    - ``random``: returns numbers from 0 to 1, for backoff jitter.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class TwistedClient(Keys):
         return LockState(self, self._transport, name, ttl, value, timeout_s)
 
     def export(self, prefix: str = "") -> AsyncGenerator[bytes, None]:
-        """Iterate over pieces of a file with all keys that begin with ``prefix``: a JSON object on each line, all at one revision.
+        """Export the keys that begin with ``prefix``, all at one revision. Yields chunks of newline-delimited JSON.
 
         Raises Unavailable if the connection breaks.
         """
@@ -105,7 +105,7 @@ class TwistedClient(Keys):
     def backup(self, *, stale: bool = False) -> AsyncGenerator[bytes, None]:
         """Iterate over pieces of a backup of the whole store.
 
-        ``stale``: save what the server has, without asking the cluster.
+        ``stale``: save the server's local copy, which may lag behind.
         Raises Unavailable if the connection breaks, and InvalidResponse if the backup is damaged.
         """
         return self._download("/raft/backup" + ("?stale" if stale else ""), BackupReader())
@@ -132,9 +132,9 @@ class TwistedClient(Keys):
             raise Unavailable((broken,), timed_out=False)
 
     async def import_lines(self, lines: bytes, *, fence: str | None = None) -> int:
-        """Write the keys in ``lines``, which :meth:`export` returned, and return how many there were.
+        """Write the keys in ``lines``, which :meth:`export` returned, and return their number.
 
-        ``fence``: only while that lock is held. If it is lost, raises LockLost, and some of the keys may be written.
+        ``fence``: a lock that must stay held. Raises LockLost if the lock is lost; some keys may already be written.
 
         If a line is invalid, raises ErrorResponse. In its ``problem.document``, ``line`` is the line number, and ``written`` is the number
         of keys written before the error.
@@ -154,7 +154,7 @@ class TwistedClient(Keys):
         return responses.imported(await self._send(request, upload_s))
 
     async def restore(self, backup: BinaryIO) -> RestoreResult:
-        """Replace all keys by those in a backup file. If it is damaged, nothing changes, and the call raises ErrorResponse."""
+        """Replace all keys by those in a backup file. A damaged file raises ErrorResponse and changes nothing."""
         upload_s = backup.seek(0, os.SEEK_END) / SLOWEST_UPLOAD
         request = ClientRequest(
             "POST",
@@ -171,21 +171,21 @@ class TwistedClient(Keys):
     async def members(self) -> ClusterMembers:
         """Return the members as the leader sees them.
 
-        If the leader cannot be reached, return them as the first responding server sees them. Then more fields are unknown.
+        If the leader is unreachable, use the list of the first server that responds. More fields are then None.
         """
         return await self._cluster().members()
 
     async def status(self) -> _Reports:
         """Return the status of each member. For a member that does not respond, the report gives the reason.
 
-        If a member is one of the client's servers, the request goes there, otherwise to the address that the member advertises.
+        Each member is asked at its address in ``servers``, or else at the address that it advertises.
         """
         return await self._cluster().reports()
 
     async def join(self, node_id: str, raft_addr: str, *, http_addr: str = "", voter: bool = True) -> None:
         """Add a node to the cluster. ``raft_addr``: its address for other nodes.
 
-        ``http_addr``: its address for clients; by default, the port is ten below that of ``raft_addr``. ``voter``: whether the node
+        ``http_addr``: its address for clients; by default, ``raft_addr`` with the port minus 10. ``voter``: whether the node
         becomes a voter once it has caught up. Repeating the call is not an error.
         """
         fields: dict[str, Any] = {"node_id": node_id, "raft_addr": raft_addr, "voter": voter}

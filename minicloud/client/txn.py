@@ -42,7 +42,7 @@ class TxnAdd(TypedDict, total=False):
 
 
 class TxnOperation(TypedDict, total=False):
-    """An operation: exactly one of these."""
+    """An operation. Set exactly one field."""
 
     put: TxnPut
     add: TxnAdd

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 from minicloud.http.sending.bodies import ArrivingBody
 
 PIECE_BYTES = 64 * 1024
-"""How much is read at once."""
+"""Size of each read."""
 
 
 class FileUpload:

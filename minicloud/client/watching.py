@@ -19,14 +19,14 @@ class EventParser:
     """Splits a stream into events."""
 
     last_id: str = ""
-    """The last id. A node can send an id without an event, to report that nothing has changed up to there."""
+    """The last id received. A node can also send an id without an event, to advance the resume position."""
     _rest: bytes = b""
     _fields: dict[str, str] = field(factory=dict)
     _data: list[str] = field(factory=list)
 
     @property
     def waiting_bytes(self) -> int:
-        """Length of the line that is not complete yet."""
+        """Length of the incomplete last line."""
         return len(self._rest)
 
     def feed(self, piece: bytes) -> Iterator[tuple[str, str]]:
@@ -53,7 +53,7 @@ class EventParser:
 
 @define
 class _KnownKeys:
-    """The keys that a watch with ``initial`` has reported. If it must list the keys again, it reports only the differences."""
+    """The keys that a watch with ``initial`` has reported. Used to report only the differences after a new listing."""
 
     _revisions: dict[str, int] = field(factory=dict)
     """Revisions by key."""
@@ -79,7 +79,7 @@ class _KnownKeys:
             self._revisions.pop(event.key, None)
 
     def deleted(self, revision: int) -> Iterator[WatchEvent]:
-        """Yield an event for each known key that does not exist any more at this revision."""
+        """Yield a ``delete`` event for each known key that the new listing lacks."""
         for key, previous in self._missing.items():
             document = {"key": key, "revision": revision, "previous_revision": previous}
             del self._revisions[key]
@@ -159,7 +159,7 @@ class ResumingWatch:
                 yield event
 
     async def _connect(self) -> BodyStream:
-        """Return a stream from any server. If this watch had a stream before, wait until a server responds."""
+        """Return a stream from any server. When reconnecting, retry until a server responds."""
         response = await self._request_stream()
         if response.status == 410:
             response = await self._ask_other_servers(response)
@@ -184,9 +184,9 @@ class ResumingWatch:
             await self._pause()
 
     async def _ask_other_servers(self, compacted: NodeResponse) -> NodeResponse:
-        """Return the stream of a server that knows older changes, or the 410 if there is none.
+        """Return a stream from a server that still has the changes, or else ``compacted``.
 
-        After a restart, a node knows only the changes since its last snapshot.
+        Servers differ: a restarted node has only the changes since its last snapshot.
         """
         for server in self._router.configured:
             if server != compacted.server:
