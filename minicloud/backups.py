@@ -108,10 +108,10 @@ class BackupReader:
             self.add([bytes(self._partial)])
         if self.start is None:
             _read_start(self._last[0] if self._last else b"")
-            raise BadBackup(1, "nothing follows: the backup is cut")
+            raise BadBackup(1, "the backup is truncated after its first line")
         number, end = self.keys + FIRST_KEY_LINE, read_object(self._last[0])
         if set(end) != set(end_document(0, "")):
-            raise BadBackup(number, "the backup is cut: expected its last line")
+            raise BadBackup(number, "the backup is truncated: the checksum line is missing")
         if end != end_document(self.keys, self._checksum.hexdigest()):
             raise BadBackup(number, "the checksum does not match the lines before")
         return self.start

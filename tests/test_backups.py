@@ -45,5 +45,5 @@ def test_a_backup_with_any_flipped_bit_is_rejected():
 
 
 def test_the_error_names_the_line():
-    with pytest.raises(BadBackup, match="line 3: the backup is cut"):
+    with pytest.raises(BadBackup, match="line 3: the backup is truncated"):
         read(b"".join(LINES))

@@ -54,7 +54,7 @@ def backup(ctx: click.Context, file: str, stale: bool) -> int:
 
 @cli.command(short_help="Replace all keys by those of a backup.")
 @click.argument("file", type=click.Path())
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation.")
 @shared_options
 @click.pass_context
 def restore(ctx: click.Context, file: str, yes: bool) -> int:
@@ -111,7 +111,7 @@ def _check(file: str, stream: BinaryIO, show: Callable[[], object]) -> BackupSta
 def _is_confirmed(start: BackupStart, servers: tuple[str, ...]) -> bool:
     """Ask the user. Raises click.UsageError if stdin is not a terminal."""
     if not sys.stdin.isatty():
-        raise click.UsageError("this replaces all keys of the cluster; to do it without a question, give --yes")
+        raise click.UsageError("this replaces all keys of the cluster; use --yes to skip the confirmation")
     made = f" from {start.time}" if start.time else ""
     question = f"Replace all keys at {','.join(servers)} with the {count_text(start.keys)} in this backup{made}?"
     return click.confirm(question, err=True)

@@ -105,7 +105,7 @@ def cli(ctx: click.Context) -> None:
     cloudctl status --watch
     cloudctl -s http://127.0.0.1:9002 members
 
-    These options may stand before or after the command.
+    These options can be given before or after the command.
     """
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help(), err=True)

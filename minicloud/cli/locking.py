@@ -34,7 +34,7 @@ CLEAN_UP_S = 5.0
     help="If this machine dies, the lock expires after this time.  [default: 10s]",
 )
 @click.option(
-    "--wait", "wait_s", type=duration("0s", "87600h"), metavar="TIME", help="Longest wait.  [default: forever]"
+    "--wait", "wait_s", type=duration("0s", "87600h"), metavar="TIME", help="How long to wait.  [default: forever]"
 )
 @shared_options
 @click.pass_context

@@ -10,9 +10,9 @@ import click
 from minicloud.cli.group import cli
 
 
-@cli.command(short_help="Go on with one node after a majority is lost for good.")
+@cli.command(short_help="Continue with one node after losing the quorum.")
 @click.option("--config", required=True, type=click.Path(), metavar="FILE", help="Config file of the node.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation.")
 def recover(config: str, yes: bool) -> int:
     """Turn a stopped node into a new cluster with one member. The node keeps its data. Run this on its machine, in its working folder.
 

@@ -230,7 +230,7 @@ class Router:
                 return outcome
             if not self.is_configured(server):
                 self._leader = None
-                return FailedAttempt(server, "it does not lead any more")
+                return FailedAttempt(server, "it is no longer the leader")
             followed = await self._follow(server, outcome, request, deadline)
             if isinstance(followed, FailedAttempt):
                 return followed

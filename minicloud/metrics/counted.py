@@ -63,7 +63,7 @@ class Metrics:
         self.elections = self._counter("raft_elections", "Elections that this node started.")
         self.leader_changes = self._counter("raft_leader_changes", "New leaders that this node has seen.")
         self.proposals_committed = self._counter(
-            "raft_proposals_committed", "Log entries that this node saw committed."
+            "raft_proposals_committed", "Committed log entries that this node has applied."
         )
         self.proposals_applied = self._counter("raft_proposals_applied", "Commands applied to this node's store.")
         self.proposals_failed = self._counter(

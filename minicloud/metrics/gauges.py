@@ -38,7 +38,9 @@ class NodeGauges(Collector):
         if status.last_contact_ms is not None:
             seconds = status.last_contact_ms / 1000
             yield _gauge(
-                "raft_leader_last_contact_seconds", "Time since the leader was heard; 0 on the leader.", seconds
+                "raft_leader_last_contact_seconds",
+                "Time since the last contact with the leader; 0 on the leader.",
+                seconds,
             )
         yield _gauge("raft_snapshot_size_bytes", "Size of the newest snapshot on disk.", self.storage.snapshot_bytes)
         yield _gauge("kv_keys", "Keys in this node's store.", len(self.node.store))

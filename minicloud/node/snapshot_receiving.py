@@ -111,7 +111,7 @@ class SnapshotReceiver:
         assert transfer is not None and transfer.incoming.meta == meta, "_announce has passed it to consensus"
         is_installed = self._storage.install_snapshot(transfer.incoming)
         self._transfer = None
-        _log.info("installed a snapshot of node {sender} at index {index}", sender=transfer.sender, index=meta.index)
+        _log.info("installed a snapshot from node {sender} at index {index}", sender=transfer.sender, index=meta.index)
         return transfer.store if is_installed else None
 
     @property

@@ -271,7 +271,7 @@ def _format_problem(local: LocalPeer, offered: int) -> str:
     needed = local.cluster_format()
     if offered >= needed:
         return ""
-    return f"this cluster uses format {needed}, that node understands formats up to {offered}: upgrade minicloud there"
+    return f"this cluster uses format {needed}, but that node supports only formats up to {offered}: upgrade minicloud there"
 
 
 def _certificate_problem(names: frozenset[str] | None, node_id: str) -> str:

@@ -170,7 +170,7 @@ class Link(LineProtocol):
     @property
     def direction(self) -> str:
         """Which side has dialled, for the log."""
-        return "dialled by us" if self.dialled_id else "dialled by it"
+        return "outgoing" if self.dialled_id else "incoming"
 
     def when_established(self) -> Deferred[None]:
         """Return a Deferred that fires after the handshake, or fails with LinkClosed. Cancelling it aborts the connection.
@@ -299,7 +299,7 @@ class Link(LineProtocol):
         self._owner.told_members(self, decode_members(line))
 
     def _take_oversize(self, size_bytes: int) -> None:
-        detail = f"a line has at most {self.limit_bytes} bytes, this one has {size_bytes} or more"
+        detail = f"line too long: at least {size_bytes} bytes, and the limit is {self.limit_bytes}"
         self.fail(Failed(Cause.BAD_LINE, detail, remote=self.remote))
 
     def _handshake_timed_out(self) -> None:

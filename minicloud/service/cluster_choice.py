@@ -155,7 +155,7 @@ def _silent(silent: MemberReport) -> str:
 
 def _given_up(own: OwnState, other: MemberReport) -> str:
     return (
-        f"Cluster {own.cluster_id} of this node was given up: {_name(other)} is in cluster {other.cluster_id}, which was recovered "
+        f"This node's cluster {own.cluster_id} was replaced: {_name(other)} is in cluster {other.cluster_id}, which was recovered "
         f"from it. Stop this node, delete {own.data_dir}, and start it again with join_url set: it joins the recovered cluster. If you "
         f"want to keep {own.cluster_id} instead, which may have newer writes, stop the nodes of {other.cluster_id}, delete their data "
         f"folders, and restart all nodes of {own.cluster_id}."

@@ -281,7 +281,7 @@ class Participation:
         """Send join requests until this node is a member, listed with its current addresses."""
         if set(self._settings.join_url) <= {self._settings.http_base} and not self._node.status().cluster_id:
             _log.info(
-                "waiting for a cluster: {advice}, or run this where a member runs: cloudctl join {node} {raft} --http-addr {http}",
+                "waiting for a cluster: {advice}, or run this on a member's machine: cloudctl join {node} {raft} --http-addr {http}",
                 advice="add another node to join_url" if self._settings.join_url else "set join_url",
                 node=self._settings.node_id,
                 raft=str(self._settings.raft_addr),

@@ -66,7 +66,7 @@ def open_survivor(files: Files, settings: Settings) -> Storage:
     """Open and lock the data folder. Raises StartError if there is nothing to recover. May also raise StorageError."""
     identity = read_identity(files)
     if identity is None or not identity.cluster_id:
-        raise StartError(f"{settings.data_dir} has no data of a cluster; run this on a node that has some")
+        raise StartError(f"{settings.data_dir} contains no cluster data; run this on a surviving member")
     return Storage.open(files, node_id=settings.node_id, new_instance_id=secrets.token_hex)
 
 
@@ -157,7 +157,7 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
         "If another surviving node has a newer log, recover that node instead."
     )
     if not yes and not sys.stdin.isatty():
-        _print("cloudctl: Nothing was changed. To recover without a question, give --yes.")
+        _print("cloudctl: Nothing was changed. Use --yes to skip the confirmation.")
         return _USAGE
     if not yes and not _is_confirmed(node_id):
         _print("Nothing was changed.")

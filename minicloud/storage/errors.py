@@ -22,7 +22,9 @@ class FolderInUse(StorageError):
     """Another process has the data folder open."""
 
     def __init__(self, folder: str) -> None:
-        super().__init__(f"data folder {folder} is in use by another process; stop that one or set another data_dir")
+        super().__init__(
+            f"data folder {folder} is in use by another process; stop that process or set another data_dir"
+        )
 
 
 class UnsafeFolder(StorageError):

@@ -22,7 +22,7 @@ class FailStop:
 
     def __enter__(self) -> None:
         if self.failure is not None:
-            raise StorageFailed(f"{self.failure}; the disk is not used after that") from self.failure
+            raise StorageFailed(f"{self.failure}; the node no longer uses the disk") from self.failure
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None

@@ -157,7 +157,7 @@ class Storage:
         A crash during this call may leave entries without a cluster id. In that case, call it again.
         Raises DiskFull, StorageFailed: see the class.
         """
-        assert self.snapshot is None, "there is data"
+        assert self.snapshot is None, "a node with a snapshot cannot leave its cluster"
         with self._fail_stop:
             identity = evolve(self._identity, cluster_id="")
             write_identity(self._files, identity)
@@ -180,7 +180,7 @@ class Storage:
         Raises DiskFull, StorageFailed: see the class.
         """
         assert is_recovered_from(cluster_id, self._identity.cluster_id), (
-            "otherwise, a crash would leave a damaged folder"
+            "the new cluster id must come from recovered_id"
         )
         assert meta.index >= self._log.next_index, "the snapshot must replace the log"
         writer = SnapshotWriter(self._snapshots, self._files, self._fail_stop, SnapshotHeader(cluster_id, meta))

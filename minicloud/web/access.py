@@ -95,7 +95,7 @@ class AccessControl:
         if access in self._unguarded:
             return
         if access is Access.CLOSED:
-            raise Problem(403, "closed", "Closed", "Nobody may use this route, because it does not declare who may.")
+            raise Problem(403, "closed", "Closed", "This route is closed, because it declares no access level.")
         scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
         if scheme.lower() != b"bearer" or not token.strip(b" "):
             raise _unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")

@@ -101,7 +101,7 @@ def _check_add(command: Add) -> None:
     check_key(command.key)
     _check_numbers((command.ttl_ms,))
     if not -MAX_INT - 1 <= command.by <= MAX_INT:
-        raise WireError("a number to add has at most 64 bits")
+        raise WireError("the number to add must fit in a signed 64-bit integer")
     _check_fence(command.fence)
 
 

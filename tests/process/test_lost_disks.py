@@ -100,7 +100,7 @@ def test_a_survivor_of_a_lost_majority_goes_on_and_old_members_do_no_harm(tmp_pa
         old.rename(cluster.data("node3"))
         cluster.start("node3")
         wait_for(
-            lambda: "was given up" in str(cluster.members["node3"].status()["problem"]), "node3 reports the reason"
+            lambda: "was replaced" in str(cluster.members["node3"].status()["problem"]), "node3 reports the reason"
         )
         for name in ("node1", "node2"):
             assert cluster.members[name].put("new", b"2") > revision

@@ -122,7 +122,7 @@ def test_a_folder_in_use_or_without_a_cluster_is_left_alone() -> None:
     running.storage.close()
     empty = MemoryFiles()
     before = empty.fingerprint()
-    with pytest.raises(StartError, match="has no data of a cluster"):
+    with pytest.raises(StartError, match="contains no cluster data"):
         run(empty)
     assert empty.fingerprint() == before
 
@@ -168,7 +168,7 @@ def test_the_id_of_a_recovered_cluster_begins_with_that_of_the_old_one() -> None
     [
         ("y\n", 0, "Start node1, then the other nodes"),
         ("\n", 1, "Nothing was changed."),
-        (None, 2, "To recover without a question, give --yes."),
+        (None, 2, "Use --yes to skip the confirmation."),
     ],
 )
 def test_the_command_says_what_may_be_lost_and_asks_for_confirmation(

@@ -64,7 +64,7 @@ def test_39_nothing_is_written_after_a_failed_sync():
         lambda: storage.install_snapshot(whole),
         storage.open_snapshot,
     ):
-        with pytest.raises(StorageFailed, match="the disk is not used after that"):
+        with pytest.raises(StorageFailed, match="the node no longer uses the disk"):
             write()
     storage.close()
     assert not CHANGES & set(steps), "a failed sync is not retried"

@@ -125,9 +125,9 @@ def test_a_backup_of_nothing_empties_the_store(world):
     [
         (lambda lines: [], "line 1: expected the first line of a backup"),
         (lambda lines: lines[1:], "line 1: expected the first line of a backup"),
-        (lambda lines: lines[:1], "line 1: nothing follows"),
-        (lambda lines: lines[:-1], "line 3: the backup is cut"),
-        (lambda lines: [*lines[:-1], lines[-1][:20]], "line 4: the backup is cut"),
+        (lambda lines: lines[:1], "line 1: the backup is truncated"),
+        (lambda lines: lines[:-1], "line 3: the backup is truncated"),
+        (lambda lines: [*lines[:-1], lines[-1][:20]], "line 4: the backup is truncated"),
         (lambda lines: [*lines[:2], *lines[3:]], "line 3: the checksum does not match"),
         (lambda lines: [lines[0], lines[1].replace(b'"1"', b'"2"'), *lines[2:]], "line 4: the checksum does not match"),
         (lambda lines: [lines[0], lines[2], lines[1], lines[3]], "line 3: its key does not come after"),

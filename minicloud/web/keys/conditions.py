@@ -21,7 +21,7 @@ CONDITIONS = (
     Header("If-Match", "Only if the key is at this revision; `*`: only if it exists.", *_HEADER),
     Header(
         "If-None-Match",
-        "`*`: only if the key does not exist. A GET may send a revision instead, and gets a 304 if the key is still at it.",
+        "`*`: only if the key does not exist. A GET may send a revision instead, and gets a 304 if the key has not changed.",
         *_HEADER,
     ),
 )

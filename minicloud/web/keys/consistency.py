@@ -21,7 +21,7 @@ class ReadOptions(ClusterOptions):
 
     problems: ClassVar = (*CLUSTER_PROBLEMS, "504 read_timeout")
 
-    stale: bool = option(FLAG, "Read the state of this node at once, whatever its age.", False)
+    stale: bool = option(FLAG, "Read this node's local state, which may be outdated.", False)
     consistency: bool | None = option(
         one_of(linearizable=False, stale=True),
         "`linearizable` is the default. `consistency=stale` is the same as `?stale`.",

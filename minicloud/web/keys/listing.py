@@ -34,7 +34,7 @@ _encode = msgspec.json.Encoder().encode
 
 
 class PrefixDocument(msgspec.Struct, gc=False):
-    """Keys that are rolled up."""
+    """A common prefix, and the number of keys under it."""
 
     prefix: str
     count: int
@@ -72,7 +72,7 @@ _DELIMITER = OptionKind(
 class ListOptions(ReadOptions):
     """The options of a listing."""
 
-    prefix: str = option(PART_OF_KEY, "Only keys that begin with it.", "")
+    prefix: str = option(PART_OF_KEY, "Only keys with this prefix.", "")
     start: str = option(PART_OF_KEY, "Begin at this key.", "")
     limit: int | None = option(
         integer(1, MAX_PAGE_ITEMS), f"How many items a page may have. By default {DEFAULT_PAGE_ITEMS}.", None
@@ -121,7 +121,7 @@ class ListOptions(ReadOptions):
     returns=(PageDocument, CountDocument, NDJSON_TYPE),
 )
 def list_keys(site: Services, request: KvRequest) -> Result:
-    """Return a page of keys, their number, or an export."""
+    """List, count or export keys."""
     options: ListOptions = request.options
     if NDJSON_TYPE in request.headers.get(b"accept", b""):
         options.reject("an export", "limit", "cursor", "delimiter", "count")

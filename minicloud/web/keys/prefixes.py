@@ -37,7 +37,7 @@ _FIRST_CHARACTERS = OptionKind(
 class DeletePrefixOptions(WriteOptions):
     """The options of DELETE /kv."""
 
-    prefix: str = option(_FIRST_CHARACTERS, "All keys that begin with it are deleted.")
+    prefix: str = option(_FIRST_CHARACTERS, "All keys with this prefix are deleted.")
 
 
 @route(

@@ -48,7 +48,7 @@ _Ttl = Annotated[str, msgspec.Meta(extra_json_schema=TTL.schema)]
 
 
 class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """A condition. Everything that it names must be true of the key."""
+    """A condition on one key. All given fields must match."""
 
     key: _Key
     exists: bool | None = None
@@ -59,13 +59,13 @@ class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 
 
 class KeyBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """``get`` or ``delete``."""
+    """The arguments of ``get`` or ``delete``."""
 
     key: _Key
 
 
 class PutBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """``put``."""
+    """The arguments of ``put``."""
 
     key: _Key
     value: str | None = None
@@ -74,7 +74,7 @@ class PutBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 
 
 class AddBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """``add``."""
+    """The arguments of ``add``."""
 
     key: _Key
     by: _Integer = 1
@@ -82,7 +82,7 @@ class AddBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 
 
 class OperationBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """An operation: exactly one of these."""
+    """An operation. Exactly one field is set."""
 
     put: PutBody | None = None
     delete: KeyBody | None = None

@@ -50,7 +50,7 @@ _POSITION = OptionKind(
 class WatchOptions(ReadOptions):
     """The options of a watch."""
 
-    prefix: str | None = option(PART_OF_KEY, "Only keys that begin with it.", None)
+    prefix: str | None = option(PART_OF_KEY, "Only keys with this prefix.", None)
     key: str | None = option(KEY, "Only this key.", None)
     position: Position | None = option(_POSITION, "Begin after this revision or event.", None, name="from")
     initial: bool = option(FLAG, "Begin with the current keys, then `synced`.", False)
@@ -73,7 +73,11 @@ class WatchOptions(ReadOptions):
     "/watch",
     Access.READER,
     options=WatchOptions,
-    headers=(Header("Last-Event-ID", "The same as `from`, and wins over it.", ID_PATTERN, ("400 bad_parameter",)),),
+    headers=(
+        Header(
+            "Last-Event-ID", "Like `from`. If both are given, this header is used.", ID_PATTERN, ("400 bad_parameter",)
+        ),
+    ),
     returns=EVENTS_TYPE,
     otherwise=("410 compacted",),
 )

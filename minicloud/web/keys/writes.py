@@ -104,7 +104,7 @@ class AddOptions(WriteOptions):
     begin=begin_write,
 )
 def add_to_key(site: Services, request: KvRequest) -> Result:
-    """Add to the number in the key."""
+    """Add to the key's integer value."""
     reject_conditions(request.headers)
     options: AddOptions = request.options
     command = Add(request.key, options.by, options.ttl_ms, options.fence)

@@ -344,7 +344,7 @@ def reach_recovered_cluster() -> tuple[World, Call]:
 def test_old_members_stop_serving_when_they_reach_the_recovered_cluster() -> None:
     """They are a majority of the old cluster."""
     world, _last = reach_recovered_cluster()
-    assert all("was given up" in world.process(name).node.status().problem for name in ("n1", "n3"))
+    assert all("was replaced" in world.process(name).node.status().problem for name in ("n1", "n3"))
     assert not world.process("n2").node.status().problem
 
 

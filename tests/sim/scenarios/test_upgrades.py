@@ -68,7 +68,7 @@ def test_a_node_without_support_for_the_format_is_rejected_with_a_reason(log_lin
     world.run(2.0)
     assert world.process("n3").raft.leader_id is None
     assert world.process("n3").node.store.applied_index < world.store("n1").applied_index
-    said = f"this cluster uses format {FORMAT}, that node understands formats up to 1: upgrade minicloud there"
+    said = f"this cluster uses format {FORMAT}, but that node supports only formats up to 1: upgrade minicloud there"
     assert any(f'refused us: version; it says: "{said}"' in line for line in log_lines)
     world.machines["n3"].format = FORMAT
     world.restart("n3")
