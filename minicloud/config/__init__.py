@@ -1,6 +1,6 @@
 """The settings of a node: its YAML file and its environment, checked before anything starts.
 
-``settings`` declares the keys, and checks those that depend on each other. ``keys`` has the kinds of values. ``sources`` reads the
+``settings`` declares the keys and checks their combinations. ``keys`` validates and converts single values. ``sources`` reads the
 file and the environment, and records where each value was found.
 """
 

@@ -20,7 +20,7 @@ from minicloud.wire.fields import is_id
 _VISIBLE_ASCII = re.compile(r"[!-~]*")
 
 MIN_SIMILARITY = 0.5
-"""How similar an unknown key must be to a known one to suggest it (difflib's ratio): ``certificate`` still finds ``cert``."""
+"""Lowest similarity (difflib's ratio) for a "did you mean" hint. Low enough to suggest ``cert`` for ``certificate``."""
 
 T = TypeVar("T")
 
@@ -31,23 +31,23 @@ def _unchanged(value: Any) -> Any:
 
 @frozen
 class Kind:
-    """A kind of value."""
+    """How to validate and convert a config value."""
 
     expected: str
-    """Description of valid values, for messages. It fits after the word "expected"."""
+    """Describes valid values. Error messages put it after "expected"."""
     is_valid: Callable[[Any], bool]
     convert: Callable[[Any], Any] = _unchanged
     """Converts a valid value. May raise ``ValueError(description)``, or ``ValueError(description, item)`` for a wrong item of a list."""
     form: Form = Form.YAML
-    """How an environment variable holds such a value."""
+    """How to parse the value from an environment variable."""
 
 
 def setting(kind: Kind | type, default: Any = NOTHING, *, alias: str = "", is_secret: bool = False) -> Any:
-    """Declare a field as a config key. Unless it is in a nested mapping, the environment variable ``MINICLOUD_<KEY>`` sets it, too.
+    """Declare a field as a config key. The environment variable ``MINICLOUD_<KEY>`` can also set a top-level key.
 
     Args:
         kind: the kind of the value. For a nested mapping, the class that declares its keys.
-        default: for a key that is missing or has an empty value. A key without a default is required.
+        default: used if the key is missing or empty. A key without a default is required.
         alias: another environment variable for this key. It takes precedence over ``MINICLOUD_<KEY>``.
         is_secret: whether the value must not appear in messages.
     """
@@ -55,7 +55,7 @@ def setting(kind: Kind | type, default: Any = NOTHING, *, alias: str = "", is_se
 
 
 def variables_of(declared: type) -> dict[str, Variable]:
-    """Return the environment variables for the keys that a class declares, by name. If two set the same key, the later one wins."""
+    """Return the environment variables for a class's keys, by variable name. Aliases come later, so they take precedence."""
     found: dict[str, Variable] = {}
     for each in fields(declared):
         kind = each.metadata["kind"]
@@ -68,13 +68,13 @@ def variables_of(declared: type) -> dict[str, Variable]:
 
 @frozen
 class Section:
-    """The values of a config file and the environment, or those of a nested mapping."""
+    """The raw config values of the top level or of one nested mapping."""
 
     file: str
     """Name of the file, for messages about missing keys."""
     values: Mapping[str, Sourced]
     prefix: str = ""
-    """Precedes the keys of a nested mapping in messages, such as ``tls.``."""
+    """Prefix for key names in messages, such as ``tls.``."""
 
     def has(self, name: str) -> bool:
         """Return whether the key is set and its value is not empty."""
@@ -85,7 +85,7 @@ class Section:
         return ConfigError(f"{self._origin(name)}: expected {expected}")
 
     def read(self, declared: type[T]) -> T:
-        """Return an instance of a class that declares keys. Raises ConfigError if a key is unknown, missing or invalid."""
+        """Build a ``declared`` instance from the values. Raises ConfigError if a key is unknown, missing or invalid."""
         keys = {each.name: each for each in fields(declared)}  # type: ignore[arg-type]  # attrs wants its own class type
         self._reject_unknown(keys)
         return declared(
@@ -137,7 +137,7 @@ def _is_path(value: Any) -> bool:
 
 
 def _is_node_id(value: Any) -> bool:
-    """Return whether that is a valid node id. ``.`` and ``..`` are not: the id is also the default name of the data folder."""
+    """Validate a node id. ``.`` and ``..`` are rejected because the id is also the default name of the data folder."""
     return isinstance(value, str) and is_id(value) and value not in {".", ".."}
 
 
@@ -191,17 +191,17 @@ TOKEN = Kind(
 
 
 def one_of(*options: str) -> Kind:
-    """Return the kind of values that are one of these words."""
+    """Return a Kind that accepts only these words."""
     return Kind(" or ".join(options), lambda value: value in options, form=Form.TEXT)
 
 
 def integer(low: int, high: int) -> Kind:
-    """Return the kind of whole numbers from ``low`` to ``high``, both included."""
+    """Return a Kind for integers from ``low`` to ``high``, inclusive."""
     return Kind(f"a whole number from {low} to {high}", lambda value: _is_integer(value, low, high))
 
 
 def integer_or_auto(low: int, high: int) -> Kind:
-    """Return the kind of whole numbers from ``low`` to ``high``; ``auto`` becomes None."""
+    """Return a Kind for integers from ``low`` to ``high``; ``auto`` becomes None."""
     return Kind(
         f"auto or a whole number from {low} to {high}",
         lambda value: value == "auto" or _is_integer(value, low, high),
@@ -210,7 +210,7 @@ def integer_or_auto(low: int, high: int) -> Kind:
 
 
 def integer_pair(low: int, high: int) -> Kind:
-    """Return the kind of lists of two whole numbers, each from ``low`` to ``high``."""
+    """Return a Kind for a list of two integers, each from ``low`` to ``high``."""
     return Kind(
         f"a list of two whole numbers from {low} to {high}, such as [500, 1000]",
         lambda value: (

@@ -32,17 +32,17 @@ from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
 
 MIN_HEARTBEAT_MS = 10
-"""With a shorter interval, heartbeats would be the main load of an idle cluster."""
+"""Shortest heartbeat interval. More frequent heartbeats would keep an idle cluster busy."""
 
 MAX_TIMEOUT_MS = 600_000
-"""Ten minutes. A longer time without a leader is certainly a mistake."""
+"""Longest election timeout: ten minutes. A larger value is surely a mistake."""
 
 HEARTBEATS_PER_ELECTION_TIMEOUT = 3
-"""The shortest election timeout is at least this many heartbeat intervals, so that one lost heartbeat does not cost the leader
-its role (paper, section 5.6)."""
+"""The shortest election timeout is at least this many heartbeat intervals, so that one lost heartbeat does not start an
+election (paper, section 5.6)."""
 
 MAX_SNAPSHOT_ENTRIES = 10_000_000
-"""With more entries, a restart would replay the log for minutes."""
+"""Upper limit on the log entries between snapshots. Replaying more at a restart would take minutes."""
 
 
 @frozen
@@ -55,7 +55,7 @@ class TlsSettings:
     ca: Path | None = setting(PEM_FILE, None)
     """CA certificates for this node's HTTPS requests to other members; None means the system's own list."""
     peer_cert: Path | None = setting(PEM_FILE, None)
-    """This node's certificate for links with peers, whichever side dialled."""
+    """This node's certificate for incoming and outgoing peer links."""
     peer_key: Path | None = setting(PEM_FILE, None)
     peer_ca: Path | None = setting(PEM_FILE, None)
     """Certificate of the CA that must have signed the peers' certificates."""
@@ -67,7 +67,7 @@ class TlsSettings:
 
 
 def _default_raft_addr(settings: Settings) -> Address:
-    """Return ``listen_addr`` with the port for peers. If it is a wildcard address, the host is that of ``advertise_addr``."""
+    """Return ``listen_addr`` with the Raft port. A wildcard host is replaced by the host of ``advertise_addr``."""
     http_addr = settings.advertise_addr if settings.listen_addr.is_wildcard else settings.listen_addr
     return Address(http_addr.host, settings.listen_addr.port + RAFT_PORT_OFFSET)
 
@@ -83,18 +83,18 @@ class Settings:
     data_dir: Path = setting(PATH, Factory(lambda settings: Path("data") / settings.node_id, takes_self=True))
     bootstrap: bool = setting(BOOLEAN, False)
     bootstrap_from: Path | None = setting(PATH, None)
-    """Backup file that a new cluster takes its initial data from."""
+    """Backup file with the initial data for a new cluster."""
     join_url: tuple[str, ...] = setting(HTTP_URLS, ())
     auth_token: str = setting(TOKEN, "", alias="AUTH_TOKEN", is_secret=True)
     auth_reads: bool = setting(BOOLEAN, False)
     allow_open_writes: bool = setting(BOOLEAN, False)
     cluster_secret: str = setting(TEXT, "", is_secret=True)
     allowed_hosts: tuple[str, ...] = setting(HOST_NAMES, ())
-    """Accepted in the ``Host`` header, in addition to IP addresses, localhost and the host of ``advertise_addr``."""
+    """Names accepted in the ``Host`` header, besides IP addresses, localhost and the host of ``advertise_addr``."""
     follower_writes: str = setting(one_of("redirect", "forward"), "redirect")
     max_value_bytes: int = setting(integer(1, MAX_VALUE_BYTES_LIMIT), DEFAULT_MAX_VALUE_BYTES)
     election_timeout_ms: tuple[int, int] = setting(integer_pair(1, MAX_TIMEOUT_MS), (500, 1000))
-    """Shortest and longest."""
+    """Minimum and maximum."""
     heartbeat_ms: int = setting(integer(MIN_HEARTBEAT_MS, MAX_TIMEOUT_MS), 100)
     snapshot_entries: int | None = setting(integer_or_auto(1, MAX_SNAPSHOT_ENTRIES), None)
     """None for ``auto``."""
@@ -111,8 +111,7 @@ class Settings:
 def load_settings(path: Path, environ: Mapping[str, str]) -> Settings:
     """Return the settings. The environment overrides the config file, and the file overrides the defaults.
 
-    Raises ConfigError, whose message is one line with the file (or the variable), the key and what was expected. Also checks that
-    the files in ``tls`` exist. Writes nothing.
+    Raises ConfigError if a setting is invalid or a file named in ``tls`` is missing. Writes nothing.
     """
     section = Section(str(path), read_file(path) | read_environment(environ, variables_of(Settings)))
     settings = section.read(Settings)

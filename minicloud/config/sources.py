@@ -20,7 +20,7 @@ _SERVER_OF_CLOUDCTL = "MINICLOUD_SERVER"
 _FROM_KUBERNETES = re.compile(
     r"MINICLOUD_(\w+_)?(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=\d+|PORT(_\d+_[A-Z]+)?=\w+://.*|PORT_\d+_[A-Z]+_[A-Z]+=.*)"
 )
-"""Variables that Kubernetes sets in every container for a Service with the name minicloud or minicloud-something."""
+"""Variables that Kubernetes sets in every container if a Service is named ``minicloud`` or ``minicloud-*``."""
 
 MAX_FILE_BYTES = 1024 * 1024
 """Limit on the size of a config file. A larger file was probably named by mistake."""
@@ -36,16 +36,16 @@ class Sourced:
 
     value: Any
     origin: str
-    """``configs/node1.yaml: heartbeat_ms`` or ``environment: MINICLOUD_HEARTBEAT_MS``. Messages begin with this."""
+    """Prefix for error messages: ``configs/node1.yaml: heartbeat_ms`` or ``environment: MINICLOUD_HEARTBEAT_MS``."""
 
 
 class Form(enum.Enum):
     """How the text of an environment variable is read."""
 
     TEXT = "text"
-    """As it is."""
+    """Not parsed."""
     LIST = "list"
-    """As YAML if it begins with a bracket; otherwise as it is, with commas between the items."""
+    """YAML if it begins with ``[``, otherwise comma-separated text."""
     YAML = "yaml"
 
 
@@ -74,9 +74,8 @@ def read_file(path: Path) -> dict[str, Sourced]:
 def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variable]) -> dict[str, Sourced]:
     """Return the settings in the environment, by key. If two variables set the same key, the later one in ``variables`` wins.
 
-    An empty variable counts as not set. Container engines pass a variable as empty when the host does not define it, and that must not
-    override a token in the config file. Unknown variables that begin with ENVIRONMENT_PREFIX are returned, too, so that the caller can
-    reject them.
+    Container engines pass an empty variable when the host does not define it. Empty variables are ignored, so that they cannot override
+    a token in the config file. Unknown ``MINICLOUD_*`` variables are returned too, so that the caller can reject them.
     """
     found: dict[str, Sourced] = {}
     for name, variable in variables.items():
@@ -146,10 +145,10 @@ def _parse(origin: Path | str, content: bytes) -> Any:
 
 
 class _Loader(yaml.SafeLoader):
-    """YAML 1.1, but a key must not occur twice: by default, the last one would win silently."""
+    """A YAML 1.1 loader that rejects duplicate keys. PyYAML would silently keep the last value."""
 
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
-        """Construct a value. For an impossible one, such as the 45th of a month, the error names the line."""
+        """Construct a value. If it is invalid, such as the date 2024-01-45, the error names the line."""
         try:
             return super().construct_object(node, deep)
         except ValueError as error:

@@ -1,7 +1,14 @@
-"""The HTTP/1.1 server, which knows nothing of keys or clusters, and our HTTP client in ``sending``.
+"""A generic HTTP/1.1 server, and an HTTP client (``sending``).
 
-Read the server in this order: ``messages`` (the types between a server and its application), ``reader`` (parses bytes into requests),
-``connection`` (one client: requests in, responses out), ``output`` (sends bytes to a client, and streamed responses), ``shared`` and
-``turns`` (the memory and the time that all connections share), ``server`` (limits the number of clients, and the time that they take),
-``sockets`` (waits for the data of all clients), ``limits`` (every limit, with its reason).
+Read the server in this order:
+
+- ``messages``: request and response types.
+- ``reader``: parses bytes into requests.
+- ``connection``: serves one client.
+- ``output``: writes to one client.
+- ``shared``: the memory limits and other state that all connections share.
+- ``turns``: limits the time spent on HTTP in each turn (one iteration of the reactor's event loop).
+- ``server``: enforces connection limits and deadlines.
+- ``sockets``: polls the clients' sockets.
+- ``limits``: every limit, with its reason.
 """

@@ -31,7 +31,7 @@ from minicloud.http.reader import Reader
 from minicloud.http.shared import SharedState
 
 CLIENT_GONE = 499
-"""Status counted for a client that disconnected before its response (nginx's code; never sent)."""
+"""Status in the metrics if the client disconnected before the response (nginx's code; never sent)."""
 
 _IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RESPONDING
 _ENDED = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
@@ -44,24 +44,22 @@ _OUTCOMES = (Response, Failure)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
-    ``is_reserved``: it exceeds the connection limit, so it serves only a cluster member, or one vital request such as a health check.
-    ``number``: its position in the order of accepted connections, starting at 1.
+    A reserved connection is accepted beyond the connection limit. It serves only a cluster member, or one request such as a health check.
+    Connections are numbered from 1 in the order they are accepted.
     """
 
     def __init__(self, server: SharedState, network: str, is_reserved: bool, number: int) -> None:
-        # All defaults are set here: Python 3.11 reads an attribute more slowly if the class has one of the same name.
+        # No class-level defaults: Python 3.11 is slower to read an instance attribute that shadows a class attribute.
         self._server, self.network, self.is_reserved, self.number = server, network, is_reserved, number
         self.output: Output
         self.phase = _IDLE
         self.since = 0.0
-        """Start time for the current deadline. It is reset when a phase other than RESPONDING begins, when the amount of waiting output
-        changes, and when a piece of a streamed body arrives."""
+        """When the current timeout started. Most phase changes restart it, and so does progress on output or on a streamed body."""
         self.served = 0
         """Responses sent."""
         self.stream: Stream | None = None
-        """The streamed response."""
         self.is_refused = False
-        """Whether there was no room for this connection."""
+        """Whether the server is full and will close this connection."""
         self._reader = Reader()
         self._request: Request | None = None
         self._keeps_alive = True
@@ -74,13 +72,13 @@ class Connection(Protocol):
         self._is_serving = False
         """Whether ``serve`` is running."""
         self._has_built = False
-        """Whether a costly response was built for this client in this turn."""
+        """Whether a LazyResponse was built for this client in this turn."""
         self._early_response: Response | None = None
         """The response to a request that was rejected or redirected before its body was complete."""
         self._pending: Pending | None = None
         """Placeholder for the response that the application is still working on."""
         self._drained_bytes = 0
-        """How much was received and discarded."""
+        """Bytes received and discarded."""
 
     def connectionMade(self) -> None:
         """Wait for a handshake or a request."""
@@ -124,7 +122,7 @@ class Connection(Protocol):
             cast(Any, self.transport).pauseProducing()
 
     def serve(self) -> None:
-        """Serve the received requests, as long as this turn has time and the client reads its responses."""
+        """Serve buffered requests until this turn's time budget is spent or the output is blocked."""
         if self._is_serving or self._is_lost:
             return
         self._is_serving, reader, is_first = True, self._reader, True
@@ -141,7 +139,7 @@ class Connection(Protocol):
                 self.reject(problem)
         self._is_serving = False
         if self._early_response is not None and self.phase is _BODY:
-            self.send(self._early_response)  # before the rest of the body, which is discarded
+            self.send(self._early_response)  # the rest of the body will be discarded
         if self._is_reading_paused and reader.unread_bytes <= limits.MAX_UNREAD_BYTES:
             self._is_reading_paused = False
             cast(Any, self.transport).resumeProducing()
@@ -184,7 +182,7 @@ class Connection(Protocol):
             self._begin_body(request)
 
     def _expect_body(self, request: Request) -> None:
-        """Raise Problem if there is no room for the body. Most bodies arrive with their head: read those at once."""
+        """Read the body now if it arrived with the head, as most do. Raises Problem if the body exceeds a size limit."""
         size = self._reader.missing_bytes or 0
         if 0 < size <= self._reader.unread_bytes and self._early_response is None:
             self._server.keep_body(request, self._reader.read_body())
@@ -260,7 +258,7 @@ class Connection(Protocol):
         try:
             result = step(*args)
         except Exception:
-            self._finish(Failure())  # in a local variable, it would form a reference cycle with its traceback
+            self._finish(Failure())  # storing the Failure in a local would create a reference cycle
             return
         if isinstance(result, _OUTCOMES):
             self._finish(result)
@@ -274,7 +272,7 @@ class Connection(Protocol):
         """Send the application's response, or its error."""
         request = self._request
         if request is None:
-            return  # It was rejected while its body was being read.
+            return  # The request was rejected while its body was being read.
         try:
             if isinstance(outcome, Failure):
                 is_cancelled = outcome.check(CancelledError)
@@ -330,7 +328,7 @@ class Connection(Protocol):
             self._server.turns.run(self.serve)
 
     def _count(self, status: int) -> None:
-        """Count the request as complete."""
+        """Record the finished request in the metrics."""
         request, now = self._request, self._server.now()
         assert request is not None
         self._server.count(request, status, now - request.started_at)
@@ -341,7 +339,7 @@ class Connection(Protocol):
     def _begin_stream(self, request: Request, response: StreamedResponse) -> None:
         """Send the head of a streamed response, and start the stream.
 
-        The request is counted as complete now, so that the duration of the stream does not distort the latency metrics.
+        The request is recorded in the metrics now, so that a long stream does not distort the latencies.
         """
         self.output.write(response.encode(request, self._server.common_lines, keeps_alive=False)[0])
         self._count(response.status)
@@ -388,7 +386,7 @@ class Connection(Protocol):
         cast(Any, self.transport).abortConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Cancel the client's request if it is a read, or if its body is streamed or incomplete. Any other write continues."""
+        """Cancel the current request, unless it is a write whose body is fully buffered."""
         self._is_lost = True
         self._server.forget(self)
         request = self._request
@@ -406,7 +404,7 @@ class Connection(Protocol):
         self._server.count_unsent(waiting_bytes)
 
     def _on_room(self) -> None:
-        """Continue, because the client has read all waiting output."""
+        """Resume work after all waiting output has been sent."""
         if self.stream is None:
             self._server.turns.run(self.serve)
         else:
@@ -434,8 +432,8 @@ class Connection(Protocol):
     def can_be_shed(self) -> bool:
         """Whether this connection may be closed to make room.
 
-        A client that does not read its responses may always be disconnected. Any other client keeps its connection if it was active
-        recently, if it has sent another request, or if a write or a stream is in progress.
+        A client that does not read its responses may always be disconnected. Any other connection stays open if it was recently
+        active or has a buffered request. It also stays open during a write or a stream.
         """
         if self._is_shed:
             return False
@@ -453,7 +451,7 @@ class Connection(Protocol):
     def shed(self) -> None:
         """Close the connection to make room for another.
 
-        A request may already be on its way. So the client gets a 503 first: it then knows that the request is not carried out.
+        The client may already be sending a request, so send a 503 first to tell it that the request was not executed.
         """
         self._is_shed = True
         if self.output.is_blocked:

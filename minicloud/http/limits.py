@@ -12,13 +12,13 @@ MAX_HEAD_BYTES = 16 * 1024
 """Size of the request line and the header together."""
 
 MAX_HEADER_LINES = 500
-"""Each line is an object in memory."""
+"""Header lines per request. Limited because each line becomes an object in memory."""
 
 MAX_BODY_BYTES = 64 * 1024
 """Size of a request's body, unless the application sets another limit."""
 
 MAX_ALL_BODIES_BYTES = 256 * 1024 * 1024
-"""Size of the bodies of all requests in progress, together. Requests beyond it get a 503."""
+"""Limit on the total body size of all requests in progress. Further requests get a 503."""
 
 MAX_REQUEST_ID_BYTES = 128
 """Longest ``X-Request-ID`` that is echoed."""
@@ -27,26 +27,26 @@ MAX_UNREAD_BYTES = 64 * 1024
 """How much a client may send ahead while its request is in progress. Beyond this, reading from its connection is paused."""
 
 FEED_BYTES = 16 * 1024
-"""Largest piece of a chunked body that is parsed at once. The time budget is checked after each piece. The slowest piece consists of
-chunks of one byte, and takes 2 ms."""
+"""Largest piece of a chunked body that is parsed at once. TURN_BUDGET_S is checked between pieces. In the worst case (one-byte
+chunks), a piece takes 2 ms."""
 
 # How long a connection may take
 
 
 class Phase(enum.Enum):
-    """What a connection is waiting for."""
+    """The state of a connection."""
 
     HANDSHAKE = "handshake"
     IDLE = "idle"
-    """The first byte of a request."""
+    """Waiting for a request."""
     HEAD = "head"
     BODY = "body"
     RESPONDING = "responding"
-    """The application's response."""
+    """Waiting for the application's response."""
     STREAMING = "streaming"
-    """The end of a streamed response. Data from the client is discarded."""
+    """Sending a streamed response. Data from the client is discarded."""
     DRAINING = "draining"
-    """The end of an unwanted body. The response has been sent."""
+    """The response has been sent. The rest of the request body is discarded."""
     ENDING = "ending"
     """The server has stopped an open-ended stream, such as a watch, and waits for the client to read the rest."""
     CLOSING = "closing"
@@ -61,33 +61,33 @@ TIMEOUTS_S: Final = {
     Phase.HEAD: 10.0,
     # Enough for 8 MiB at 140 kB/s. For a streamed body, this limits the time between two pieces.
     Phase.BODY: 60.0,
-    # Longer than our own clients keep a connection, so they never send on one that is closing.
+    # Longer than our clients' idle timeout, so they never send on a closing connection.
     Phase.IDLE: 75.0,
     # The application has its own timeouts.
     Phase.RESPONDING: inf,
     Phase.STREAMING: inf,
-    # If a connection is closed with unread bytes, the kernel sends a reset, which can overtake the response. So the rest is read first.
+    # Time to read the rest of the body. Closing with unread bytes causes a TCP reset, which can destroy the response.
     Phase.DRAINING: 5.0,
     # Short, so that open-ended streams do not delay a shutdown. Their clients do not need the last bytes.
     Phase.ENDING: 1.0,
     Phase.CLOSING: 60.0,
-    # Time for a request that is already on its way: if the connection were closed at once, it would get a reset.
+    # Time for a request in flight to arrive. Closing at once would cause a TCP reset.
     Phase.LINGERING: 0.3,
 }
 """How long a connection may stay in a phase, in seconds."""
 
 STALL_TIMEOUT_S = 30.0
-"""How long a client may read nothing while its response waits, in seconds. Longer than a laptop needs to wake up."""
+"""How long a client may stop reading its response, in seconds. Long enough for a laptop to wake up."""
 
 DRAIN_LIMIT_BYTES = 16 * 1024 * 1024
 """How much of an unwanted body is read and discarded: twice the largest value that a node can be configured to store."""
 
 STOP_LINGER_S = 0.3
-"""How long a stopping server still accepts requests on idle connections, in seconds. A request that meets a closing connection gets a
-reset, and its client cannot know whether it was carried out."""
+"""How long a stopping server still accepts requests on idle connections, in seconds. Closing at once would reset requests in flight,
+and their clients could not tell whether they were executed."""
 
 SWEEP_INTERVAL_S = 1.0
-"""How often deadlines are checked, in seconds. One timer for all connections costs less than one for each request."""
+"""How often deadlines are checked, in seconds. One timer for all connections is cheaper than a timer per request."""
 
 # How many connections there may be
 
@@ -95,49 +95,48 @@ DEFAULT_CONNECTIONS = 900
 """How many connections may be open, unless the application sets another limit. Leaves room below the usual limit of 1,024 open files."""
 
 SHARE_OF_ONE_ADDRESS = 0.75
-"""Share of all connections that one address may hold. A client that opens more loses its own idlest one."""
+"""Share of the connection limit that one address may use. Beyond it, the address's idlest connection is closed."""
 
 ACCEPTED_PER_TURN = 16
-"""Connections accepted in one reactor turn. A flood can bring a thousand: accepting them all would take longer than a heartbeat, and
-exceed the limit of open files before other connections are closed."""
+"""Connections accepted in one reactor turn. Accepting a flood of a thousand at once would delay heartbeats and run out of
+file descriptors."""
 
 NEWEST_CONNECTIONS = 4 * ACCEPTED_PER_TURN
 """This many of the newest connections (at most half of all) are not closed to make room: their requests may be waiting to be read."""
 
 RESERVED_CONNECTIONS = NEWEST_CONNECTIONS
-"""Connections beyond the limit, only for health checks, metrics and members. Each closes after one request, unless a member uses it."""
+"""Extra connections beyond the limit, for health checks, metrics and cluster members. Only members may send more than one request."""
 
 MEMBER_CONNECTIONS = 16
 """Members may keep this many reserved connections open, so that followers can forward writes to a leader at its connection limit.
 The remaining reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0
-"""A client that got a response within this many seconds keeps its connection: it may be sending its next request. New clients are
-refused instead. Nodes close their own idle connections sooner, so they never forward a write on a connection that the leader is closing."""
+"""A client that got a response within this many seconds keeps its connection: it may be sending its next request. A full server
+refuses new clients instead. Followers drop idle connections sooner than this, so they never forward a write on a closing one."""
 
 MAX_HANDSHAKES = 200
-"""Concurrent TLS handshakes. Each holds 50 kB, and takes milliseconds unless the client is silent. Beyond the limit, the oldest handshake
-is aborted."""
+"""Limit on concurrent TLS handshakes, which need 50 kB each. Beyond it, the oldest is aborted: its client has probably stalled."""
 
 SHED_SAMPLE = 64
-"""How many connections are compared to find the idlest. Comparing all of them for each new one would cost more than a request."""
+"""How many connections are compared to find the idlest. A full scan per new connection would cost more than a request."""
 
 # The cost of one reactor turn
 
 TURN_BUDGET_S = 0.004
-"""Time for HTTP in one reactor turn, in seconds. Peers and timers run afterwards, so it must be well below the shortest heartbeat
-interval (10 ms). A short turn also sends writes to the followers early: they store them while the leader reads the next requests."""
+"""Time for HTTP in one reactor turn, in seconds. Raft messages and timers wait meanwhile, so it must be well below the shortest heartbeat
+interval (10 ms). Short turns also let followers store earlier writes while the leader reads the next requests."""
 
 TURN_MARK_S = 0.001
-"""Once HTTP has used this many seconds of its time budget, a timer is set to reset the budget in the next turn. Setting that timer after
-every short request would cost more than the request."""
+"""Seconds of HTTP work after which a timer is started to reset the time budget in the next turn. A timer per request would cost more
+than a short request itself."""
 
 JOINED_BODY_BYTES = 16 * 1024
 """A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""
 
 MAX_WRITE_BYTES = 64 * 1024
-"""Largest single write to a socket; the rest follows once it is sent. A slow client costs only this much extra memory, because the rest
-is a view of the stored value, not a copy."""
+"""Largest single write to a socket. A slow client costs only this much extra memory, because the rest of its response is a memoryview
+of the stored value, not a copy."""
 
 MAX_UNSENT_BYTES = 64 * 1024 * 1024
-"""Size of all responses that wait for clients to read them. Beyond it, the client that has been stalled for longest is disconnected."""
+"""Limit on the unsent output of all connections. Beyond it, the client that has been stalled longest is disconnected."""

@@ -27,16 +27,16 @@ _CODES_WITHOUT_BODY = frozenset((204, 304))
 SAFE_METHODS = frozenset((b"GET", b"HEAD"))
 
 NO_STORE = b"Cache-Control: no-store\r\n"
-"""For responses that may be outdated a moment later."""
+"""Forbids caching of responses that quickly become stale."""
 
 REVALIDATE = b"Cache-Control: no-cache\r\n"
 """A browser may keep the response, but must ask each time whether it has changed."""
 
 RETRY_SOON = b"Retry-After: 1\r\n"
-"""An election takes about one second, and so does shedding load."""
+"""Retry after one second, about the length of an election or a brief overload."""
 
 UNMATCHED = "unmatched"
-"""Label of a request that matches no route."""
+"""Metrics label for a request that matches no route."""
 
 _PROBLEM_TYPE_PREFIX = "urn:minicloud:problem:"
 
@@ -49,7 +49,7 @@ Headers: TypeAlias = Mapping[bytes, bytes]
 
 @define(eq=False)
 class Request:
-    """One request. Its body is either kept whole or streamed."""
+    """One request. Its body is either buffered or streamed."""
 
     method: bytes
     target: bytes
@@ -60,21 +60,20 @@ class Request:
     route: str = UNMATCHED
     """Label for the metrics; never contains text from the client."""
     is_vital: bool = False
-    """Whether it may use the reserved connections."""
+    """Whether the request may use a reserved connection (see ``limits.RESERVED_CONNECTIONS``)."""
     is_from_member: bool = False
-    """Whether it may use the reserved connections of members, and keep them open."""
+    """Whether a cluster member sent the request. Members may keep reserved connections open."""
     on_body: Callable[[bytes], object] | None = None
-    """Set by an application that streams the body. The server then asks for the response as soon as the header has arrived, and passes
-    each piece of the body to this function, then ``b""`` at its end. It is not called for a request without a body. If the client leaves
-    before the response is sent, the application's Deferred is cancelled."""
+    """Set this callback to stream the body. It receives each piece, and ``b""`` at the end. It is not called if there is no body.
+    The server calls ``Application.respond`` as soon as the head has arrived, and cancels the result if the client disconnects."""
     pause_body: Callable[[bool], object] = do_nothing
     """Pauses (True) or resumes (False) the stream of the body."""
     resume: Callable[..., None] = do_nothing
     """Continues a request for which the application has returned a ``Pending``. ``resume(step, *args)`` calls ``step(*args)``, which
-    returns a ``Result``. Never raises an exception: the client gets an error response instead."""
+    returns a ``Result``. If ``step`` raises, the client gets an error response."""
     progress: Mapping[str, int] = _NO_PROGRESS
-    """Counts of what the application has done so far, such as ``written``. If the server rejects the request before its body is complete,
-    the response contains them."""
+    """The application's progress counters, such as ``written``. If the server rejects the request partway through its body, the error
+    response includes them."""
     request_id: bytes = b""
     """Echoed in the response. The server generates one if the client sent none."""
     started_at: float = 0.0
@@ -116,9 +115,9 @@ class Response:
     content_type: bytes = JSON_TYPE
     """Not sent if the status allows no body."""
     header_lines: bytes = b""
-    """More header lines, each with its CRLF. Text from a client must not contain line breaks."""
+    """More header lines, each with its CRLF. Never insert client text that contains line breaks."""
     identity_lines: bytes = b""
-    """Header lines that identify the node. The server asks the application for them if they are empty."""
+    """Header lines that identify the node. If empty, the server uses ``Application.identity_lines``."""
 
     def encode(self, request: Request, common_lines: bytes, keeps_alive: bool) -> tuple[bytes, bytes]:
         """Return the head and the body as sent."""
@@ -141,10 +140,10 @@ class Response:
 
 @define
 class StreamedResponse(Response):
-    """A response whose body is sent piece by piece after its head. The connection closes at its end."""
+    """A response whose body is sent piece by piece after its head. The connection closes afterwards."""
 
     begin: Callable[[Stream], object] = field(kw_only=True)
-    """Called once with the stream to write to; not for a HEAD."""
+    """Called once with the stream, except for a HEAD request."""
 
     def body_lines(self, request: Request) -> bytes:
         """Return the header lines that describe the body. For an HTTP/1.0 client, the body ends when the connection closes."""
@@ -157,7 +156,7 @@ class StreamedResponse(Response):
 class LazyResponse(Response):
     """A response whose body takes milliseconds to build.
 
-    It is built when a reactor turn has time for it, at most once a turn for each client, and never for a HEAD.
+    Building waits for a reactor turn with time to spare. At most one body is built per client per turn. HEAD builds none.
     """
 
     build: Callable[[], bytes] = field(kw_only=True)
@@ -171,21 +170,21 @@ class LazyResponse(Response):
 
 
 class Pending(Protocol):
-    """Stands for a response that comes later, through ``Request.resume``. A Deferred would make a short request a tenth slower."""
+    """Placeholder for a response delivered later through ``Request.resume``. A Deferred would make a short request 10% slower."""
 
     def cancel(self) -> None:
-        """Stop waiting if that is possible, and resume the request with CancelledError."""
+        """If possible, stop waiting and resume the request with CancelledError."""
 
 
 class Uncancellable:
-    """A ``Pending`` for work that goes on when its client leaves."""
+    """A ``Pending`` for work that continues if the client disconnects."""
 
     def cancel(self) -> None:
         """Do nothing."""
 
 
 Result: TypeAlias = "Response | Failure | Deferred[Response] | Pending"
-"""An application returns this for a request."""
+"""Return type of a request handler."""
 
 
 @define(eq=False)
@@ -194,7 +193,7 @@ class Problem(Exception):
 
     status: int
     code: str
-    """For programs: stable, in snake_case."""
+    """Stable identifier, in snake_case."""
     title: str
     """The same for every problem of this code."""
     detail: str
@@ -203,7 +202,7 @@ class Problem(Exception):
     """Whether the request was not carried out, and may succeed later."""
     header_lines: bytes = b""
     extra: Mapping[str, Any] = field(factory=dict)
-    """More members of the JSON object."""
+    """Extra fields for the JSON body."""
 
     def response(self) -> Response:
         """Return the problem as a response."""

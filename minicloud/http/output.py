@@ -17,11 +17,11 @@ from minicloud.http.turns import Turns
 class Output:
     """The writing side of a connection.
 
-    A response is written to the socket in the same turn: waiting for the reactor would make a GET 30 % slower. What the socket does not
-    accept waits here, and the transport asks for the next piece when it has sent the last one. With TLS, and in tests, all output goes
-    through the transport, which says when its buffer is full.
+    Output goes directly to the socket, because waiting for the reactor would make a GET 30% slower. If the socket is full, the rest
+    is queued here, and the transport pulls it piece by piece. With TLS and in tests, all output goes through the transport, which
+    calls ``pauseProducing`` when its buffer is full.
 
-    ``on_change`` is called with each change in the number of waiting bytes. ``on_room`` is called when the client has read them all.
+    ``on_change`` is called with each change in the number of waiting bytes. ``on_room`` is called when they are all sent.
     """
 
     def __init__(self, transport: Any, on_change: Callable[[int], object], on_room: Callable[[], object]) -> None:
@@ -36,7 +36,7 @@ class Output:
         self._is_full = False
         """Whether the transport accepts no more for now."""
         self._end: Callable[[], object] | None = None
-        """Closes the connection. Set once nothing more will be written."""
+        """Function that closes the connection. None until ``close``."""
         self.is_blocked = False
         """Whether further output must wait until the client reads."""
         if not self._is_direct:
@@ -119,7 +119,7 @@ class Output:
             self._transport.loseWriteConnection if lingers and self._is_direct else self._transport.loseConnection
         )
         if not self._is_direct:
-            self._transport.unregisterProducer()  # otherwise TLS would wait for more
+            self._transport.unregisterProducer()  # TLS does not close while a producer is registered
             self._is_full = False
         if not self._waiting or not self._is_direct:
             self._fill_transport()
@@ -153,7 +153,7 @@ class Stream:
         self.has_end = False
         """Whether the body is finite, unlike a watch. The client needs all of a finite body, so a stopping server lets it finish."""
         self.on_room: Callable[[], object] = do_nothing
-        """Called when the client reads again."""
+        """Called when ``has_room`` is true again."""
         self.on_end: Callable[[], object] = do_nothing
         """Called once when nothing more can be written."""
 

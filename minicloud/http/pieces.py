@@ -1,4 +1,4 @@
-"""Sends a body that is too large to be built at once: one piece in each turn of the reactor, at the client's pace."""
+"""Sends a large body at the client's pace, building one piece per reactor turn."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ class Pieces(Protocol):
         """Build the next piece, in a few milliseconds. It may be empty. Return None at the end."""
 
     def free_in_steps(self) -> Iterator[None]:
-        """Free what is left, a small part at each step. Called once, even if the whole body was sent."""
+        """Free the remaining data, a little per iteration. Called once, even if the whole body was sent."""
 
 
 class PieceSender:
-    """Sends one body, then ends the stream or calls ``then``. If the client leaves early, the unsent part is freed."""
+    """Sends one body, then ends the stream or calls ``then``. If the client disconnects, the unsent data is freed."""
 
     def __init__(self, pieces: Pieces, stream: Stream, then: Callable[[], object] | None = None) -> None:
         self._pieces = pieces
@@ -28,7 +28,6 @@ class PieceSender:
         self._rest: Iterator[None] | None = None
         """Frees the rest of the body, step by step. None while the body is being sent."""
         self._is_scheduled = False
-        """Whether the next step is scheduled."""
         stream.has_end = then is None
         stream.on_room = self._continue
         stream.on_end = self._begin_to_free

@@ -1,8 +1,7 @@
 """Parses a client's bytes into requests.
 
-llhttp parses strictly. It is never fed past the empty line that ends a request's head or a chunked body, so pipelined requests wait
-unparsed. A body with ``Content-Length`` needs no parser. An ambiguous request is rejected: otherwise it could be smuggled past a proxy that
-reads it differently (RFC 9112, section 11.2).
+The parser (llhttp, through httptools) is fed one request at a time, so pipelined requests wait unparsed. A body with ``Content-Length``
+bypasses the parser. Ambiguous requests are rejected to prevent request smuggling (RFC 9112, section 11.2).
 """
 
 from __future__ import annotations
@@ -17,23 +16,23 @@ from minicloud.http.messages import Problem, bad_request
 _HEAD_END = b"\r\n\r\n"
 _HEAD_END_BYTES = len(_HEAD_END)
 _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]+) HTTP/1\.([01])\r\n")
-"""Three parts, separated by single spaces (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
+"""Method, target and version (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
 _COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
-"""Only requests with such a line use the header cache. A cache hit needs no size check: line and header stay far below MAX_HEAD_BYTES."""
+"""Request lines eligible for ``_header_cache``. The length cap keeps a cache hit below MAX_HEAD_BYTES without a size check."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
-"""No leading zeros: some servers read them as octal."""
+"""A valid Content-Length. Leading zeros are rejected because some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)
 _BARE_LINE_END = re.compile(rb"(?<!\r)\n|\r(?!\n|\Z)")
 _MAX_CACHED_HEADERS = 256
-"""How many parsed headers are cached: most clients send the same lines with each request. A full cache is cleared."""
+"""Capacity of ``_header_cache``. The cache is cleared when full."""
 _MAX_CACHED_BYTES = 1024
-"""Largest header that is cached."""
+"""Largest header block that is cached."""
 
 _PERCENT_ENCODED = {byte: b"%%%02X" % byte for byte in range(0x80, 0x100)}
 
 
 _header_cache: dict[bytes, tuple[dict[bytes, bytes], bool, int]] = {}
-"""Maps the raw header lines to ``(headers, keeps_alive, body length)``."""
+"""Maps a raw header block to ``(headers, keeps_alive, body length)``. Most clients repeat the same headers."""
 
 
 class Reader:
@@ -46,7 +45,7 @@ class Reader:
         self.keeps_alive = True
         """Whether the client may send more requests after this one."""
         self.headers: dict[bytes, bytes] = {}
-        """See ``messages.Headers``. Never change them: they may be cached."""
+        """See ``messages.Headers``. Do not modify: the dict may be cached."""
         self.missing_bytes: int | None = 0
         """Bytes of the body that are not read yet; None for a chunked body."""
         self.is_complete = True
@@ -59,8 +58,7 @@ class Reader:
         self._framing_bytes = 0
         """Bytes of chunk framing and trailers since the last byte of content. Limited, because the parser keeps trailer lines in memory."""
         self._parser: HttpRequestParser
-        """The parser of the last chunked body. Parsers of other requests are not kept: a parser refers back to this object, and only the
-        garbage collector can free that cycle."""
+        """Set only for chunked bodies, because keeping a parser creates a reference cycle with this object."""
 
     def add(self, data: bytes) -> None:
         """Add bytes from the client."""
@@ -96,7 +94,7 @@ class Reader:
         return True
 
     def _read_new_head(self, head: bytes) -> bool:
-        """Parse a head that is not in the cache. Return False if it was only empty lines, and no whole head follows."""
+        """Parse a head that is not in the cache. Skip empty lines, and return False if no complete head follows them."""
         if head == _HEAD_END:
             self._skip_empty_lines()
             return self.read_head()
@@ -131,8 +129,8 @@ class Reader:
             try:
                 self._feed(head)
             except (HttpParserInvalidMethodError, HttpParserUpgrade):
-                # llhttp accepts only the methods it knows, and treats data after ``Upgrade`` as another protocol. Here the application
-                # checks the method, and ``Upgrade`` is ignored (RFC 9110, section 7.8): Java's client always sends it.
+                # llhttp rejects unknown methods, so parse again as PATCH. The application checks the real method.
+                # llhttp also stops at ``Upgrade``, which Java's client always sends. Rename it to ignore it (RFC 9110, section 7.8).
                 self._feed(b"PATCH" + _UPGRADE.sub(b"\r\nx-upgrade:", head[method_end:]))
         except HttpParserError as error:
             raise bad_request(f"This is not a well-formed HTTP/1.1 request: {error}.") from None
@@ -220,8 +218,8 @@ def _in_ascii(head: bytes) -> bytes:
 def _end_of_chunks(data: bytes, at: int) -> int:
     """Return where to stop reading in a chunked body.
 
-    The body ends with CRLF CRLF, and the parser must get nothing beyond that. If the data ends partway through this sequence, those bytes
-    are left for the next call. Otherwise the search would miss the split sequence, and the parser would get the next request as well.
+    Stop after CRLF CRLF, which may end the body, so that the parser never sees the next request. If the data ends with a partial
+    CRLF CRLF, stop before it, so that the next call can find the whole sequence.
     """
     end = data.find(_HEAD_END, at, at + FEED_BYTES)
     if end >= 0:

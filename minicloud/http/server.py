@@ -1,4 +1,4 @@
-"""Accepts the clients of a port, and limits how many there are and how long they take."""
+"""Accepts connections, and enforces connection limits and deadlines."""
 
 from __future__ import annotations
 
@@ -34,9 +34,8 @@ class Counters:
 class Server(SharedState, protocol.Factory):
     """Serves an application over HTTP.
 
-    ``max_connections`` limits the open connections. ``on_requests`` is called with finished requests, many at a time.
-    ``request_id_prefix`` starts the ids of requests that came without one. ``wall_clock`` returns the time for the Date header; nothing is
-    measured with it.
+    ``max_connections`` limits the open connections. ``on_requests`` is called with batches of finished requests.
+    Generated request ids begin with ``request_id_prefix``. ``wall_clock`` is used only for the Date header.
     """
 
     noisy = False
@@ -54,7 +53,7 @@ class Server(SharedState, protocol.Factory):
         super().__init__(application, reactor, request_id_prefix, on_requests)
         self.counters = Counters()
         self.unsent_bytes = 0
-        """Size of the responses that wait for clients to read them."""
+        """Total waiting output of all connections."""
         self.on_start: Callable[[], object] = do_nothing
         """Called once the port is open, to start background work."""
         self.on_stop: Callable[[], object] = do_nothing
@@ -100,12 +99,12 @@ class Server(SharedState, protocol.Factory):
         return connection
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close the idlest of these connections, but none of the newest. Connections that never got a response go first.
+        """Close the idlest of these connections, sparing the newest. Prefer connections that have had no response yet.
 
-        Returns True if the new connection must be a reserved one. That is the case if the closed one was reserved, or if none was closed.
+        Returns False if a regular slot was freed, and True if the new connection must use a reserved slot.
         """
         sample = list(itertools.islice(connections, limits.SHED_SAMPLE))
-        for connection in sample:  # moved to the end, so that the next call compares others
+        for connection in sample:  # move to the end, so the next call takes a new sample
             del connections[connection]
             connections[connection] = None
         last_old = self.counters.accepted - min(limits.NEWEST_CONNECTIONS, self._max_connections // 2)
@@ -127,7 +126,7 @@ class Server(SharedState, protocol.Factory):
             )
 
     def admit_member(self, connection: Connection) -> bool:
-        """Let a member use a reserved connection; return False if members have enough of them."""
+        """Let a member use a reserved connection; return False if MEMBER_CONNECTIONS is reached."""
         if len(self._of_members) < limits.MEMBER_CONNECTIONS:
             self._of_members.add(connection)
         return connection in self._of_members
@@ -143,7 +142,7 @@ class Server(SharedState, protocol.Factory):
         return limits.Phase.HANDSHAKE
 
     def count_unsent(self, waiting_bytes: int) -> None:
-        """Count bytes that wait for clients to read. Over the limit, disconnect the client that has been stalled for longest."""
+        """Add to ``unsent_bytes``. Above the limit, disconnect the client that has been stalled longest."""
         self.unsent_bytes += waiting_bytes
         if waiting_bytes > 0 and self.unsent_bytes > limits.MAX_UNSENT_BYTES:
             stalled = min((one for one in self.connections if one.output.waiting_bytes), key=lambda one: one.since)
@@ -192,7 +191,7 @@ class Server(SharedState, protocol.Factory):
     def shut_down(self, grace_s: float) -> Deferred[None]:
         """Let requests in flight finish for ``grace_s`` seconds, then abort them. Close idle connections after ``STOP_LINGER_S``.
 
-        Endless streams end at once. Returns a Deferred that fires when no connection is left. The port must have stopped listening.
+        Endless streams end at once. The Deferred fires when no connection is left. The caller must close the listening port first.
         """
         self.is_stopping = True
         self.on_stop()
@@ -223,7 +222,7 @@ class Server(SharedState, protocol.Factory):
 
 
 def _network(host: str) -> str:
-    """Return the address or network that counts as one client. For IPv6 it is the /64 prefix: one customer usually has a whole /64."""
+    """Return the key for the per-address connection limit. For IPv6 it is the /64 prefix, because one client usually has a whole /64."""
     if ":" not in host:
         return host
     address = IPv6Address(host)

@@ -15,20 +15,20 @@ from minicloud.http.messages import Headers, Problem, Request, Response, Result,
 from minicloud.http.turns import Turns
 
 OTHER_METHOD = "other"
-"""Label for all unknown methods: a client must not be able to create metrics."""
+"""Metrics label for all unknown methods, so that clients cannot create new time series."""
 _METHOD_LABELS = {
     method.encode("ascii"): method for method in ("GET", "HEAD", "PUT", "DELETE", "POST", "PATCH", "OPTIONS")
 }
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
 _COUNTED_TOGETHER = 1000
-"""Requests of one kind are reported in batches of this size, or at the next sweep: reporting each would cost more than parsing it."""
+"""Batch size for reporting requests to the metrics. Reporting a single request would cost more than parsing it."""
 
 RequestsFinished = Callable[[str, str, int, list[float]], None]
 """Called with a batch of requests as ``(method, route, status, seconds)``. ``seconds`` holds each request's time from head to response."""
 
 
 def ignore_requests(method: str, route: str, status: int, seconds: list[float]) -> None:
-    """Count nothing."""
+    """Do nothing."""
 
 
 class Application(Protocol):
@@ -44,7 +44,7 @@ class Application(Protocol):
         """
 
     def respond(self, request: Any) -> Result:
-        """Carry out the request. If the client leaves, the Deferred of a read or of an incomplete request is cancelled."""
+        """Execute the request. If the client disconnects, reads and incomplete requests are cancelled."""
 
     def identity_lines(self) -> bytes:
         """Return the header lines that identify the node."""
@@ -82,7 +82,7 @@ class SharedState:
         raise NotImplementedError
 
     def admit_member(self, connection: Any) -> bool:
-        """Let a member use a reserved connection; return False if members have enough of them."""
+        """Let a member use a reserved connection; return False if MEMBER_CONNECTIONS is reached."""
         raise NotImplementedError
 
     def begin_handshake(self, connection: Any) -> limits.Phase:
@@ -90,11 +90,11 @@ class SharedState:
         raise NotImplementedError
 
     def count_unsent(self, waiting_bytes: int) -> None:
-        """Count bytes that wait for clients to read; negative once they are sent or discarded."""
+        """Add to the total of waiting output. The amount is negative for bytes sent or discarded."""
         raise NotImplementedError
 
     def request_id(self, headers: Headers) -> bytes:
-        """Return the client's id for the request, without the characters that cannot be echoed, or a new id."""
+        """Return the client's sanitized ``X-Request-ID``, or generate an id if there is none."""
         if b"x-request-id" in headers:
             sent = _NOT_VISIBLE.sub(b"", headers[b"x-request-id"])[: limits.MAX_REQUEST_ID_BYTES]
             if sent:
@@ -115,7 +115,7 @@ class SharedState:
         request.add_to_body(piece)
 
     def release_body(self, request: Request) -> None:
-        """Stop counting the body of a request."""
+        """Subtract a request's body from ``body_bytes``."""
         self.body_bytes -= request.body_bytes
         request.body_bytes = 0
 
@@ -143,7 +143,7 @@ class SharedState:
         )
 
     def count(self, request: Request, status: int, seconds: float) -> None:
-        """Count a completed request."""
+        """Buffer a finished request for the metrics."""
         kind = (_METHOD_LABELS.get(request.method, OTHER_METHOD), request.route, status)
         finished = self._finished.get(kind)
         if finished is None:
@@ -153,7 +153,7 @@ class SharedState:
             self.report_requests()
 
     def report_requests(self) -> None:
-        """Report the counted requests. Call it before the metrics are read."""
+        """Report the buffered requests. Call this before reading the metrics."""
         finished, self._finished = self._finished, {}
         for (method, route, status), seconds in finished.items():
             self._on_requests(method, route, status, seconds)

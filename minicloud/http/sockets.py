@@ -1,6 +1,6 @@
-"""Waits for all clients of a port in one epoll, which the reactor watches like a single socket.
+"""Polls all sockets of a port with one epoll instance, which the reactor watches like a single socket.
 
-This avoids the log context that the reactor sets up for each socket event, which costs about as much as parsing a short request.
+Otherwise the reactor would set up a log context for every socket event. That costs about as much as parsing a short request.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ select: Any = _select  # typed Any, because the type checker finds no select.epo
 
 
 def listen(reactor: Any, port: int, factory: IProtocolFactory, backlog: int, interface: str) -> IListeningPort:
-    """Do the same as ``reactor.listenTCP``, but serve the clients faster if this system has epoll. Raises CannotListenError."""
+    """Listen like ``reactor.listenTCP``. On Linux, use ``Sockets`` for speed. Raises CannotListenError."""
     if sys.platform != "linux":
         listening: IListeningPort = reactor.listenTCP(port, factory, backlog, interface)
         return listening
@@ -33,14 +33,14 @@ def listen(reactor: Any, port: int, factory: IProtocolFactory, backlog: int, int
 
 @implementer(IReadDescriptor)
 class Sockets:
-    """A port and its connections. For them, this object takes the place of the reactor."""
+    """Acts as the reactor for a listening port and its connections."""
 
     def __init__(self, reactor: Any) -> None:
         self.callLater = reactor.callLater
         self._reactor = reactor
         self._epoll = select.epoll()
         self._watched: dict[int, tuple[Any, int]] = {}
-        """The sockets, each with the events that it waits for, by file descriptor."""
+        """Maps a file descriptor to ``(socket, event mask)``."""
 
     def addReader(self, socket: Any) -> None:
         """Call ``doRead`` whenever there is something to read."""
@@ -88,7 +88,7 @@ class Sockets:
         return "http"
 
     def doRead(self) -> None:
-        """Let the sockets with events read and write, and close those that have failed."""
+        """Dispatch read and write events, and close failed sockets."""
         for descriptor, events in self._epoll.poll(0):
             socket, _ = self._watched.get(descriptor, (None, 0))
             if socket is None:

@@ -1,4 +1,4 @@
-"""Limits the share of HTTP in each reactor turn. Without room for peers and timers, a flood of requests would depose a healthy leader."""
+"""Limits the time spent on HTTP in each reactor turn. Otherwise a flood of requests could delay heartbeats and cause an election."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Turns:
         self._schedule_turn()
 
     def do_costly(self, work: Callable[[], object]) -> None:
-        """Do work that takes milliseconds: now if no other work waits, otherwise in order, after the quick work of a turn."""
+        """Do work that takes milliseconds. If this turn is busy, queue it to run after the quick work of a later turn."""
         if self._next_turn or self._costly or not self.has_time():
             self._costly.append(work)
             self._schedule_turn()
@@ -61,7 +61,7 @@ class Turns:
             self.run(work)
 
     def stop(self) -> None:
-        """Stop working: no client is left."""
+        """Cancel the timer for the next turn."""
         if self._call is not None:
             self._call.cancel()
             self._call = None

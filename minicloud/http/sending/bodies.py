@@ -27,9 +27,8 @@ class BodyCancelled(CancelledError):
 def collect_body(response: IResponse, max_bytes: int, on_piece: Callable[[], object] = lambda: None) -> Deferred[bytes]:
     """Return the body of a response, of at most ``max_bytes`` bytes; ``on_piece`` is called after each piece.
 
-    Fails with BodyTooLong, with BodyCancelled if the Deferred is cancelled, and with the error of Twisted's HTTP client if the
-    body ends early. If the body is not read to its end, the connection is closed: the rest must not be mistaken for the next
-    response.
+    Fails with BodyTooLong, BodyCancelled, or Twisted's own error for a truncated body. After a failure the connection is closed,
+    so that unread bytes are not mistaken for the next response.
     """
     collector: _Collector
 
@@ -75,14 +74,14 @@ class WholeBody:
 
 @implementer(IBodyProducer)
 class ArrivingBody:
-    """A request's body that is sent while it arrives. ``pause`` is called to pause (True) and to resume (False) its source."""
+    """A request body that is forwarded as it arrives. ``pause(True)`` pauses its source, and ``pause(False)`` resumes it."""
 
     length = UNKNOWN_LENGTH
 
     def __init__(self, pause: Callable[[bool], object]) -> None:
         self._pause = pause
         self._early: list[bytes] = []
-        """What has arrived before the connection was made."""
+        """Pieces that arrived before the connection was made."""
         self._consumer: IConsumer | None = None
         self._sent: Deferred[None] = Deferred(lambda _: self.stopProducing())
         self.has_ended = False
@@ -114,7 +113,7 @@ class ArrivingBody:
         return self._sent
 
     def stopProducing(self) -> None:
-        """Drop the rest: the server has responded already, the connection is lost, or the request timed out."""
+        """Drop the rest of the body. Called after an early response, a disconnect or a timeout."""
         if not self.has_ended:
             self.has_ended = True
             self._pause(False)

@@ -27,9 +27,8 @@ from zope.interface import implementer
 from minicloud.http.sending.handshakes import HANDSHAKE_TIMEOUT_S, TlsEndpoint
 
 NEXT_ADDRESS_AFTER_S: Final = 0.05
-"""Time between the attempts to connect to the addresses of a host name, in seconds. Twisted waits this long after each address, even if
-it refuses the connection at once. Twisted's default, 0.3 s, would be most of the half second in which a command should respond. RFC 8305,
-section 5, allows 10 ms."""
+"""Delay before trying a host's next address, in seconds. Twisted waits even if the previous address refused the connection at once,
+so its default of 0.3 s would make commands noticeably slow. The minimum is 10 ms (RFC 8305, section 5)."""
 
 _SIO_TCP_INITIAL_RTO = 0x98000011
 _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
@@ -41,8 +40,8 @@ _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
 class HttpEndpoints:
     """Makes the endpoints for ``twisted.web.client.Agent.usingEndpointFactory``.
 
-    Twisted's own factory treats an IP address like a host name: it looks it up in a thread, and if the port refuses the
-    connection, it waits 0.3 s for another address.
+    Twisted's own factory treats an IP address like a host name. That costs a lookup in a thread, and a 0.3 s delay if the
+    connection is refused.
     """
 
     reactor: Any
@@ -55,10 +54,10 @@ class HttpEndpoints:
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         """Return the endpoint for a URI.
 
-        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError if the host is not ASCII or, with HTTPS, is not
-        a valid name for a certificate.
+        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError for a non-ASCII host, or for an HTTPS host
+        that a certificate cannot name.
         """
-        # In a URL, the % before the zone of an IPv6 address may be escaped (RFC 6874) or not.
+        # The % before an IPv6 zone id (fe80::1%eth0) may be escaped in a URL (RFC 6874).
         plain = self._plain(uri.host.decode("ascii").replace("%25", "%"), uri.port)
         if uri.scheme == b"http":
             return _PunctualEndpoint(self.reactor, plain, self.connect_timeout_s)
@@ -86,10 +85,10 @@ class HttpEndpoints:
 @implementer(IStreamClientEndpoint)
 @frozen
 class _PunctualEndpoint:
-    """Closes a connection that was made too late, instead of sending a request over it.
+    """Closes a connection that was established after its timeout, so that no request is sent on it.
 
-    When a suspended process or machine resumes, the reactor often reports the connection before it runs the expired timeout. A retried
-    write could then arrive after the nodes have forgotten its outcome, and they would apply it again.
+    When a suspended process resumes, the reactor often reports the connection before it fires the overdue timeout. A retried write
+    could then arrive too late for the nodes to detect the duplicate, and be applied twice.
     """
 
     reactor: Any
@@ -144,8 +143,8 @@ class _NamedHostEndpoint:
 class _FixedNameReactor:
     """A reactor that always looks up the same name.
 
-    Twisted's endpoint rejects names with ``_``, which container engines use for services. So the endpoint gets a name with ``-``
-    instead, and this class looks up the real name.
+    Container host names may contain ``_``, which Twisted's HostnameEndpoint rejects. So ``host_endpoint`` replaces ``_`` with ``-``,
+    and this class looks up the real name.
     """
 
     def __init__(self, reactor: Any, host: str) -> None:
@@ -162,10 +161,10 @@ class _FixedNameReactor:
 
 
 class PromptReactor:
-    """For Windows: a reactor whose connections to closed ports of this machine fail at once, as on other systems.
+    """For Windows: a reactor wrapper that makes connections to closed local ports fail at once.
 
-    Windows retries a refused connection for two seconds. A starting node would time out first, so it would never learn that the other nodes
-    are not running, and would never create a cluster.
+    Windows retries a refused connection for two seconds. A starting node would see a timeout instead of a refusal. It could not tell
+    that the other nodes are down, so it would never bootstrap a cluster.
     """
 
     def __init__(self, reactor: Any) -> None:
@@ -177,7 +176,7 @@ class PromptReactor:
     def connectTCP(self, host: str, *arguments: Any, **named: Any) -> Any:
         """Connect to an IP address."""
         connector = self._reactor.connectTCP(host, *arguments, **named)
-        # The socket connects in the next reactor turn. There is no socket if too many are open.
+        # The socket connects in the next reactor turn. It is missing if file descriptors ran out.
         socket = getattr(connector.transport, "socket", None)
         if socket is not None and ipaddress.ip_address(host).is_loopback:
             _connect_without_retransmission(socket.fileno())
@@ -196,7 +195,7 @@ def _connect_without_retransmission(descriptor: int) -> None:
 
 
 def host_endpoint(reactor: Any, host: str, port: int, timeout_s: float) -> HostnameEndpoint:
-    """Return the endpoint for a host name. Its characters were checked when it was parsed (``minicloud.addresses``)."""
+    """Return the endpoint for a host name that ``minicloud.addresses`` has already validated."""
     return HostnameEndpoint(
         _FixedNameReactor(reactor, host),
         host.replace("_", "-"),
@@ -212,7 +211,7 @@ def _too_slow(_outcome: object, _timeout_s: float) -> NoReturn:
 
 
 def _ip_version(host: str) -> int | None:
-    """Return 4 or 6, or None for a name. An address with a zone counts as an address: a lookup would lose the zone."""
+    """Return 4 or 6, or None for a host name. An address with a zone id returns 6, because a name lookup would drop the zone."""
     try:
         return ipaddress.ip_address(host).version
     except ValueError:

@@ -25,7 +25,7 @@ class InvalidRequest(Exception):
 
 
 class HandshakeFailed(Exception):
-    """The TLS handshake failed, so nothing of the request was sent. The message is the reason, in a few words."""
+    """The TLS handshake failed, so the request was not sent. The message is the reason, in a few words."""
 
 
 _NEVER_SENT = (
@@ -38,12 +38,12 @@ _NEVER_SENT = (
     UnsupportedAddressFamily,
     RequestNotSent,
 )
-"""Errors that occur before anything is written to a connection. Later errors are never one of these: Twisted's HTTP client wraps
-them (``ResponseFailed``, ``RequestTransmissionFailed``, …)."""
+"""Errors that occur before anything is written to a connection. Twisted wraps all later errors in other types, such as
+``ResponseFailed``."""
 
 
 def never_sent(error: BaseException) -> bool:
-    """Return whether the server has certainly received nothing of the request. If in doubt, return False."""
+    """Return True only if it is certain that no byte of the request was sent."""
     return isinstance(error, _NEVER_SENT)
 
 
@@ -58,7 +58,7 @@ def was_cancelled(error: BaseException) -> bool:
 
 
 def reason_of(error: BaseException, connect_timeout_s: float) -> str:
-    """Return in a few words what went wrong. ``connect_timeout_s``: the timeout for connecting, in seconds."""
+    """Return in a few words what went wrong."""
     if isinstance(error, InvalidRequest | HandshakeFailed):
         return one_line(error)
     if isinstance(error, ConnectionRefusedError):

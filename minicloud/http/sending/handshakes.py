@@ -23,8 +23,8 @@ from minicloud.http.sending.failures import HandshakeFailed
 from minicloud.text import one_line
 
 HANDSHAKE_TIMEOUT_S: Final = 5.0
-"""Timeout for the TLS handshake, in seconds. It allows for a few round trips and a node that waits for its disk. It is half of the
-usual timeout for a request, so that there is time to try another server after a silent one."""
+"""Timeout for the TLS handshake, in seconds. It allows for a few round trips and a disk stall on the server. It is half the
+usual request timeout, which leaves time to try another server."""
 
 
 @implementer(IStreamClientEndpoint)
@@ -56,7 +56,7 @@ class TlsEndpoint:
 
 
 class _DelayedProtocols(Factory):
-    """Delays the protocol of each connection until the handshake is done."""
+    """Wraps each connection's protocol in a ``_DelayedProtocol``."""
 
     noisy = False
 
@@ -64,13 +64,13 @@ class _DelayedProtocols(Factory):
         self._factory = factory
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
-        """Return the delayed protocol. It is never None: an HTTP client accepts every connection that it requested."""
+        """Return the wrapped protocol. The HTTP client's factory never returns None."""
         return _DelayedProtocol(cast(IProtocol, self._factory.buildProtocol(cast(IAddress, addr))))
 
 
 @implementer(IHandshakeListener)
 class _DelayedProtocol(Protocol):
-    """Replaces a protocol until the handshake is done, then passes everything on to it."""
+    """Wraps a protocol, and connects it only after the TLS handshake."""
 
     def __init__(self, protocol: IProtocol) -> None:
         self._protocol = protocol
@@ -84,11 +84,11 @@ class _DelayedProtocol(Protocol):
         self.completed.callback(self._protocol)
 
     def dataReceived(self, data: bytes) -> None:
-        """Pass it on."""
+        """Forward the data."""
         self._protocol.dataReceived(data)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Pass it on, or report that the handshake failed."""
+        """Notify the protocol, or report a failed handshake."""
         if self._is_done:
             self._protocol.connectionLost(reason)
         elif not self.completed.called:
@@ -124,7 +124,7 @@ def _no_tls(words: str) -> str:
 
 
 def _message(error: BaseException | None) -> str:
-    """Return the message of an error. For OpenSSL's verbose errors, return only the part meant for people."""
+    """Return the message of an error. For OpenSSL's verbose errors, return only the reason string."""
     if isinstance(error, SSL.Error) and error.args and isinstance(error.args[0], list) and error.args[0]:
         return str(error.args[0][-1][-1])
     return one_line(error).rstrip(".")

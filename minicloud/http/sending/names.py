@@ -1,4 +1,4 @@
-"""Looks up host names without delaying the end of the process."""
+"""Looks up host names without delaying process exit."""
 
 from __future__ import annotations
 
@@ -22,14 +22,13 @@ oldest caller is dropped; it has probably timed out."""
 
 
 def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:
-    """Make ``reactor`` look up host names in threads that end with the process, and return their pool.
+    """Make ``reactor`` look up host names in daemon threads, and return their pool.
 
-    ``getaddrinfo`` cannot be interrupted, and may block for a long time if the name server does not respond. In a container
-    network, that happens for the name of a stopped container. Twisted joins its own threads when the reactor stops, so a
-    node could not exit before the last lookup ends. These threads are never joined.
+    ``getaddrinfo`` cannot be interrupted and may hang, for example on the name of a stopped container. Twisted joins
+    its own threads at shutdown, so a blocked lookup would delay the exit. Daemon threads are never joined.
     """
     pool = ThreadPool(minthreads=0, maxthreads=_MAX_LOOKUPS, name="host names")
-    # Twisted declares this attribute as a class, but only calls it to make a thread.
+    # vars() bypasses the type check: ``threadFactory`` is typed as a class, but any callable works.
     vars(pool)["threadFactory"] = partial(Thread, daemon=True)
     pool.start()
     reactor.installNameResolver(SharedLookups(GAIResolver(reactor, lambda: pool)))
@@ -82,7 +81,7 @@ class _Lookup:
         self._forget = forget
 
     def resolutionBegan(self, resolutionInProgress: IHostResolution) -> None:
-        """Do nothing: each receiver was told when it was added."""
+        """Do nothing: ``resolveHostName`` notifies each receiver."""
 
     def addressResolved(self, address: IAddress) -> None:
         """Collect an address."""

@@ -1,4 +1,4 @@
-"""Sends a request with treq: once, unchanged, only to the given server, and with timeouts."""
+"""Sends requests with treq, with timeouts and without retries or redirects."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ CONNECTIONS_PER_SERVER = 128
 """Idle connections kept to each server: enough for all concurrent requests of a busy follower or program."""
 
 _twisted_web: Any = web_client
-"""Twisted's HTTP client, most of which has no types."""
+"""Typed ``Any`` because most of ``twisted.web.client`` lacks annotations."""
 _ZONE = re.compile(r"%[^\]]*")
 
 _PEM_START = b"-----BEGIN CERTIFICATE-----"
 
 
 class RequestFailed(Exception):
-    """No complete response arrived. ``is_late``: the request timed out."""
+    """No complete response arrived. ``is_late`` is true after a timeout."""
 
     def __init__(self, reason: str, is_late: bool = False) -> None:
         super().__init__(reason)
@@ -44,7 +44,7 @@ class RequestFailed(Exception):
 
 
 class NotSent(RequestFailed):
-    """Nothing of the request was sent."""
+    """No byte of the request was sent."""
 
 
 class NoResponse(RequestFailed):
@@ -86,7 +86,7 @@ class ResponseStream(ClientResponse):
         return self.pieces.is_complete
 
     async def read(self) -> bytes:
-        """Return the next piece of the body; empty at its end, or if the connection is lost, or silent for too long."""
+        """Return the next piece of the body. Return ``b""`` at the end, and also after a disconnect or timeout."""
         return await self.pieces.read()
 
     async def close(self) -> None:
@@ -97,7 +97,7 @@ class ResponseStream(ClientResponse):
 def make_pool(reactor: Any) -> Any:
     """Return a connection pool that never retries a request by itself.
 
-    Twisted's default would send a DELETE again if a kept connection turns out to be dead, and hide which server failed.
+    By default, Twisted resends a DELETE if a pooled connection is dead. The caller would not see the failure.
     """
     pool = _twisted_web.HTTPConnectionPool(reactor, persistent=True)
     pool.maxPersistentPerHost = CONNECTIONS_PER_SERVER
@@ -107,7 +107,7 @@ def make_pool(reactor: Any) -> Any:
 
 
 def make_agent(reactor: Any, pool: Any, authority: bytes = b"") -> IAgent:
-    """Return the agent for treq. ``authority``: the certificates (PEM) of the authorities to trust, instead of the system's."""
+    """Return the agent for treq. ``authority`` holds CA certificates (PEM) to trust instead of the system's."""
     certificates = [Certificate.loadPEM(_PEM_START + rest) for rest in authority.split(_PEM_START)[1:]]
     trusted = [trustRootFromCertificates(certificates)] if authority else []
     connecting = PromptReactor(reactor) if sys.platform == "win32" else reactor
@@ -117,9 +117,9 @@ def make_agent(reactor: Any, pool: Any, authority: bytes = b"") -> IAgent:
 
 
 class Sender:
-    """Sends requests, and keeps its connections open for the next ones. Follows no redirects, and keeps no cookies.
+    """Sends requests, and reuses connections. Follows no redirects, and keeps no cookies.
 
-    ``agent`` replaces the real connections; ``reactor`` is then used only as a clock.
+    If ``agent`` is given, it makes the connections, and ``reactor`` is only a clock.
     """
 
     def __init__(self, reactor: Any, agent: IAgent | None = None, authority: bytes = b"") -> None:
@@ -142,13 +142,14 @@ class Sender:
     ) -> ClientResponse:
         """Send a request and return the response, whatever its status.
 
-        ``url`` is used as written: ASCII, percent-encoded where needed. ``timeout_s``: timeout for the complete response, in seconds.
-        ``max_bytes``: largest body that is accepted. ``silence_s``: timeout for the response's head, and then for each piece of its body,
-        in seconds. Each piece of an ArrivingBody restarts it. ``needs_length``: reject a response of unknown length. This includes
-        compressed ones, which treq would unpack. ``stream_silence_s``: if the status is 200, return a ResponseStream as soon as the head
-        has arrived. The stream then waits this many seconds for each piece.
+        - ``url`` must be percent-encoded ASCII.
+        - ``timeout_s`` limits the whole exchange.
+        - ``max_bytes`` limits the response body.
+        - ``silence_s`` is an idle timeout. Every piece sent or received restarts it.
+        - ``needs_length`` rejects responses of unknown length, including compressed ones.
+        - ``stream_silence_s`` turns on streaming: a 200 is returned as a ResponseStream with this idle timeout.
 
-        Raises NotSent and NoResponse; CancelledError if the caller cancelled.
+        Raises NotSent or NoResponse on failure, and CancelledError if the caller cancels.
         """
         timeouts = _Timeouts(self._reactor, timeout_s, silence_s)
         if isinstance(body, ArrivingBody):
@@ -224,7 +225,7 @@ def _too_long(max_bytes: int) -> ResponseTooLong:
 
 
 class _Timeouts:
-    """The timeouts of one request: for the complete response, and for the silence before each piece of it."""
+    """The total timeout and the idle timeout (``silence_s``) of one request."""
 
     def __init__(self, reactor: Any, timeout_s: float, silence_s: float) -> None:
         self._reactor = reactor
@@ -241,7 +242,7 @@ class _Timeouts:
         return self._timer is not None and not self._timer.active()
 
     def begin(self, cancel: Callable[[], object]) -> None:
-        """Call ``cancel`` when a timeout passes."""
+        """Call ``cancel`` when a timeout expires."""
         self._timer = self._reactor.callLater(self._remaining_s(), cancel)
 
     def received(self) -> None:
@@ -261,7 +262,7 @@ class _Timeouts:
             self._timer.cancel()
 
     def reason(self, unsent: bool) -> str:
-        """Describe the timeout that expired. ``unsent``: whether it expired while connecting."""
+        """Describe the timeout that expired. ``unsent`` is true if it expired while connecting."""
         if not self._has_response:
             return f"no {'connection' if unsent else 'response'} within {min(self._timeout_s, self._silence_s):.3g} s"
         if self._last_piece_at + self._silence_s < self._until:
@@ -276,7 +277,7 @@ class _Timeouts:
 class _UnchangedUrl(EncodedURL):
     """A URL that treq uses exactly as written.
 
-    treq normally converts URLs to URIs, and encodes their host with IDNA, which allows neither IPv6 addresses nor ``_`` in host names.
+    treq normally encodes the host with IDNA, which rejects IPv6 addresses and names with ``_``.
     """
 
     def __init__(self, text: str) -> None:
@@ -305,7 +306,7 @@ class _NoCookies(CookieJar):
 def _with_host(headers: Headers, url: str) -> Headers:
     """Return the headers. If the URL's host is an address with a zone, add a ``Host`` without the zone.
 
-    A zone names a network of this machine, and means nothing to a server (RFC 6874, section 4).
+    An IPv6 zone names a local network interface, and means nothing to the server (RFC 6874, section 4).
     """
     authority = url.partition("://")[2].partition("/")[0]
     if "%" not in authority:

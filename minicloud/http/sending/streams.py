@@ -1,4 +1,4 @@
-"""Reads the body of a response piece by piece, for as long as it takes."""
+"""Reads the body of a response piece by piece, with no total timeout."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from minicloud.http.sending.bodies import cut_connection
 
 
 class PieceReader(Protocol):
-    """Hands over a body piece by piece. It stops receiving until ``read`` needs more, so the server notices that the client is slow.
+    """Reads a body piece by piece. The transport is paused between reads, which applies backpressure to the server.
 
-    ``silence_s``: how long to wait for a piece, in seconds.
+    ``silence_s`` is the timeout for each piece, in seconds.
     """
 
     def __init__(self, reactor: Any, response: IResponse, silence_s: float) -> None:
@@ -31,7 +31,7 @@ class PieceReader(Protocol):
         cast(Any, response).deliverBody(self)
 
     async def read(self) -> bytes:
-        """Return the next piece; empty at the end of the body, or if the connection is lost, or silent for too long."""
+        """Return the next piece. Return ``b""`` at the end of the body, and also after a disconnect or timeout."""
         if not self._pieces and not self._has_ended:
             self._waiting = Deferred()
             self._waiting.addTimeout(self._silence_s, self._reactor, onTimeoutCancel=lambda *_: None)
