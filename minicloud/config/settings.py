@@ -130,7 +130,7 @@ def _check_files(section: Section, settings: Settings) -> None:
     for together in (("cert", "key"), ("peer_cert", "peer_key", "peer_ca")):
         missing = [name for name in together if getattr(settings.tls, name) is None]
         if 0 < len(missing) < len(together):
-            raise section.error(f"tls.{missing[0]}", f"a PEM file: {', '.join(together)} go together")
+            raise section.error(f"tls.{missing[0]}", f"a PEM file: {', '.join(together)} must be set together")
 
 
 def _check_addresses(section: Section, settings: Settings) -> None:
@@ -178,7 +178,7 @@ def _check_timeouts(section: Section, settings: Settings) -> None:
     shortest, longest = settings.election_timeout_ms
     if shortest >= longest:
         raise section.error(
-            "election_timeout_ms", f"two different times, the shorter one first, got [{shortest}, {longest}]"
+            "election_timeout_ms", f"[shortest, longest] with shortest < longest, got [{shortest}, {longest}]"
         )
     most = shortest // HEARTBEATS_PER_ELECTION_TIMEOUT
     if settings.heartbeat_ms > most:

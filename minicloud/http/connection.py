@@ -194,7 +194,7 @@ class Connection(Protocol):
         if request.is_from_member and self._server.admit_member(self):
             self._keeps_alive = self._reader.keeps_alive
         elif not request.is_vital:
-            raise overloaded("No connection is free for you; this one is only for health checks, metrics and members.")
+            raise overloaded("This node is at its connection limit. It serves only health checks, metrics and members.")
 
     # Bodies
 

@@ -103,7 +103,9 @@ class Request:
 
     def too_large(self) -> Problem:
         """Return a 413: the body exceeds the limit."""
-        return Problem(413, "body_too_large", "Body too large", f"A body has at most {self.max_body_bytes} bytes here.")
+        return Problem(
+            413, "body_too_large", "Body too large", f"The body must not exceed {self.max_body_bytes} bytes."
+        )
 
 
 @define

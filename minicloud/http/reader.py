@@ -205,7 +205,7 @@ def _check_size(head: bytes) -> None:
 
 
 def _too_large() -> Problem:
-    detail = f"A header has at most {MAX_HEAD_BYTES} bytes and {MAX_HEADER_LINES} lines here."
+    detail = f"The headers must not exceed {MAX_HEAD_BYTES} bytes or {MAX_HEADER_LINES} lines."
     return Problem(431, "header_too_large", "Header too large", detail)
 
 

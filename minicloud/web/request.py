@@ -36,5 +36,5 @@ class KvRequest(Request):
 
 def value_too_large(limit_bytes: int) -> Problem:
     """Return a 413: a value exceeds ``max_value_bytes``."""
-    detail = f"A value has at most {limit_bytes} bytes here. To change that, set max_value_bytes in the configuration."
+    detail = f"A value must not exceed {limit_bytes} bytes. To change that, set max_value_bytes in the configuration."
     return Problem(413, "value_too_large", "Value too large", detail, extra={"max_value_bytes": limit_bytes})

@@ -204,7 +204,7 @@ async def test_a_server_with_an_untrusted_certificate_gets_no_request(
 async def test_a_server_with_a_certificate_for_another_name_gets_no_request(
     page: Page, authority: Authority, serve_https: ServeHttps
 ) -> None:
-    with pytest.raises(Unavailable, match="its TLS certificate is for other names, not for this host"):
+    with pytest.raises(Unavailable, match="its TLS certificate is not valid for this host name"):
         await TwistedClient([f"https://localhost:{serve_https(authority, 'node1.example')}"]).put("k", b"v")
     assert page.client_ports == []
 

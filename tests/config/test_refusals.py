@@ -37,11 +37,11 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("election_timeout_ms: [1, 2, 3]\n", "election_timeout_ms: expected a list of two whole numbers"),
         (
             "election_timeout_ms: [500, 500]\n",
-            "election_timeout_ms: expected two different times, the shorter one first",
+            "election_timeout_ms: expected [shortest, longest] with shortest < longest",
         ),
         (
             "election_timeout_ms: [900, 500]\n",
-            "election_timeout_ms: expected two different times, the shorter one first",
+            "election_timeout_ms: expected [shortest, longest] with shortest < longest",
         ),
         (
             "heartbeat_ms: 167\n",
@@ -64,8 +64,11 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("tls: {certificate: x}\n", "tls.certificate: expected a known key; did you mean cert?"),
         ("tls: {zzz: x}\n", "tls.zzz: expected a known key, one of ca, cert, key, peer_ca, peer_cert, peer_key"),
         ("tls: {cert: none.pem}\n", "tls.cert: expected the path of a PEM file that exists, got 'none.pem'"),
-        ("tls: {cert: node.yaml}\n", "tls.key: expected a PEM file: cert, key go together"),
-        ("tls: {peer_ca: node.yaml}\n", "tls.peer_cert: expected a PEM file: peer_cert, peer_key, peer_ca go together"),
+        ("tls: {cert: node.yaml}\n", "tls.key: expected a PEM file: cert, key must be set together"),
+        (
+            "tls: {peer_ca: node.yaml}\n",
+            "tls.peer_cert: expected a PEM file: peer_cert, peer_key, peer_ca must be set together",
+        ),
     ],
 )
 def test_the_error_names_the_key_and_what_was_expected(complaint, text: str, line: str) -> None:

@@ -107,7 +107,7 @@ def _too_slow(_outcome: object, timeout_s: float) -> NoReturn:
 def why_it_failed(error: BaseException | None) -> str:
     """Return in a few words why a handshake failed."""
     if isinstance(error, VerificationError):
-        return "its TLS certificate is for other names, not for this host (use one of them, or another certificate)"
+        return "its TLS certificate is not valid for this host name (use a name from the certificate, or replace it)"
     words = _message(error)
     if "certificate verify failed" in words:
         return (
