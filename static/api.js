@@ -1,8 +1,8 @@
-// Requests to the node that serves this page, and to no other. Paths are relative, because a proxy may add a prefix.
+// All requests go to the node that serves this page. Paths are relative, because a proxy may add a prefix.
 
 import { keyPath } from "./text.js";
 
-/** A little longer than the node's own timeout (10 s), so that its response arrives first. */
+/** A little longer than the node's timeout (10 s), so that the node's error response arrives in time. */
 const READ_TIMEOUT_MS = 12_000;
 /** A little longer than the timeout of a follower that forwards a write (12 s). */
 const WRITE_TIMEOUT_MS = 15_000;
@@ -10,7 +10,6 @@ const TOKEN_ITEM = "minicloud.token";
 
 /** The node rejected the request. `code` and `document` come from its problem document (RFC 9457). */
 export class ErrorResponse extends Error {
-  /** `sentToken`: the token in the request. */
   constructor(status, document, sentToken) {
     super(document.detail || document.title || `A proxy responded with status ${status}.`);
     this.sentToken = sentToken;
@@ -23,7 +22,7 @@ export class ErrorResponse extends Error {
 /** No complete response arrived. The node may have received the request. */
 export class NoResponse extends Error {}
 
-/** Whether a request failed. Any other error is a bug of this page. */
+/** Whether the error is a failed request. Any other error is a bug in this page. */
 export function isRequestError(error) {
   return error instanceof ErrorResponse || error instanceof NoResponse;
 }
@@ -31,8 +30,8 @@ export function isRequestError(error) {
 /**
  * Whether a change may have taken effect although it failed with this error.
  *
- * The change had no effect if the status is below 500, or if the node marks the error as retryable. An error without a code comes from a
- * proxy, which cannot know the outcome.
+ * A status below 500 or a retryable error means that the change had no effect.
+ * An error without a code comes from a proxy, which cannot know the outcome.
  */
 export function isOutcomeUnknown(error) {
   if (!(error instanceof ErrorResponse)) return true;
@@ -51,14 +50,14 @@ export const token = {
   forget: () => sessionStorage.removeItem(TOKEN_ITEM),
 };
 
-/** Whether to read from this node alone: linearizable reads need a leader. */
+/** Whether to send stale reads, which work without a leader. */
 let readsStale = false;
 
 export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/** The first `countKeys` request. The watch starts at its revision, so other reads wait for it: then no change is missed. */
+/** The first `countKeys` request. The watch starts at its revision. Other reads wait for this request, so that no change is missed. */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */
@@ -78,8 +77,8 @@ export async function countKeys(prefix, signal) {
 }
 
 /**
- * Returns a key with its bytes and revisions. `expiresAt` is null for a permanent key. It uses Date.now(), because performance.now()
- * may stop while the machine sleeps.
+ * Returns a key with its bytes and revisions. `expiresAt` is null for a permanent key.
+ * The expiry uses Date.now(), because performance.now() may stop while the machine sleeps.
  */
 export async function readKey(key) {
   const item = await read(keyPath(key), new URLSearchParams({ format: "json" }));
@@ -106,7 +105,7 @@ export async function deleteKey(key, revision) {
   return write("DELETE", key, ifMatch(revision), undefined);
 }
 
-/** Builds the tag from the revision. A compressing proxy makes the response's ETag weak, and the node rejects weak tags in writes. */
+/** Builds the ETag from the revision. The response's ETag is unusable if a proxy made it weak: writes need a strong ETag. */
 function ifMatch(revision) {
   return { "If-Match": `"${revision}"` };
 }
@@ -125,7 +124,7 @@ export async function getJson(path, signal) {
   return jsonOf(await request(path, { signal }));
 }
 
-/** Sends a change of the cluster, once. */
+/** Sends a POST request, without retries. */
 export async function postJson(path, body) {
   const headers = { "Content-Type": "application/json" };
   await request(path, { method: "POST", headers, body: JSON.stringify(body), signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) });

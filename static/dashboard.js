@@ -26,7 +26,7 @@ startFeed({
   onResume: live.resume,
 });
 
-/** Shows the view in the location's hash ("#cluster", "#keys", "#keys/…"), so that views can have links. */
+/** Shows the view named in the URL's hash: "#cluster", "#keys" or "#keys/…". */
 function startViews() {
   const show = () => {
     const hash = location.hash.slice(1);

@@ -14,8 +14,8 @@ export function element(name, className = "", ...content) {
 }
 
 /**
- * Sets the text of an element, or of the element with this id, only if it differs. Otherwise, screen readers would announce it again, and a
- * selection would be lost.
+ * Sets the text of `target`, an element or its id.
+ * Skips unchanged text, because screen readers would repeat it and the user's selection would be lost.
  */
 export function setText(target, text) {
   const node = typeof target === "string" ? $(target) : target;
@@ -28,7 +28,7 @@ export function showMessage(id, level, text) {
   setText(id, text);
 }
 
-/** Adds a name, made of text and elements, to a list (dl). Returns the empty element for its value. */
+/** Appends a <dt> with `name` and an empty <dd> to a <dl>. Returns the <dd>. */
 export function addPair(list, ...name) {
   const value = element("dd");
   list.append(element("div", "", element("dt", "", ...name), value));

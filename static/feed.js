@@ -1,4 +1,4 @@
-// Receives the state of the cluster: from a stream of events, or by polling every second if no stream works.
+// Receives the cluster's state from an event stream. Falls back to polling every second.
 
 import { getJson } from "./api.js";
 import { poll } from "./poll.js";
@@ -13,11 +13,11 @@ const POLL_AFTER_MS = 700;
 const RETRY_STREAM_MS = 30_000;
 
 /**
- * Feeds `listener` as long as the tab is visible. A hidden tab uses no connection: browsers open only six to a host.
+ * Calls `listener` while the tab is visible. A hidden tab disconnects, because browsers allow only six connections per host.
  *
- * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data from the node. `isAll`: all that the node keeps.
+ * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data arrived. `isAll` is true for the whole history.
  * - `onResponse(pollingReason)`: called after data arrives. `pollingReason` is "refused" or "delayed" if no stream works, else null.
- * - `onFailure()`: a stream could not be opened, or a poll failed. The end of an open stream is not a failure yet.
+ * - `onFailure()`: a stream could not be opened, or a poll failed. Not called when an open stream ends.
  * - `onPause()`, `onResume()`: the tab was hidden, or is visible again.
  */
 export function startFeed(listener) {
@@ -26,7 +26,7 @@ export function startFeed(listener) {
   let reopenTimer = 0;
   let pollTimer = 0;
   let openedAt = 0;
-  /** What the last poll returned, see `positionAfter`. Null: request everything. */
+  /** Where the next poll continues, or null to request everything. */
   let position = null;
   let pollingReason = null;
 
@@ -115,8 +115,8 @@ export function startFeed(listener) {
 }
 
 /**
- * Returns where the next poll continues. Returns null if the node has restarted or another node responds: the old sample and change
- * numbers are then invalid, so everything must be requested again.
+ * Returns where the next poll continues.
+ * Returns null if the node restarted or was replaced, because the old sample and change numbers are invalid.
  */
 function positionAfter(position, { cluster: { status }, rates, changes }) {
   const { node_id: node, uptime_seconds: uptime } = status;

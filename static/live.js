@@ -3,7 +3,7 @@
 import { $, setText } from "./dom.js";
 import { age, timeOfDay } from "./text.js";
 
-/** The page is stale after this much silence. The node sends data every second, so an outage shows within two seconds. */
+/** The page is stale after this much silence. The node sends data every second. */
 const STALE_MS = 1700;
 const CHECK_MS = 100;
 const AGE_MS = 1000;
@@ -26,7 +26,7 @@ function showPollingReason(reason) {
 /**
  * Calls `onChange(state)` whenever the state changes to "live" or "stale".
  *
- * Returns the functions that a feed calls, and `lastHeard()`.
+ * Returns the callbacks for `startFeed`, and `lastHeard()`.
  */
 export function startLive(onChange) {
   let state = "connecting";

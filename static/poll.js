@@ -6,7 +6,7 @@ const TIMEOUT_MS = 2500;
 /**
  * Calls `request(signal)` now and every second, and then `onResponse(response)` or `onFailure(error)`.
  *
- * Returns a function that stops this and aborts the current request. After that, no callback is called.
+ * Returns a function that stops polling and aborts the current request. No callback runs afterwards.
  */
 export function poll(request, onResponse, onFailure) {
   let isStopped = false;

@@ -1,15 +1,15 @@
 // One stream of server-sent events.
 
-/** The node sends its first event at once. If none arrives, a proxy delays the stream. */
+/** Timeout for the first event. The node sends it at once, so a timeout means that a proxy buffers the stream. */
 const FIRST_EVENT_MS = 3000;
 /** The node sends an event every second. If the stream is silent for this long, it is closed. */
 const SILENCE_MS = 5000;
 const NAMES = ["cluster", "rates", "changes"];
 
 /**
- * Opens a stream, and calls `onEvent(name, data, isFirst)` for each event. The first event of each name has all data that the node keeps.
+ * Opens a stream, and calls `onEvent(name, data, isFirst)` for each event. The first event of each name has the node's whole history.
  *
- * At the end, it calls `onEnd(reason)` once: "refused" (by the node or a proxy), "delayed" (no first event), "failed" (no connection),
+ * Calls `onEnd(reason)` once. The reason is "refused" (by the node or a proxy), "delayed" (no first event), "failed" (no connection)
  * or "ended" (after at least one event). Returns a function that closes the stream without calling `onEnd`.
  */
 export function openStream(path, onEvent, onEnd) {
@@ -34,7 +34,7 @@ export function openStream(path, onEvent, onEnd) {
       onEvent(name, JSON.parse(data), isFirst);
     });
   }
-  // Browsers reconnect by themselves after some errors, but not after a refusal. So every error ends the stream, and the caller reopens it.
+  // EventSource reconnects after only some errors. To treat all errors alike, close it and let the caller reopen the stream.
   source.addEventListener("error", () => {
     if (received.size > 0) end("ended");
     else end(source.readyState === EventSource.CLOSED ? "refused" : "failed");

@@ -74,8 +74,8 @@ export function shortSize(bytes) {
 }
 
 /**
- * Returns the path of a key. Throws an Error if a browser cannot request it: browsers treat "." and "..", even if encoded, as steps in the
- * path.
+ * Returns a key's URL path. Throws an Error for an invalid key.
+ * "." and ".." are invalid because browsers resolve them as path segments, even if they are encoded.
  */
 export function keyPath(key) {
   if (key === "") throw new Error("Enter a key.");

@@ -1,4 +1,4 @@
-// The box for the token in the header.
+// The token box in the header.
 
 import { token } from "./api.js";
 import { $, onClick, setText } from "./dom.js";
@@ -7,7 +7,7 @@ import { count } from "./text.js";
 /** The longest token that a node accepts. */
 const MAX_TOKEN_LENGTH = 4096;
 
-/** Connects the box. Its form's "submit" event tells other modules that the token has changed. */
+/** Sets up the box. Other modules listen for the form's "submit" event to notice a new token. */
 export function startToken() {
   showToken();
   $("token-form").addEventListener("submit", (event) => {

@@ -9,8 +9,8 @@ export function addressesOf(member) {
 /**
  * Returns the URL of a member's dashboard, or null if this browser cannot open it.
  *
- * A host name without a dot, such as a container's, resolves only inside its own network. If this page was opened with such a name, the
- * browser is inside that network.
+ * A host name without a dot, such as a container name, resolves only inside its own network.
+ * The browser is inside that network if this page's host name has no dot either.
  */
 export function dashboardOf(member, here = location.hostname) {
   if (!/^[^\s/?#@\\]+:\d{1,5}$/.test(member.http_addr ?? "")) return null;

@@ -1,4 +1,4 @@
-// The banner shows whether the cluster is healthy, how many nodes may fail, and what to do. If the page is stale, a note above it says so.
+// The banner that shows the cluster's health, and the note that appears when the page is stale.
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, element, setText } from "../dom.js";
@@ -29,7 +29,7 @@ function showMissing(missing) {
   const names = missing.map((member) => `${member.node_id} (${addressesOf(member)})`);
   $("missing").hidden = names.length === 0;
   const list = $("missing-nodes");
-  if (list.dataset.shown === names.join("\n")) return; // Otherwise, a selection would be lost every second.
+  if (list.dataset.shown === names.join("\n")) return; // Keeps the user's text selection.
   list.dataset.shown = names.join("\n");
   list.replaceChildren(...names.map((name) => element("li", "", `${name}: `, element("code", "", START_COMMAND))));
 }

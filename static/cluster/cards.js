@@ -6,10 +6,10 @@ import { setHidden } from "./focus.js";
 import { isUp, reachability, role } from "./health.js";
 import { age, count, DASH, shortTime } from "../text.js";
 
-/** Maps node ids to cards. They are kept, so that focus and selection stay. */
+/** Maps node ids to cards. Cards are reused, to keep the focus and the text selection. */
 const cards = new Map();
 
-/** A member is behind if it lacks this many entries. While there are writes, every follower lacks a few entries. */
+/** The lag at which a member is shown as behind. A smaller lag is normal during writes. */
 const BEHIND_ENTRIES = 100;
 
 const FIELDS = [
@@ -109,7 +109,7 @@ function textsOf(member, { status, members }) {
   };
 }
 
-/** Returns how many entries a member lacks. If the leader does not report that, compares their last log indexes. */
+/** Returns a member's lag as text. If the leader reports no lag, estimates it from the last log indexes. */
 function lag(member, own, status, members) {
   if (member.node_id === status.leader_id) return "none";
   if (Number.isInteger(member.lag_entries)) return member.lag_entries === 0 ? "none" : count(member.lag_entries);
@@ -120,7 +120,7 @@ function lag(member, own, status, members) {
   return missing === 0 ? "none" : `about ${count(missing)}`;
 }
 
-/** Returns how long ago the serving node heard from a member. Its own card shows how long ago it heard from the leader. */
+/** Returns the time since the serving node heard from `member`, or from the leader if `isSelf`. */
 function contact(member, status, isSelf) {
   if (isSelf) return status.is_leader ? "leads" : shortTime(status.last_contact_ms ?? NaN);
   return shortTime(member.last_contact_ms ?? member.response_age_ms ?? NaN);

@@ -3,9 +3,9 @@
 import { $, element, setText } from "../dom.js";
 import { timeOfDay } from "../text.js";
 
-/** As many as the node keeps. */
+/** How many items are kept. The node has the same limit. */
 const MAX_ITEMS = 100;
-/** How often to check for a new day: then older times need a date. */
+/** How often to check whether the day has changed. Items from earlier days show their date. */
 const DAY_CHECK_MS = 1000;
 
 const SENTENCES = {
@@ -46,7 +46,7 @@ export function startChanges() {
       const kept = isAll ? [] : items;
       items = [...(isAll ? received : fresh).toReversed(), ...kept].slice(0, MAX_ITEMS);
       show();
-      // Screen readers announce only new items, not the first list.
+      // Screen readers announce new items, but not the initial list.
       if (!isFirst && fresh.length > 0) setText("announced-changes", fresh.map((item) => `${sentence(item)[1]}.`).join(" "));
     },
     clear() {
@@ -60,7 +60,7 @@ export function startChanges() {
   };
 }
 
-/** A node numbers its items from 1 after each start, so the time is needed, too. */
+/** Item numbers start again at 1 when the node restarts, so the id includes the time. */
 function idOf({ number, at }) {
   return `${number} ${at}`;
 }

@@ -1,4 +1,4 @@
-// The dialog that confirms changes of the cluster. There is only one change at a time.
+// The dialog that confirms cluster changes, one at a time.
 
 import { changeFailure, ErrorResponse, isRequestError, token } from "../api.js";
 import { $, element, onClick, setText, showMessage } from "../dom.js";
@@ -14,14 +14,14 @@ let isBusy = false;
 
 export function startConfirm() {
   $("confirm-dialog").addEventListener("cancel", (event) => {
-    if (isBusy) event.preventDefault(); // The user should see the response. Browsers close the dialog anyway after several attempts.
+    if (isBusy) event.preventDefault(); // Waits for the response. Repeated Escape still closes the dialog.
   });
   $("confirm-dialog").addEventListener("close", onClose);
   onClick("confirm-cancel", () => {
     if (!isBusy) $("confirm-dialog").close();
   });
   onClick("confirm-apply", ({ detail: clickCount }) => {
-    if (clickCount <= 1) apply(); // Ignores the second click of a double click: the button may say "Force it" by then.
+    if (clickCount <= 1) apply(); // A double click must not also hit "Force it".
   });
 }
 
@@ -38,7 +38,7 @@ export function confirmChange(requested) {
   open();
 }
 
-/** Returns whether no change is in progress. If one is, shows it again. */
+/** Returns true if no change is in progress. Otherwise, reopens the dialog. */
 export function isReady() {
   if (!isBusy) return true;
   showInDialog("none", `${WAITING} Then you can start the next change.`);
@@ -54,7 +54,7 @@ function open() {
 
 function onClose() {
   const { activeElement: focused, body } = document;
-  // The browser returns the focus to the opener, but only if it is still visible.
+  // The browser returns the focus to the control that opened the dialog, unless that control is hidden.
   const isLost = focused === body || $("confirm-dialog").contains(focused);
   if (isLost && change.opener !== body) focusNear(change.opener);
   if (isBusy) showOnPage("none", `${change.verb}: waiting for the cluster…`);
@@ -79,18 +79,18 @@ function explain(current, error) {
   if (error instanceof ErrorResponse && error.status === 401) {
     const isMissing = !token.get();
     const text = isMissing ? "This needs the cluster's token: enter it under Token, and try again." : "The node rejected this token.";
-    if (!isOpen()) return fail(current, text); // The user is doing something else, so the focus must not move.
+    if (!isOpen()) return fail(current, text); // The user closed the dialog, so don't move the focus.
     finish("bad", text);
     askForToken();
   } else if (error instanceof ErrorResponse && error.code === "quorum_at_risk") {
     offerForce(current, error);
   } else {
     fail(current, changeFailure(error, "Check the nodes before you try again."));
-    if (!isRequestError(error)) throw error; // A bug of this page belongs in the console.
+    if (!isRequestError(error)) throw error; // Shows the bug in the console.
   }
 }
 
-/** Forcing a change needs another click, on a button that says so. */
+/** Relabels the button as "Force it". The user must click again to force the change. */
 function offerForce(current, error) {
   if (!isOpen()) return fail(current, `${error.message} Nothing was changed.`);
   current.isForced = true;

@@ -1,4 +1,4 @@
-// Explains what adding, removing and transferring will do. Pure functions.
+// Texts that explain the effects of adding a member, removing a member and transferring leadership. Pure functions.
 
 /** `member` is the body of a request to /raft/join. */
 export function consequencesOfAdding(member, cluster) {

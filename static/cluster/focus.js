@@ -1,4 +1,4 @@
-// Keeps the focus near a control that disappears.
+// Moves the focus when the focused control disappears.
 
 import { $ } from "../dom.js";
 

@@ -3,7 +3,7 @@
 /**
  * Whether a member is up: true, false, or null if unknown.
  *
- * The quorum depends on the leader's view (`healthy`). If that is unknown, a member is up if it responds over HTTP.
+ * Prefers the leader's view (`healthy`), because the quorum depends on it. Falls back to whether the member responds over HTTP.
  */
 export function isUp(member, servingNode) {
   if (member.node_id === servingNode) return true;
@@ -13,7 +13,7 @@ export function isUp(member, servingNode) {
 /**
  * Returns the text of the banner: whether the cluster is healthy, and how many nodes may fail.
  *
- * `status` is the status of the serving node. `missing`: the voters that are down, if the quorum is lost.
+ * `status` belongs to the serving node. If the quorum is lost, `missing` in the result lists the voters that are down.
  */
 export function quorumSummary(status, cluster) {
   const voters = cluster.members.filter((member) => member.suffrage === "Voter");
@@ -34,7 +34,7 @@ export function quorumSummary(status, cluster) {
   return summary(...withLeader(status, cluster, voters, down));
 }
 
-/** Whether another node leads and is in contact. Then there is a quorum, because a leader steps down without one. */
+/** Whether the serving node hears from a leader other than itself. If so, a quorum exists: a leader without a quorum steps down. */
 function hearsLeader(status, voters) {
   if (status.leader_id === status.node_id) return false;
   return voters.some((voter) => voter.node_id === status.leader_id && voter.healthy === true);
@@ -81,7 +81,7 @@ export function reachability(member, servingNode) {
   return { level: "unknown", text: `${servingNode} cannot tell` };
 }
 
-/** Returns a member's role: as it reports it, or else as the serving node sees it. */
+/** Returns the role that a member reports. Falls back to the serving node's view. */
 export function role(member, status) {
   if (member.node_id === status.node_id) return status.state;
   if (member.reported && member.responds !== false) return member.reported.state;

@@ -1,4 +1,4 @@
-// Live plots, drawn by uPlot. Their legends are text.
+// Live plots, drawn by uPlot.
 
 import { $, addPair, element, setText } from "../dom.js";
 import { columns, isolated, merged, SPAN_S } from "./rates.js";
@@ -6,10 +6,10 @@ import { axisLabel, decimal, latency, timeOfDay } from "../text.js";
 
 const TICK_S = 60;
 const AXIS_FONT = "11px system-ui, sans-serif";
-/** Smallest top value of the scale. With less, the plots of an idle cluster would show only noise. */
+/** The y axis reaches at least this value, so that it does not magnify the noise of an idle cluster. */
 const MIN_TOP = 10;
 
-/** Lines also differ in their dashes (in pixels), because not everyone can tell the colours apart. */
+/** Dash patterns, in pixels. They help people who cannot tell the colours apart. */
 const SOLID = [];
 const DASHED = [7, 4];
 const DOTTED = [2, 3];
@@ -56,7 +56,7 @@ export function startPlots() {
     frame = 0;
     for (const plot of plots) plot.show(samples);
   };
-  // At most once a frame: a tab that is visible again gets many samples at once.
+  // Draws at most once per frame, because many samples arrive at once when the tab becomes visible.
   const showSoon = () => {
     frame ||= requestAnimationFrame(show);
   };
@@ -80,7 +80,7 @@ function makePlot(plan) {
   const values = plan.lines.map((line) => addPair(legend, swatch(line), line.name));
   let newest = null;
 
-  /** Shows the newest numbers, or those at the mouse pointer with their time. */
+  /** Fills the legend from `row`, the row under the mouse pointer. If `row` is null, uses the newest sample. */
   const showNumbers = (row) => {
     const at = row === null ? undefined : chart.data[0][row];
     const sample = at === undefined ? newest : sampleAt(chart, plan, row);

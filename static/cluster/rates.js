@@ -12,7 +12,7 @@ export function merged(kept, received) {
   return increasing(all).filter(({ at }) => at >= oldest);
 }
 
-/** Drops samples from before the clock was set back: the times of a plot must increase. */
+/** If the clock was set back, drops the older samples that overlap newer ones. A plot needs increasing times. */
 function increasing(samples) {
   const kept = [];
   for (const sample of samples.toReversed()) {
@@ -21,7 +21,7 @@ function increasing(samples) {
   return kept.toReversed();
 }
 
-/** Returns a column of times and one for each field, with an empty row in each gap. */
+/** Returns a column of times and a column per field. Inserts an empty row where samples are missing. */
 export function columns(samples, fields) {
   const rows = [];
   samples.forEach((sample, index) => {

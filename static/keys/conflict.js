@@ -8,9 +8,9 @@ import { showKey, showText } from "./names.js";
 import { focusInPanel, showPart } from "./panel.js";
 import { count, size } from "../text.js";
 
-/** Equal lines that are shown around each difference. */
+/** How many equal lines are shown around each difference. */
 const CONTEXT_LINES = 3;
-/** Browsers freeze with many more rows. */
+/** Row limit of the diff. Many more rows would freeze the browser. */
 const MAX_ROWS = 1000;
 
 export function startConflict({ onOverwrite, onUseTheirs, onKeepEditing }) {
@@ -21,7 +21,7 @@ export function startConflict({ onOverwrite, onUseTheirs, onKeepEditing }) {
 
 /**
  * Shows the stored key (`theirs`) beside the user's version (`mine`: {key, text, base}). `theirs` is null if the key was deleted.
- * `mayBeOwn`: an earlier write of this page may have caused the conflict.
+ * `mayBeOwn` means that an earlier write from this tab may have caused the conflict.
  */
 export function showConflict(theirs, mine, mayBeOwn) {
   showKey($("conflict-key"), mine.key);
@@ -57,7 +57,7 @@ function showDiff(theirs, mine) {
   if (hidden > 0) $("diff").append(noteRow(`${count(hidden)} more rows are not shown.`));
 }
 
-/** JSON is formatted in the same way on both sides, so that only the content can differ. */
+/** If both texts are JSON, formats them alike, so that the diff ignores white space. */
 function comparable(...texts) {
   return texts.every(isJson) ? texts.map((text) => layOut(text, Infinity).shown) : texts;
 }
@@ -73,7 +73,7 @@ function onlyMine(text) {
   return text.split("\n").map((line) => ({ theirs: null, mine: line, same: false }));
 }
 
-/** Returns the rows that differ, with the rows around them. The others are only counted. */
+/** Keeps the differing rows and their context. Replaces each run of other rows with {equal: count}. */
 function withContext(rows) {
   const near = new Uint8Array(rows.length);
   rows.forEach((row, index) => {
@@ -94,7 +94,7 @@ function diffRow(row) {
   return element("tr", row.same ? "" : "differs", ...side(row.theirs, row), ...side(row.mine, row));
 }
 
-/** Returns two cells: a sign and the line. The sign shows a difference without colour. */
+/** Returns two cells: a sign and the line. The sign marks a difference for people who cannot see colours. */
 function side(line, row) {
   const sign = element("td", "sign", row.same ? "" : line === null ? "–" : "≠");
   const cell = element("td", line === null ? "line none" : "line");

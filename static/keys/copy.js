@@ -4,15 +4,15 @@ import { element } from "../dom.js";
 
 /** Longest name of a downloaded file, in characters. File systems allow 255 bytes. */
 const MAX_FILE_NAME = 80;
-/** How long the browser may take to start reading a file. */
+/** How long a blob URL stays valid, so that the browser can start the download. */
 const KEEP_URL_MS = 10_000;
 
-/** Throws an Error if the browser does not allow it. */
+/** Throws an Error if the browser forbids copying. */
 export async function copyText(text) {
   try {
     await navigator.clipboard.writeText(text);
   } catch {
-    // Over plain HTTP, pages from other machines have no access to the clipboard.
+    // The Clipboard API needs HTTPS or localhost.
     if (!copyFromField(text)) throw new Error("The browser does not let this page copy. Select the text and press Ctrl+C.");
   }
 }
@@ -28,7 +28,7 @@ function copyFromField(text) {
   return isCopied;
 }
 
-/** Saves the whole value as a file, without a request: a link could not send the token. */
+/** Saves `bytes` as a file. A link to the node would not work, because links cannot send the token. */
 export function download(key, bytes) {
   const url = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));
   const link = element("a");
@@ -37,7 +37,7 @@ export function download(key, bytes) {
   setTimeout(() => URL.revokeObjectURL(url), KEEP_URL_MS);
 }
 
-/** Returns the last part of a key. Replaces characters that file systems or shells may not accept. */
+/** Returns the key's last path segment, with unsafe characters replaced. */
 function fileName(key) {
   const last = key.split("/").filter((part) => part !== "").at(-1) ?? "";
   const safe = last.replace(/[^\p{L}\p{N}._ -]/gu, "_").replace(/^[. ]+/, "");

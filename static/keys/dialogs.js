@@ -1,4 +1,4 @@
-// The dialog that asks before something is lost. The safe button has the focus, and Escape also gives the safe answer.
+// The dialog that confirms deleting a key or discarding edits. Cancelling is the default.
 
 import { $, setText } from "../dom.js";
 import { showKey } from "./names.js";
@@ -28,12 +28,12 @@ function ask(title, key, text, no, yes) {
     const onSubmit = (event) => {
       event.preventDefault();
       dialog.close();
-      // If nothing had the focus before, the closed dialog would keep it until the next frame.
+      // The closed dialog may keep the focus until the next frame.
       if (dialog.contains(document.activeElement)) document.activeElement.blur();
       end(event.submitter?.value === "yes");
     };
     dialog.addEventListener("submit", onSubmit, { signal: listeners.signal });
-    // A late "close" event may belong to the last time that the dialog was open.
+    // If the dialog is open, this is a late "close" event from the previous question.
     dialog.addEventListener("close", () => dialog.open || end(false), { signal: listeners.signal });
   });
 }

@@ -5,10 +5,7 @@ const MAX_LINES = 5000;
 /** Limit on compared pairs of lines (20 MB, 50 ms). Larger texts are shown side by side without aligning their lines. */
 const MAX_COMPARED = 5_000_000;
 
-/**
- * Returns rows of {theirs, mine, same}. If only one side has a line, the other side is null. A row {cut} stands for that many rows that
- * were not compared.
- */
+/** Returns rows of {theirs, mine, same}. A missing line is null. A row {cut: n} stands for n rows that were not compared. */
 export function sideBySide(theirs, mine) {
   const [left, right] = [theirs.split("\n"), mine.split("\n")];
   const head = commonHead(left, right);
@@ -51,7 +48,7 @@ function compared(left, right) {
   return addPairs(rows, left.slice(gapI), right.slice(gapJ));
 }
 
-/** Returns a function of two positions: the length of the longest common subsequence after them. */
+/** Returns a function (i, j): the length of the longest common subsequence of left.slice(i) and right.slice(j). */
 function commonLengths(left, right) {
   const width = right.length + 1;
   const lengths = new Uint32Array((left.length + 1) * width);

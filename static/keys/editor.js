@@ -14,8 +14,8 @@ const FIELDS = ["key", "value", "expiry", "ttl"];
 const NOT_EDITABLE = { ...AS_TYPED, note: "The stored value is kept unless you enter another one." };
 
 /**
- * {base, form, wasJson, text, start}, or null. `base`: the key as it was read, or null for a new key. `text`: the initial
- * content of the value field. `start`: the initial content of all fields, see `isDirty`.
+ * The editor's state, or null if it is closed. `base` is the key as it was read, or null for a new key.
+ * `text` is the initial text of the value field. `start` is the initial `content()`.
  */
 let open = null;
 
@@ -36,7 +36,7 @@ export function startEditor({ onSave, onCancel }) {
   });
 }
 
-/** Opens the editor for a new key. `prefix`: the beginning of the key. */
+/** Opens the editor for a new key, with `prefix` in the key field. */
 export function editNew(prefix) {
   openWith({ base: null, form: AS_TYPED, wasJson: false }, prefix, "");
   setText("editor-title", "New key");
@@ -44,7 +44,7 @@ export function editNew(prefix) {
   $("key").focus();
 }
 
-/** Opens the editor for the value of a key. It starts empty if the value cannot be edited as text. */
+/** Opens the editor for an existing key. The value field starts empty if the value cannot be edited as text. */
 export function editValue(found) {
   const formats = formatsOf(found.bytes);
   const form = editableText(formats);
@@ -72,7 +72,7 @@ function content() {
   return FIELDS.map((id) => $(id).value).join("\0");
 }
 
-/** Says that the key in the editor has changed, and offers to compare it. The text stays. */
+/** Warns that the edited key has changed on the node, and offers to show the difference. */
 export function showOutdated(key, text) {
   if (open?.base?.key !== key || $("editor").hidden) return;
   $("compare").hidden = false;

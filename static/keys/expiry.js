@@ -1,4 +1,4 @@
-// Shows when a key expires, and lets the user change that in the editor.
+// Shows a key's expiry, and lets the user change it.
 
 import { $, setText } from "../dom.js";
 import { age } from "../text.js";
@@ -6,7 +6,7 @@ import { age } from "../text.js";
 const TICK_MS = 1000;
 const UNITS_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
-/** The key on the page, and the key in the editor: null for a new one. */
+/** `shown` is the key in the value view. `edited` is the key in the editor, or null for a new key. */
 let [shown, edited] = [null, null];
 
 export function startExpiry() {
@@ -62,7 +62,7 @@ export function chosenExpiry() {
   throw new Error("Enter the time until the key expires, such as 30s, 5m or 2h.");
 }
 
-/** Returns the ttl for a write. `stored`: the key that it replaces, or null. */
+/** Returns the ttl for a write. `stored` is the key being overwritten, or null. */
 export function ttlFor({ keepsExpiry, ttlMs }, stored) {
   return keepsExpiry && stored?.expiresAt ? leftMs(stored) : ttlMs;
 }

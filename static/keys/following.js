@@ -1,4 +1,4 @@
-// Shows changes of keys as they happen.
+// Updates the tree and the panel when keys change.
 
 import { onClick } from "../dom.js";
 import { showOutdated } from "./editor.js";
@@ -11,21 +11,21 @@ import { refreshAfter } from "./updates.js";
 import { currentItem, isCurrentVisible, showNoValue } from "./value.js";
 import { startWatch } from "./watch.js";
 
-/** Changes are collected during a pause, so that many of them cost the node only one listing. */
+/** How long changes are collected before they are shown, so that a burst needs only one reload. */
 const PAUSE_MS = 250;
 /**
- * While a search is shown, the pause is longer: every 100 keys that were searched add 1 ms. The node searches a million keys in half a
- * second, so repeating the search takes at most 5 % of its time.
+ * While a search is shown, the pause grows by 1 ms for every 100 searched keys.
+ * The node searches 2,000 keys per ms, so repeated searches use at most 5 % of its time.
  */
 const SEARCHED_PER_MS = 100;
 
 const TEXTS = { put: "This key has changed.", delete: "This key was deleted.", expire: "This key has expired." };
 
-/** Maps keys to their last changes, which the tree does not show yet. */
+/** Changes that the tree does not show yet: the latest for each key. */
 const changes = new Map();
 /** The last change of the open key. */
 let last = null;
-/** Each timer is 0 while no change is waiting. It starts again only after the previous changes are shown. */
+/** A timer is 0 while no change is pending. It restarts only after its changes are shown, so updates never overlap. */
 let [treeTimer, panelTimer] = [0, 0];
 
 export function startFollowing() {
@@ -61,7 +61,7 @@ async function showInTree() {
 async function showInPanel() {
   const change = last;
   if (!isLocked()) await showChange(change);
-  // Wait until this page's write ends: it may have caused the change.
+  // If our own write is in progress, it may have caused the change. Try again later.
   panelTimer = isLocked() || last !== change ? setTimeout(showInPanel, PAUSE_MS) : 0;
 }
 

@@ -3,9 +3,9 @@
 import { isJson, layOut, onOneLine } from "./json.js";
 import { count, hexDump, size } from "../text.js";
 
-/** Longest value that can be edited as text: with more, typing becomes slow. */
+/** Longest value that can be edited as text. Longer values make typing slow. */
 const EDITABLE_BYTES = 256 * 1024;
-/** Longest part of a value that is shown. Browsers are slow with much more in one element. */
+/** How much of a value is shown. Much more text would slow the browser down. */
 const SHOWN_BYTES = 64 * 1024;
 /** The limit for the hex view: 1,024 lines. */
 const HEX_SHOWN_BYTES = 16 * 1024;
@@ -14,8 +14,8 @@ const HEX_SHOWN_BYTES = 16 * 1024;
 const CONTROLS = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/;
 
 /**
- * Returns `text` (null if the value is not UTF-8), `isPlain` (text without control characters), `isJson`, and `best`: the format to show
- * first.
+ * Classifies a value. `text` is null if the value is not UTF-8. `isPlain` means text without control characters.
+ * `best` is the format to show first.
  */
 export function formatsOf(bytes) {
   const text = decode(bytes);
@@ -42,13 +42,13 @@ function presentJson(text) {
   return { shown, note: shown === text ? "" : `Formatted for reading. ${rest}` };
 }
 
-/** Stores the text as it is. */
+/** Saves the edited text without conversion. */
 export const AS_TYPED = { restore: (text) => text, note: "" };
 
 /**
  * Returns {text, restore, note}, or {reason} if the value cannot be edited as text.
  *
- * `restore` converts the edited text back to the stored format: CR LF line ends, or JSON on one line. `note` names this format.
+ * `restore` converts the edited text back to the stored format: CR LF line ends, or one-line JSON. `note` names the format.
  */
 export function editableText(formats) {
   const { text, isPlain, bytes } = formats;
@@ -63,7 +63,7 @@ export function editableText(formats) {
   return { reason: "It has mixed line ends, which a text field would change." };
 }
 
-/** The same for JSON on one line; null if it has several lines, or would become too long. */
+/** Like `editableText`, for one-line JSON. Returns null if the JSON has several lines or is too long when formatted. */
 function editableJson(text) {
   const line = text.trimEnd();
   const { shown, cut } = layOut(line, EDITABLE_BYTES);

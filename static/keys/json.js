@@ -1,7 +1,7 @@
 // Formats JSON. Only white space changes: numbers, escapes and repeated names stay as they are.
 
 const INDENT = "  ";
-/** Deeper levels have the same indent. Otherwise, a value of nothing but brackets would become huge. */
+/** Indentation stops growing at this depth. Otherwise, deeply nested JSON would become huge. */
 const MAX_INDENT_LEVELS = 40;
 /** Longer texts do not count as JSON, because parsing them would freeze the browser. */
 const MAX_JSON_LENGTH = 256 * 1024;
@@ -19,7 +19,7 @@ export function isJson(text) {
   }
 }
 
-/** Returns valid JSON on several lines, up to `maxLength` characters. `cut`: whether something was left out. */
+/** Pretty-prints valid JSON. Returns {shown, cut}, where `cut` is true if `shown` was truncated to `maxLength`. */
 export function layOut(text, maxLength) {
   const parts = [];
   let [length, level, before] = [0, 0, ""];

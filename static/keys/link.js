@@ -1,6 +1,6 @@
-// The location's hash contains the key, so that keys can have links.
+// Links to keys: "#keys/<key>".
 
-/** Returns the key in the hash: "" for none, null if its percent-encoding is invalid, undefined in another view. */
+/** Returns the key in the URL's hash, or "" if there is none. Returns null for an invalid encoding, and undefined in another view. */
 export function linkedKey() {
   const [view, ...rest] = location.hash.slice(1).split("/");
   if (view !== "keys") return undefined;
@@ -11,7 +11,7 @@ export function linkedKey() {
   }
 }
 
-/** Puts a key into the hash, or none (null), without a new entry in the history. */
+/** Puts `key` into the URL's hash without adding a history entry. Null removes the key. */
 export function linkTo(key) {
   const hash = key === null ? "#keys" : `#keys/${encodeURIComponent(key)}`;
   if (!location.hash.startsWith("#keys") || location.hash === hash) return; // The user has left this view, or nothing changes.

@@ -1,18 +1,18 @@
-// Messages about requests, beside the tree or beside the value. If a request needs a token, it is repeated once there is one.
+// Messages beside the tree or the value. A request that fails with 401 is retried when the user enters a token.
 
 import { changeFailure, ErrorResponse, isOutcomeUnknown, token } from "../api.js";
 import { $, showMessage } from "../dom.js";
 import { askForToken } from "../token.js";
 
-/** The requests to repeat, by the place of their message: "tree" or "value". */
+/** Maps a place ("tree" or "value") to the request that waits for a token. */
 const waiting = new Map();
 /** The token that the node rejected. */
 let rejectedToken = "";
 
-/** Repeats the waiting requests when there is another token. */
+/** Retries the waiting requests when the user enters a new token. */
 export function startMessages() {
   $("token-form").addEventListener("submit", () =>
-    // Later, because another listener stores the token.
+    // Deferred, so that the listener in token.js stores the token first.
     queueMicrotask(() => {
       if (!token.get() || token.get() === rejectedToken) return;
       const requests = [...waiting.values()];
@@ -27,7 +27,7 @@ export function showAtValue(level, text) {
   showMessage("value-message", level, text);
 }
 
-/** Returns the message for a failed read. `repeat` sends it again. */
+/** Returns the message for a failed read. `repeat` retries the read. */
 export function readFailure(error, place, repeat) {
   if (!(error instanceof ErrorResponse) || error.status !== 401) return error.message;
   return needsToken(error, place, repeat);
@@ -62,7 +62,7 @@ function needsToken(error, place, repeat) {
   return "This needs the cluster's token: enter it under Token.";
 }
 
-/** The token's field must not take the focus if the user types elsewhere. */
+/** The token field must not take the focus while the user works elsewhere. */
 function mayTakeFocus(place) {
   const focused = document.activeElement ?? document.body;
   const allowed = place === "value" ? "#token-box, #key-panel" : "#token-box";

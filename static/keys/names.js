@@ -5,9 +5,9 @@ import { element } from "../dom.js";
 /** Characters that are invisible, look like a blank, or change the direction of the text around them. */
 const INVISIBLE =
   /[\0-\x08\x0b-\x1f\x7f-\xa0\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\u3164\ufeff\uffa0\ufff9-\ufffb\u{e0000}-\u{e0fff}]/gu;
-/** The same, and blanks at the ends of a key. */
+/** INVISIBLE, plus a space at either end of a key. */
 const INVISIBLE_IN_KEYS = new RegExp(`${INVISIBLE.source}|^ | $`, "gu");
-/** How many invisible characters of a text are shown by name. Further ones are shown as U+FFFD. */
+/** How many invisible characters per text are shown as code points. The rest are shown as U+FFFD. */
 const MAX_MARKS = 500;
 
 /** Compares keys by their UTF-8 bytes, like the nodes. JavaScript would compare UTF-16. */
@@ -26,17 +26,16 @@ function rank(unit) {
   return unit >= 0xd800 ? unit + 0x2000 : unit;
 }
 
-/** "U+202E" */
 function codeOf(character) {
   return `U+${character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`;
 }
 
-/** Replaces invisible characters by their names, for attributes. */
+/** Replaces invisible characters with code points ("U+202E"), for use in attributes. */
 export function spelledOut(text) {
   return text.replace(INVISIBLE, (character) => ` ${codeOf(character)} `);
 }
 
-/** Shows a text in a node. Invisible characters become elements with their names. */
+/** Shows `text` in an element, with invisible characters as highlighted code points. */
 export function showText(node, text, invisible = INVISIBLE) {
   if (text.search(invisible) < 0) {
     if (node.childElementCount || node.textContent !== text) node.textContent = text;
@@ -58,7 +57,7 @@ export function showKey(node, text) {
 }
 
 /**
- * Returns the label of a row: {text, isName}. `isName` is false if the text is a description.
+ * Returns a row's label. `isName` is false for a placeholder such as "(empty name)/".
  *
  * In a folder, the label omits the folder's prefix. Search results have no delimiter, and show the whole key.
  */

@@ -1,13 +1,13 @@
 // The data of the tree. A folder is a list of pages. Only pages near the visible rows keep their entries.
 //
-// A page covers the keys from its cursor up to the name `last` (null: to the end of the folder). A forgotten page keeps its cursor, end and
-// height, about 100 bytes, and can be loaded again.
+// A page covers the keys from `cursor` to `last`. If `last` is null, the page extends to the end of the folder.
+// A page without its entries needs about 100 bytes, and can be reloaded.
 
 import { compareKeys } from "./names.js";
 
 /** Entries per page. They fill a few screens, and the node lists them in a few milliseconds. */
 const PAGE_ROWS = 200;
-/** Reloading a page that has grown takes at most this many requests. The remaining entries become a new page. */
+/** Limit on requests to reload a page that has grown. Any remaining entries become a new page. */
 const MAX_REQUESTS = 4;
 /** A search ends after this many matches. */
 const MAX_FOUND = 1000;
@@ -15,8 +15,8 @@ const MAX_FOUND = 1000;
 const MAX_SEARCH_REQUESTS = 100;
 
 /**
- * The keys with a prefix, grouped by a delimiter. If `contains` is set, the result of a search instead.
- * `searched` is {keys, isAll}: how many keys the search covered. It is null until the response arrives.
+ * The keys under a prefix, grouped by a delimiter. If `contains` is set, the folder holds search results instead.
+ * After a search, `searched.keys` is the number of keys scanned, and `searched.isAll` says whether the scan reached the end.
  */
 export class Folder {
   constructor(prefix, delimiter, parentPage = null, contains = "") {
@@ -27,8 +27,8 @@ export class Folder {
     this.parentPage = parentPage;
     this.depth = parentPage === null ? 0 : parentPage.folder.depth + 1;
     this.pages = [newPage(this, "", null)];
-    this.rows = 1; // Height in rows, including open folders.
-    this.size = 0; // Number of known entries, without those in open folders.
+    this.rows = 1; // Height in rows, including open subfolders.
+    this.size = 0; // Number of known entries, excluding those in subfolders.
   }
 
   get complete() {
@@ -49,10 +49,10 @@ function newPage(folder, cursor, last) {
     rows: 1, // Height in rows, including open folders. 1 before the page is loaded.
     open: NONE_OPEN, // Maps the names of entries to open Folders.
     refreshes: 0, // Number of requested refreshes.
-    fresh: 0, // The value of `refreshes` when the entries were requested.
-    failed: false, // It is not loaded again until the next refresh.
+    fresh: 0, // The value of `refreshes` when the last successful load began.
+    failed: false, // A failed page is not loaded again until the next refresh.
     loading: false,
-    readAt: null, // performance.now(), or null if it was never loaded.
+    readAt: null, // performance.now() at the last load, or null.
     revision: 0,
   };
 }
@@ -72,7 +72,7 @@ export function closeFolder(page, entry) {
   resize(page, -folder.rows);
 }
 
-/** Late responses for a detached folder do not change the tree. */
+/** Unlinks a folder, so that its late responses cannot change the tree. */
 function detach(page, folder) {
   page.open.delete(folder.prefix);
   folder.parentPage = null;
@@ -83,7 +83,7 @@ export function forget(page) {
   page.entries = null;
 }
 
-/** Marks a page to be loaded again when it is visible. A request that is already in flight does not count as that reload. */
+/** Marks a page as outdated, even if a load is in flight. The page is reloaded when it is visible. */
 export function refreshPage(page) {
   page.refreshes += 1;
   page.failed = false;
@@ -94,8 +94,8 @@ export function needsLoading(page) {
 }
 
 /**
- * Loads a page with `list(options)`, and returns the argument for `update`. `cursor`: cursor of the next page, or null. `revision`: the
- * oldest revision of all responses.
+ * Loads a page with `list(options)`, and returns the argument for `update`.
+ * In the result, `cursor` starts the next page (null if none), and `revision` is the oldest among the responses.
  */
 export async function load(page, list) {
   if (page.folder.contains) return search(page, list);
@@ -115,7 +115,7 @@ export async function load(page, list) {
   }
 }
 
-/** A search has only one page. */
+/** Loads all search results into one page. */
 async function search({ folder, refreshes }, list) {
   const found = { entries: [], revision: Infinity, refreshes, cursor: null, searched: { keys: 0, isAll: false } };
   let cursor = "";
@@ -196,7 +196,7 @@ function* everyPageBelow(page, start) {
   }
 }
 
-/** Returns {page, entry, position}. `entry` is null if it is not loaded. `position`: its number in the folder, from 1. */
+/** Returns the row at `index` as {page, entry, position}. `entry` is null if not loaded. `position` counts from 1 in its folder. */
 export function rowAt(folder, index) {
   let before = 0;
   for (const page of folder.pages) {

@@ -1,7 +1,7 @@
 // The panel beside the tree.
 //
-// A new step begins whenever the panel shows another part, reads a key or writes a key. A response from an earlier step is ignored, so it
-// never replaces an editor that was opened since. During a write, the panel is locked.
+// `step` increases whenever the panel switches its content, reads a key or writes a key. Responses from earlier steps are ignored,
+// so a late response cannot replace an open editor. The panel is locked during a write.
 
 import { $ } from "../dom.js";
 
@@ -13,7 +13,7 @@ let step = 0;
 let locked = false;
 
 export function startPanel() {
-  // A locked button is not disabled, so that it keeps the focus.
+  // Locked buttons use aria-disabled, because a disabled button loses the focus. So their clicks must be blocked here.
   const stop = (event) => {
     if (event.target.closest("[aria-disabled=true]") === null) return;
     event.preventDefault();
@@ -22,19 +22,19 @@ export function startPanel() {
   $("key-panel").addEventListener("click", stop, { capture: true });
 }
 
-/** Begins the next step. Returns a function that tells whether it is still the current one. */
+/** Begins a new step, and returns `currentStep()`. */
 export function nextStep() {
   step += 1;
   return currentStep();
 }
 
-/** Returns a function that tells whether the current step is still the same. */
+/** Returns a function that returns true until the next step begins. */
 export function currentStep() {
   const current = step;
   return () => current === step;
 }
 
-/** Wraps a function so that it does nothing after the current step. */
+/** Wraps `act` so that it does nothing once the next step has begun. */
 export function inThisStep(act) {
   const isCurrent = currentStep();
   return () => (isCurrent() ? act() : undefined);

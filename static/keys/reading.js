@@ -9,12 +9,12 @@ import { isInTree, markSelected } from "./tree.js";
 import { refreshFor } from "./updates.js";
 import { isCurrentVisible, currentItem, showLoading, showNoValue, showValue } from "./value.js";
 
-/** "Loading" appears only after this time, so that quick responses cause no flicker. */
+/** Delay before the loading view appears, so that quick responses cause no flicker. */
 const LOADING_AFTER_MS = 200;
 
-/** The last read: its key, whether the user asked for it, and whether the panel still waits for it. */
+/** The last read. `isWaiting()` says whether the panel still waits for its response. */
 let last = { key: null, byUser: false, isWaiting: () => false };
-/** The message of the last read. The next read removes only this message, and keeps the message of a write. */
+/** The message of the last read. The next read clears only this text, so that a write's message stays. */
 let lastMessage = "";
 
 /** Returns the key that is being read or shown, or null. */
@@ -22,14 +22,14 @@ export function openKey() {
   return last.isWaiting() ? last.key : (currentItem()?.key ?? null);
 }
 
-/** Reads the open key again. If the editor covers it, it is read once the editor is closed. */
+/** Reads the open key again. While the editor is open, only marks the key as outdated. */
 export async function readAgain() {
   if (openKey() === null) return;
   if (isCurrentVisible() || !$("loading").hidden) await read(openKey(), last.isWaiting() && last.byUser);
   else currentItem().isOutdated = true;
 }
 
-/** Reads a key, and shows it unless the panel has moved on. If `byUser`, it also selects the key and brings the panel into view. */
+/** Reads a key and shows it, unless a new step has begun. If `byUser`, also selects the key and brings the panel into view. */
 export async function read(key, byUser = true) {
   let isCurrent = nextStep();
   last = { key, byUser, isWaiting: () => isCurrent() };
@@ -43,7 +43,7 @@ export async function read(key, byUser = true) {
     if (!hasSwitched) showSide("panel");
     hasSwitched = true;
   };
-  /** Hides the previous key, with its value and its buttons, while this one loads. */
+  /** Replaces the previous key with the loading view. */
   const hideOther = () => {
     if (!isCurrent()) return;
     showLoading(key);
@@ -63,7 +63,7 @@ export function readIfOutdated() {
   if (currentItem()?.isOutdated) readAgain();
 }
 
-/** Ignores the response of the current read: the panel stays as it is. */
+/** Ignores the response to the current read. */
 export function stopReading() {
   const isReading = last.isWaiting();
   nextStep();

@@ -3,8 +3,8 @@
 import { openFolder, rowAt, rowOf } from "./pages.js";
 
 /**
- * Opens the folders of a key as far as they are loaded. Returns {row, isFound}: the key's row, or the first row of the folder that must be
- * loaded before the next call. Returns null if the key is not in the first page of its folder.
+ * Opens the loaded folders on the path to `key`. Returns null if `key` is not in its folder's first page.
+ * Otherwise returns {row, isFound}. If `isFound` is false, `row` is in a folder that must load before the next call.
  */
 export function openPath(root, key) {
   const row = rowOf(root, key, false);

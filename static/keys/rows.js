@@ -4,10 +4,10 @@ import { element, setText } from "../dom.js";
 import { rowLabel, showKey, spelledOut } from "./names.js";
 import { count, shortSize } from "../text.js";
 
-/** Deeper folders have the same indent. */
+/** Indentation stops growing at this depth. */
 const MAX_INDENT_LEVELS = 14;
 
-/** The type is needed because a folder and a key may have the same name. */
+/** The id includes the type, because a folder and a key may have the same name. */
 export function rowId(entry) {
   return `${entry.isFolder ? "folder" : "key"} ${entry.name}`;
 }

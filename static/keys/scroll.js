@@ -1,16 +1,16 @@
 // The scroll position of the tree, in rows and pixels.
 //
-// Positions are pixels from the top of the whole tree. Browsers limit the height of an element. If the tree is taller than that limit,
-// its element is capped, and each scrolled pixel moves the rows by more than one pixel.
+// A position is a distance in pixels from the top of the whole tree. Browsers limit an element's height.
+// If the tree exceeds that limit, each scrolled pixel moves the rows by more than one pixel.
 
 import { $ } from "../dom.js";
 import { everyPage, forget, rowAt, rowOf } from "./pages.js";
 
 /** Height of a row. It must be large enough for a fingertip. */
 export const ROW_PX = 30;
-/** Firefox cuts elements at 17.9 million pixels, other browsers at 33.5 million. */
+/** Height limit of the tree's element. Firefox allows 17.9 million pixels, other browsers 33.5 million. */
 const MAX_HEIGHT_PX = 15_000_000;
-/** Pages at this distance from the visible rows are forgotten. */
+/** Pages this far from the visible rows drop their entries. */
 const FORGET_ROWS = 2000;
 
 /**
@@ -43,7 +43,7 @@ export function showRowAt(row, rows) {
   else if (lower > top * stretch) scrollTo(lower, rows);
 }
 
-/** Calls `change`, which changes pages, without moving the visible rows. At the very top, new rows may push them down. */
+/** Calls `change` and keeps the visible rows in place, unless the tree is scrolled to the top. */
 export function keepPosition(root, change) {
   const { first, count, top, stretch } = viewport(root.rows);
   const anchors = [];

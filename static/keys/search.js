@@ -21,7 +21,7 @@ let contains = "";
 let total = null;
 let counting = new AbortController();
 let typingTimer = 0;
-/** Whether the tree follows changes by itself. */
+/** Whether the watch keeps the tree up to date. */
 let isFollowing = false;
 
 export function startSearch() {
@@ -44,7 +44,7 @@ export function startSearch() {
   setInterval(showAge, AGE_PERIOD_MS);
 }
 
-/** "/" moves the focus to the search, but not from a text field or a dialog. */
+/** "/" focuses the search field, unless the user is in a text field or a dialog. */
 function onSlash(event) {
   const isTyping = event.target.closest("input:not([type=radio], [type=checkbox]), textarea, dialog") !== null;
   if (event.key !== "/" || event.defaultPrevented || event.ctrlKey || event.metaKey || isTyping || $("keys").hidden) return;
@@ -76,7 +76,7 @@ export function refreshAll() {
   recount();
 }
 
-/** Requests the number of keys again if these changes may have changed it. See `refreshAfter`. */
+/** Counts the keys again if `changes` may have added or removed any. See `refreshAfter`. */
 export async function recountAfter(changes) {
   const isOutdated = ({ key, revision, isUpdate }) => !isUpdate && key.startsWith(prefix) && !(total?.revision >= revision);
   if (changes.some(isOutdated)) await recount();
@@ -88,7 +88,7 @@ async function recount() {
   const { signal } = counting;
   try {
     const result = await countKeys(prefix, signal);
-    if (signal.aborted) return; // A newer search has started.
+    if (signal.aborted) return; // A newer count has started.
     total = result;
     showTotal();
     watchFrom(result.revision);
@@ -128,7 +128,7 @@ export function setFollowing(now) {
   showAge();
 }
 
-/** Shows how old the tree is, unless it follows changes by itself. */
+/** Shows the age of the visible rows, unless the watch keeps them up to date. */
 export function showAge() {
   if ($("keys").hidden) return;
   if (isFollowing) return setText("tree-age", "Updated automatically");
@@ -149,7 +149,7 @@ export function showResult() {
   setText("create-command", createCommand());
 }
 
-/** Returns a command that creates a key through any node. It has quotes because shells expand `?`. */
+/** Returns a curl command that creates a key. The URL is quoted because shells expand `?`. */
 function createCommand() {
   // In Windows PowerShell, `curl` is a different command.
   const program = navigator.userAgent.includes("Windows") ? "curl.exe" : "curl";

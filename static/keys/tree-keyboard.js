@@ -1,14 +1,14 @@
 // Keyboard control of the tree (ARIA Authoring Practices, tree view pattern).
 
-/** Characters that follow each other within this time are searched together. */
+/** Type-ahead starts over after a pause this long. */
 export const TYPED_TOGETHER_MS = 700;
-/** The longest possible key. */
+/** Limit on type-ahead text: the maximum length of a stored key. */
 const MAX_TYPED = 1024;
 
 let typed = "";
 let typing = 0;
 
-/** Each function gets `controls` (see tree.js) and the row with the focus. */
+/** Each action receives `controls` (see tree.js) and the index of the focused row. */
 const ACTIONS = {
   ArrowDown: (controls, row) => controls.moveTo(row + 1),
   ArrowUp: (controls, row) => controls.moveTo(row - 1),
@@ -35,25 +35,22 @@ const ACTIONS = {
 /** Handles a "keydown" event. Ignores unknown keys, and keys with Ctrl, Alt or Meta. */
 export function onKeyDown(event, controls) {
   const action = ACTIONS[event.key] ?? (isCharacter(event.key) ? typeAhead : undefined);
-  // On Windows, AltGr, which some characters need, also reports Ctrl and Alt.
+  // Some characters need AltGr, which Windows reports as Ctrl+Alt.
   const isCommand = (event.ctrlKey || event.altKey || event.metaKey) && !event.getModifierState("AltGraph");
   if (action === undefined || isCommand) return;
-  if (event.key === "/" && typed === "") return; // It starts a search.
+  if (event.key === "/" && typed === "") return; // search.js handles "/".
   event.preventDefault();
   if (action !== typeAhead) typed = "";
   const row = controls.activeRow();
   if (row >= 0) action(controls, row, event.key);
 }
 
-/** Other keys have longer names, such as "Shift". */
+/** For special keys, `event.key` is a name such as "Shift". */
 function isCharacter(key) {
   return Array.from(key).length === 1;
 }
 
-/**
- * Moves to the next row whose name begins with the typed characters, ignoring case. Typing the same character again moves on to the next
- * such name.
- */
+/** Moves to the next row whose name begins with the typed text, ignoring case. Repeating a character cycles through its matches. */
 function typeAhead(controls, row, key) {
   const character = key.toLowerCase();
   typed = (typed + character).slice(0, MAX_TYPED);

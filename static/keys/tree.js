@@ -1,4 +1,4 @@
-// The tree of keys: draws the visible rows, loads their pages, and forgets distant ones.
+// The tree of keys. Draws the visible rows and loads their pages.
 
 import { listKeys } from "../api.js";
 import { $ } from "../dom.js";
@@ -11,24 +11,24 @@ import { onKeyDown } from "./tree-keyboard.js";
 
 /** Rows that are drawn above and below the visible ones, so that quick scrolling shows no gap. */
 const MARGIN_ROWS = 12;
-/** Pages loaded at the same time. A browser has six connections to a host. */
+/** Limit on concurrent page loads. Browsers allow only six connections per host. */
 const MAX_LOADS = 2;
-/** How many pages are loaded to reach a distant row. Pressing End again continues from there. */
+/** Limit on pages loaded to reach a distant row. Pressing End again loads more. */
 const MAX_FOLLOWED = 10;
 
 let root = new Folder("", "/");
-/** The row that had the focus last, {name, isFolder}, or null. See activeRow. */
+/** The last focused row: {name, isFolder}, or null. */
 let active = null;
 let selectedKey = null;
 /**
- * A row to focus once it is loaded: {row, from, followed}, or null. `from`: the element that had the focus; if the focus has left it, the
- * row is not focused. `followed`: how many pages were loaded so far to reach the row.
+ * A row to focus once it is loaded: {row, from, followed}, or null.
+ * The row is focused only if the element `from` still has the focus. `followed` counts the pages loaded so far.
  */
 let pendingFocus = null;
-/** A linked key that must still be made visible, or null. */
+/** The key from the URL, until the tree has scrolled to it. */
 let pendingKey = null;
 let frame = 0;
-/** The current requests: their number, and how to abort them. */
+/** The page requests in flight. */
 let requests = { count: 0, controller: new AbortController() };
 let handlers = null;
 /** Maps row ids to the elements in the document. */
@@ -45,7 +45,7 @@ export function startTree(callbacks) {
     if (row !== null) act(Number(row.dataset.row));
   });
   tree.addEventListener("keydown", (event) => onKeyDown(event, controls));
-  // A row that was focused with Tab is active, too. Otherwise, scrolling would remove it and its focus.
+  // A row focused with Tab must become active. Otherwise, scrolling away would remove it and lose the focus.
   tree.addEventListener("focusin", ({ target }) => {
     const entry = rowAt(root, Number(target.dataset.row))?.entry;
     if (entry) active = { name: entry.name, isFolder: entry.isFolder };
@@ -57,7 +57,7 @@ export function startTree(callbacks) {
   new ResizeObserver(draw).observe(tree);
 }
 
-/** Shows the keys with a prefix, grouped into folders if there is a delimiter, or the keys that contain a text. */
+/** Shows the keys under `prefix`, in folders if `delimiter` is set. With `contains`, shows search results instead. */
 export function browse(prefix, delimiter, contains = "") {
   requests.controller.abort();
   requests = { count: 0, controller: new AbortController() };
@@ -67,7 +67,7 @@ export function browse(prefix, delimiter, contains = "") {
   draw();
 }
 
-/** Returns the root folder, and the least recently read visible page or null. */
+/** Returns the root folder and `oldest`, the visible page that was loaded longest ago (or null). */
 export function treeState() {
   return { root, oldest: oldestVisiblePage(root) };
 }
@@ -78,7 +78,7 @@ export function refresh() {
   draw();
 }
 
-/** Calls `change(root)`, which changes pages, without moving the visible rows. */
+/** Calls `change(root)` and keeps the visible rows in place. */
 export function changeTree(change) {
   keepPosition(root, () => change(root));
   draw();
@@ -128,7 +128,7 @@ function draw() {
 
 function drawNow() {
   frame = 0;
-  if ($("tree").clientHeight > 0) drawRows(); // Otherwise, another view is shown.
+  if ($("tree").clientHeight > 0) drawRows(); // The height is 0 while the tree is hidden.
   $("tree").setAttribute("aria-busy", String(requests.count > 0));
 }
 
@@ -161,7 +161,7 @@ function describe(index, visible) {
   return { index, visible, ...found, id: found.entry === null ? `row ${index}` : rowId(found.entry) };
 }
 
-/** Adds the active row, even if it is not visible. Otherwise, the focus would be lost. */
+/** Adds the active row even if it is out of view, so that it keeps the focus. */
 function addActive(rows, from, upTo) {
   const index = activeRow();
   if (index < 0 || (index >= from && index < upTo)) return;
@@ -169,7 +169,7 @@ function addActive(rows, from, upTo) {
   else rows.push(describe(index, false));
 }
 
-/** Returns the row that Tab leads to: the last focused row, or the selected key, or the first visible row. -1 if there is none. */
+/** Returns the row that Tab focuses, or -1. Prefers the last focused row, then the selected key, then the first visible row. */
 function activeRow() {
   const focused = rowOfEntry(active);
   if (focused >= 0) return focused;
@@ -215,7 +215,7 @@ function loadVisible(rows) {
 }
 
 async function loadPage(page) {
-  const started = requests; // It is replaced by the next search, which aborts these requests.
+  const started = requests; // `browse` aborts and replaces `requests`.
   const { refreshes } = page;
   countRequest(started, page, 1);
   try {
@@ -223,7 +223,7 @@ async function loadPage(page) {
     if (started === requests) keepPosition(root, () => update(page, result));
   } catch (error) {
     page.failed = page.refreshes === refreshes;
-    if (started === requests && page.failed) onFailure(error); // A page that was refreshed meanwhile is loaded again instead.
+    if (started === requests && page.failed) onFailure(error); // A page refreshed during the load is retried.
   }
   countRequest(started, page, -1);
   if (started === requests) onLoaded();
@@ -248,7 +248,7 @@ function onLoaded() {
 
 // User actions
 
-/** Scrolls to a row, or to the last one, and focuses it once it is loaded. */
+/** Scrolls to row `index` (at most the last row), and focuses it once it is loaded. */
 function moveTo(index, followed = 0) {
   let row = Math.max(0, Math.min(index, root.rows - 1));
   if (followed >= MAX_FOLLOWED) row = lastLoaded(row);
@@ -261,7 +261,7 @@ function moveTo(index, followed = 0) {
   shown.get(rowId(found.entry))?.focus({ preventScroll: true }); // There is no element while the view is hidden.
 }
 
-/** Returns the last loaded row up to this one, or this one if none is loaded. */
+/** Returns the last loaded row at or before `row`. Falls back to `row`. */
 function lastLoaded(row) {
   let last = row;
   for (const loaded of loadedRows(root)) if (loaded.row <= row) last = loaded.row;
@@ -292,7 +292,6 @@ const controls = {
   *names() {
     for (const { row, entry, folder } of loadedRows(root)) yield { row, name: rowLabel(entry, folder).text };
   },
-  /** Returns the entry in a row, whether it is an open folder, and the folder that contains it. */
   look(index) {
     const { page, entry } = rowAt(root, index);
     return { entry, isOpen: entry !== null && page.open.has(entry.name), folder: page.folder };

@@ -1,4 +1,4 @@
-// Loads the tree and the number of keys again after keys have changed.
+// Reloads the tree and the key count after changes.
 
 import { compareKeys } from "./names.js";
 import { refreshPage } from "./pages.js";
@@ -6,8 +6,8 @@ import { recountAfter } from "./search.js";
 import { changeTree } from "./tree.js";
 
 /**
- * Loads the pages and the number of keys again if they are older than these changes. A change is {key, revision, isUpdate}. `isUpdate`:
- * the key existed before, and still does, so all counts stay the same. Resolves when the number of keys is up to date.
+ * Reloads outdated pages and the key count. Resolves when the count is up to date.
+ * A change is {key, revision, isUpdate}. `isUpdate` means that an existing key was overwritten, so counts stay the same.
  */
 export async function refreshAfter(changes) {
   changeTree((root) => {
@@ -18,12 +18,12 @@ export async function refreshAfter(changes) {
   await recountAfter(changes);
 }
 
-/** The same for one key that has changed at an unknown revision. */
+/** Like `refreshAfter`, for one key that changed at an unknown revision. */
 export function refreshFor(key) {
   refreshAfter([{ key, revision: Infinity }]);
 }
 
-/** Yields the page that lists a key, if its folder is open, and the pages of the folders above it. */
+/** Yields the page that covers `key` in each open folder on its path, from the root down. */
 function* pagesWith(key, root) {
   let folder = key.startsWith(root.prefix) && key.includes(root.contains) ? root : undefined;
   while (folder !== undefined) {

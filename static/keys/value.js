@@ -11,8 +11,8 @@ import { count, size } from "../text.js";
 const FORMATS = ["text", "json", "hex"];
 
 /**
- * The selected key as it was read (see `readKey`), or {key} if it has no value, or null. `isOutdated`: it must be read again before it is
- * shown.
+ * The selected key as `readKey` returned it, or null. It is just {key} if the key is missing or could not be read.
+ * `current.isOutdated` means that the key must be read again.
  */
 let current = null;
 let formats = null;
@@ -40,7 +40,7 @@ export function currentItem() {
   return current;
 }
 
-/** Shows a key. If it was shown before, the format and the position stay. */
+/** Shows a key. Showing the same key again keeps the format and the scroll position. */
 export function showValue(found) {
   const chosen = FORMATS.find((format) => $(`as-${format}`).checked);
   const keepsFormat = current?.key === found.key && current.bytes !== undefined && chosen !== formats.best;

@@ -1,4 +1,4 @@
-// The view of keys: the tree and the search on one side, the panel with the value and the editor on the other.
+// The Keys view: the tree and the search beside the panel.
 
 import { setStaleReads } from "../api.js";
 import { $, onClick, setText } from "../dom.js";
@@ -38,7 +38,7 @@ export function startKeys() {
   return { onCluster };
 }
 
-/** Without a leader, only stale reads work. When that changes, everything is read again. */
+/** Uses stale reads while there is no leader. Reloads everything when the read mode changes. */
 function onCluster({ status }) {
   const isStale = !status.leader_id;
   const text = `There is no leader, so ${status.node_id} shows its own copy. It may be out of date, and you cannot save.`;

@@ -1,21 +1,21 @@
-// Receives the changes of all keys through one stream of /watch, while the keys are visible.
+// Streams all key changes from /watch while the Keys view is visible.
 
 import { ErrorResponse, isRequestError, request } from "../api.js";
 import { linkedKey } from "./link.js";
 
-/** The node sends a heartbeat every two seconds, unless it has lost its leader or its network. */
+/** A stream is closed after this much silence. A node with a leader sends a heartbeat every two seconds. */
 const SILENCE_MS = 10_000;
 const REOPEN_MS = 1000;
-/** The retry delay if a stream is rejected, silent or too fast. Before each retry, the page reads everything again. */
+/** Retry delay if a stream was rejected, silent or too fast. Each such failure also reloads the keys. */
 const RETRY_MS = 10_000;
-/** Characters per second (10,000 small changes). A faster stream is closed: it would keep the page and the node fully busy. */
+/** Limit on characters per second (about 10,000 small changes). A faster stream is closed, to limit the CPU load. */
 const MAX_CHARACTERS = 2_000_000;
 
-/** The last event id. Null: the next stream has only new changes. Undefined until `watchFrom` is called. */
+/** The id of the last event, or null to receive only new changes. Undefined until `watchFrom` is called. */
 let position;
-/** Whether the last stream has failed. Then other requests may have failed, too. */
+/** Whether the last stream failed. If so, other reads may have failed too, so reconnecting reloads the keys. */
 let hasFailed = false;
-/** The controller of the last stream; null while the keys are hidden. */
+/** The latest stream's AbortController, or null while the Keys view is hidden. */
 let stream = null;
 /** Ends a silent stream, or opens the next one. */
 let timer = 0;
@@ -60,7 +60,7 @@ async function open() {
   const isPossible = isCompacted || !(own.signal.aborted || error instanceof ErrorResponse);
   if (!isPossible) handlers.onGap();
   timer = setTimeout(open, isPossible ? REOPEN_MS : RETRY_MS);
-  if (error !== undefined && !isRequestError(error) && !own.signal.aborted) throw error; // A bug of this page belongs in the console.
+  if (error !== undefined && !isRequestError(error) && !own.signal.aborted) throw error; // Logs the bug.
 }
 
 /** Reads a stream until it ends, is silent, or has too many changes. */

@@ -18,9 +18,9 @@ import { count } from "../text.js";
 /** How many writes with an unknown outcome are remembered. */
 const MAX_UNKNOWN = 20;
 
-/** The stored version of the key whose conflict is shown, or null if the key does not exist. */
+/** The stored key in the current conflict, or null if it does not exist. */
 let theirs = null;
-/** Maps keys to the bytes of their last write with an unknown outcome, or to null if it was a delete. */
+/** For each key, the bytes of the last write whose outcome is unknown. Null stands for a delete. */
 const unknownWrites = new Map();
 
 export function startWriting() {
@@ -30,8 +30,8 @@ export function startWriting() {
 }
 
 /**
- * Runs `work`, one write at a time. `bytes` is null for a delete. `advice`: what to do if the outcome is unknown. `repeat` sends the write
- * again once there is a token.
+ * Runs `work` unless a write is in progress. `bytes` is null for a delete.
+ * `advice` is shown if the outcome is unknown. `repeat` retries the write after the user enters a token.
  */
 async function write({ key, bytes, advice, repeat }, work) {
   if (isLocked()) return;
@@ -42,7 +42,7 @@ async function write({ key, bytes, advice, repeat }, work) {
     } catch (error) {
       if (isOutcomeUnknown(error)) rememberUnknown(key, bytes);
       showAtValue("bad", writeFailure(error, advice, inThisStep(repeat)));
-      if (!isRequestError(error)) throw error; // A bug of this page belongs in the console.
+      if (!isRequestError(error)) throw error; // Shows the bug in the console.
     }
   });
 }
@@ -53,7 +53,7 @@ function rememberUnknown(key, bytes) {
   if (unknownWrites.size > MAX_UNKNOWN) unknownWrites.delete(unknownWrites.keys().next().value);
 }
 
-/** Whether a write with an unknown outcome may have caused the stored state: `stored` is null if the key does not exist. */
+/** Whether our own write, with an unknown outcome, may have produced `stored` (null if the key does not exist). */
 function mayBeOwn(key, stored) {
   const bytes = unknownWrites.get(key);
   if (bytes === undefined) return false;
@@ -67,7 +67,7 @@ export async function save() {
   await withEdited((mine) => put(mine, mine.base));
 }
 
-/** Calls `act` with the content of the editor, or shows what is wrong with it. */
+/** Calls `act` with the editor's content, or shows a validation error. */
 async function withEdited(act) {
   if (isLocked()) return;
   let mine;
@@ -79,7 +79,7 @@ async function withEdited(act) {
   await act(mine);
 }
 
-/** Writes `mine` if the key is still as in `base`. Otherwise, shows the conflict. */
+/** Writes `mine` if the key is still at the revision of `base`. Otherwise, shows the conflict. */
 async function put(mine, base) {
   const repeat = () => {
     if (isUnchanged(mine)) put(mine, base);
@@ -130,7 +130,7 @@ async function compare() {
 async function handleConflict(mine, message) {
   const stored = await readStored(mine.key, "Not saved");
   if (stored === undefined) return;
-  // An equal value is not enough: another client may have renewed the key with a different expiry than the user chose.
+  // The expiry must match too: another client may have stored the same value with a different expiry.
   const expiresAsChosen = mine.ttlMs === null ? stored?.expiresAt === null : stored?.expiresAt && mayBeOwn(mine.key, stored);
   if (stored !== null && isEqual(stored.bytes, mine.bytes) && (mine.keepsExpiry || expiresAsChosen)) {
     showStored(stored);
@@ -141,7 +141,7 @@ async function handleConflict(mine, message) {
   showAtValue("warn", message);
 }
 
-/** Reads a key that has changed. Returns null if it does not exist, or undefined after an error, which is shown. */
+/** Reads a key after a conflict. Returns null if it does not exist. On an error, shows a message and returns undefined. */
 async function readStored(key, result) {
   refreshFor(key);
   try {
@@ -171,7 +171,7 @@ function useTheirs() {
   if (theirs === null) showDeleted(key, "This key does not exist.");
   else showStored(theirs);
   showAtValue("none", "Your changes were discarded.");
-  readAgain(); // It may have changed.
+  readAgain(); // `theirs` may be outdated by now.
 }
 
 function keepEditing() {
