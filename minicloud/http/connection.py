@@ -323,7 +323,7 @@ class Connection(Protocol):
             self.close()
         else:
             self.phase = Phase.DRAINING
-            self._is_body_paused = False  # the application does not resume a body that it no longer needs
+            self._is_body_paused = False  # draining must go on even if the application paused the body
         if reader.unread_bytes and not self._is_serving:
             self._server.turns.run(self.serve)
 

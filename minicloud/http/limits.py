@@ -102,7 +102,8 @@ ACCEPTED_PER_TURN = 16
 file descriptors."""
 
 NEWEST_CONNECTIONS = 4 * ACCEPTED_PER_TURN
-"""This many of the newest connections (at most half of all) are not closed to make room: their requests may be waiting to be read."""
+"""When the server makes room, it spares this many of the newest connections: their requests may still be unread. It never spares more
+than half the connection limit."""
 
 RESERVED_CONNECTIONS = NEWEST_CONNECTIONS
 """Extra connections beyond the limit, for health checks, metrics and cluster members. Only members may send more than one request."""
@@ -128,8 +129,8 @@ TURN_BUDGET_S = 0.004
 interval (10 ms). Short turns also let followers store earlier writes while the leader reads the next requests."""
 
 TURN_MARK_S = 0.001
-"""Seconds of HTTP work after which a timer is started to reset the time budget in the next turn. A timer per request would cost more
-than a short request itself."""
+"""A timer resets the time budget in the next turn. It is started only after this many seconds of HTTP work, because a timer costs
+more than a short request."""
 
 JOINED_BODY_BYTES = 16 * 1024
 """A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""

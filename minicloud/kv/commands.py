@@ -335,7 +335,7 @@ class PreconditionNotMet(_Outcome, frozen=True, tag="precondition_not_met"):
 
 
 class FenceLost(_Outcome, frozen=True, tag="fence_lost"):
-    """The lock of ``fence`` no longer exists, or has another holder. Nothing was changed."""
+    """The lock in the command's Fence no longer exists, or has another holder. Nothing was changed."""
 
     key: str
     """Key of the lock."""
@@ -464,7 +464,7 @@ def key_problem(key: bytes) -> str | None:
     try:
         text = key.decode("utf-8")
     except UnicodeDecodeError as error:
-        return f"a key is UTF-8 text, and byte {error.start} of this one is invalid"
+        return f"a key must be UTF-8 text, but byte {error.start} of this one is invalid"
     return _control_problem("a key", text)
 
 
@@ -483,4 +483,4 @@ def _control_problem(name: str, text: str) -> str | None:
     control = _CONTROL_CHARACTER.search(text)
     if control is None:
         return None
-    return f"{name} has no control characters, this one has U+{ord(control[0]):04X} at character {control.start()}"
+    return f"{name} must not have control characters, but has U+{ord(control[0]):04X} at character {control.start()}"

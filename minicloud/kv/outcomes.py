@@ -79,7 +79,9 @@ class RememberedOutcomes:
         """
         for each in remembered:
             if each.revision <= self.newest_revision:
-                raise ValueError(f"the outcome of entry {each.revision} follows that of {self.newest_revision}")
+                raise ValueError(
+                    f"outcomes are not in order: entry {each.revision} follows entry {self.newest_revision}"
+                )
             if each.id in self._by_id:
                 raise ValueError(
                     f"entries {self._by_id[each.id].revision} and {each.revision} have the same request id"

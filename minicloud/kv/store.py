@@ -76,7 +76,7 @@ class Store:
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
     restored_at: int = field(default=0, init=False)
-    """Index of the newest Restore that this object applied, or 0. ``changes`` does not list the keys that a Restore replaced."""
+    """Index of the newest Restore that this object applied, or 0. The node detects a Restore by this index: it is not in ``changes``."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
     """Iterators that free discarded data in steps, such as the keys that a Restore replaced. The node runs them, and empties this list."""
     _next_number: int = field(default=0, init=False)
@@ -107,7 +107,7 @@ class Store:
             index: the command's log index, above ``applied_index``. It becomes the revision of each written key.
             command: a valid command.
         """
-        assert index > self.applied_index, f"entry {index} comes after {self.applied_index} was applied"
+        assert index > self.applied_index, f"got entry {index}, but {self.applied_index} is already applied"
         self.applied_index = index
         if type(command) is Put or type(command) is Delete:  # nearly always
             return self._put_or_delete(index, command)
@@ -125,7 +125,7 @@ class Store:
 
     def skip(self, index: int) -> None:
         """Skip an entry without a command (a no-op or a configuration)."""
-        assert index > self.applied_index, f"entry {index} comes after {self.applied_index} was applied"
+        assert index > self.applied_index, f"got entry {index}, but {self.applied_index} is already applied"
         self.applied_index = index
 
     def freeze(self) -> FrozenView:
@@ -187,7 +187,7 @@ class Store:
         return DeleteDone(index, old is not None)
 
     def _lost(self, fence: Fence) -> FenceLost | None:
-        """Return None while the lock of the fence is held."""
+        """Return FenceLost if the client no longer holds the lock, otherwise None."""
         lock = self.get(fence.key)
         create_revision = None if lock is None else lock.create_revision
         return None if create_revision == fence.create_revision else FenceLost(fence.key, create_revision)

@@ -32,7 +32,7 @@ REQUEST_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.
 """Buckets for request durations, from an in-memory read to the default timeout."""
 
 COMMIT_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 0.5, 1.0, 2.0, 4.0)
-"""Buckets for commit durations, from one fsync plus one round trip to a leader election."""
+"""Buckets for commit durations. A fast commit takes one fsync and one round trip; a slow one waits for an election."""
 
 FSYNC_BUCKETS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 1.0, 4.0)
 """Buckets for fsync durations, from a battery-backed write cache to a stall that triggers an election."""

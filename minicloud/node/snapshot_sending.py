@@ -19,7 +19,7 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.limits import MAX_CHUNK_BYTES
 
 RESEND_S = 1.0
-"""How long to wait for a response before resending a chunk. The last byte is resent at the same interval, see ``chunk``."""
+"""How long to wait for a response before resending a chunk. Also how often to ask whether the follower has installed the snapshot."""
 
 RESPONSE_TIMEOUT_S = 10.0
 """How long to wait for a response before giving up a transfer. Consensus then probes the follower again."""

@@ -41,7 +41,8 @@ MIN_LOG_BYTES = 8 * 1024 * 1024
 """Minimum for the LOG_SHARE threshold, in bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""Limit on the log kept for a follower that lags far behind. The unit is the number of entries between the last two snapshots."""
+"""How many snapshot intervals of the log are kept at most for a lagging follower. An interval is the number of entries between the
+last two snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""

@@ -37,7 +37,7 @@ class NodeStatus:
     problem: str = ""
     """Why this node rejects requests, and what the operator can do. Empty if it accepts them."""
     is_founding: bool = False
-    """Whether this node will found a cluster unless it finds an existing one."""
+    """Whether this node is looking for an existing cluster, and will create one if there is none."""
 
     @property
     def is_leader(self) -> bool:

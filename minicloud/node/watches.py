@@ -19,13 +19,13 @@ from minicloud.kv.store import Store
 from minicloud.node.errors import HistoryCompacted, NodeStopping
 
 MAX_TOLD = 300
-"""Limit on the readers notified in one drain, so that sending their responses blocks the reactor for only a few milliseconds."""
+"""Limit on the watchers notified in one drain, so that sending their responses blocks the reactor for only a few milliseconds."""
 
 _log = Logger()
 
 
 class Watch:
-    """Reads the changes of some keys, in order and at the reader's pace."""
+    """Reads the changes of some keys, in order and at the watcher's pace."""
 
     def __init__(
         self, watches: Watches, keys: WatchedKeys, after: Position | None, on_changes: Callable[[], object]
@@ -35,13 +35,13 @@ class Watch:
         self.on_changes = on_changes
         self._watches = watches
         self._next = after
-        """Where to continue in the history. None if the reader has everything."""
+        """Where to continue in the history. None if the watcher has everything."""
         self._new: Sequence[Change] = ()
         """Changes that were just applied. If set, :meth:`take` skips the history. Watches of the same keys share the list."""
 
     @property
     def position(self) -> Position:
-        """The reader has every change up to here. It can continue from this position on any node."""
+        """The watcher has every change up to here. It can continue from this position on any node."""
         return self._watches.position if self._next is None else self._next
 
     @property
@@ -71,13 +71,13 @@ class Watch:
     # Called by Watches
 
     def offer(self, changes: Sequence[Change], before: Position) -> None:
-        """Hand over the changes applied after ``before``. A reader that is behind will read them from the history instead."""
+        """Hand over the changes applied after ``before``. A watcher that is behind will read them from the history instead."""
         new = () if self.has_more else changes
         self.interrupt(before)
         self._new = new
 
     def interrupt(self, position: Position) -> None:
-        """Make the next :meth:`take` read from the history. It starts at ``position``, unless the reader is already behind."""
+        """Make the next :meth:`take` read from the history. It starts at ``position``, unless the watcher is already behind."""
         self._new = ()
         if self._next is None:
             self._next = position
@@ -103,7 +103,7 @@ class Watches:
         self._prefix_lengths: Counter[int] = Counter()
         """How many of the watched prefixes have each length."""
         self._woken: dict[Watch, None] = {}
-        """Watches whose readers will be told of changes at the end of the drain."""
+        """Watches to notify at the end of the drain."""
         self._is_stopped = False
 
     def _read_from(self, store: Store) -> None:
@@ -129,7 +129,7 @@ class Watches:
         """The end of the history."""
         return Position(self._store.applied_index)
 
-    # Readers
+    # Watchers
 
     def add(self, keys: WatchedKeys, after: Position | None, on_changes: Callable[[], object]) -> Watch:
         """See Node.watch."""
@@ -195,7 +195,7 @@ class Watches:
         for group in concerned:
             new, group.new = group.new, []
             if not fits_part(len(new), byte_size_of(new)):
-                new = []  # too large for one batch: the readers use the history instead
+                new = []  # too large for one batch: the watchers use the history instead
             for watch in group.watches:
                 watch.offer(new, before)
                 self._woken[watch] = None
@@ -227,7 +227,7 @@ class Watches:
                 self._woken[watch] = None
 
     def notify(self) -> bool:
-        """Notify up to MAX_TOLD readers of their new changes. Return whether more readers are waiting."""
+        """Notify up to MAX_TOLD watchers of their new changes. Return whether more watchers are waiting."""
         for watch in list(islice(self._woken, MAX_TOLD)):
             if watch in self._woken:  # an earlier callback may have stopped this watch
                 del self._woken[watch]

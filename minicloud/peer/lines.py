@@ -83,8 +83,8 @@ class LineProtocol(Protocol):
         self._connection = cast(Any, self.transport)
         self._socket = _plain_socket(self.transport)
         self._is_producer = True
-        # The second argument is `streaming`. Without direct access to the socket, the transport pauses us when its buffer is full.
-        # With direct access, we pause ourselves, and the transport resumes us whenever its buffer is empty.
+        # If we write through the transport, we are a streaming producer: the transport pauses us when its buffer is full.
+        # If we write directly to the socket, we pause ourselves. The transport then resumes us when its buffer is empty.
         self._connection.registerProducer(self, self._socket is None)
 
     # Receiving

@@ -116,7 +116,7 @@ class PeerLinks:
 
     def _admit(self, remote: RemotePeer) -> RejectionReason | None:
         if remote.node_id in self._barred:
-            return RejectionReason(Cause.BARRED, f"it broke the protocol less than {BAR_S:.0f} s ago")
+            return RejectionReason(Cause.BARRED, f"{remote.node_id} broke the protocol less than {BAR_S:.0f} s ago")
         return self._admission.admit(remote)
 
     # Network
@@ -197,7 +197,7 @@ class PeerLinks:
     def _tell_members(self, link: Link) -> None:
         """Send our newest configuration to a member. If that member lags behind, it may need this to accept the leader.
 
-        We send it even after our own removal, because a lagging peer may know only removed nodes.
+        A removed node sends it, too: it may be the only node that a lagging peer still regards as a member.
         """
         admission, local = self._admission, self._local
         configuration_index = local.configuration_index()

@@ -36,7 +36,7 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link. Updated by any shorter sample, and by any sample with nothing else in flight."""
         self._is_draining = False
-        """Whether sending pauses until all bytes are confirmed. The idle link then shows whether ``_idle_s`` has grown."""
+        """Whether we have paused sending to measure ``_idle_s`` again. The pause ends when all expected confirmations have arrived."""
 
     @property
     def has_room(self) -> bool:

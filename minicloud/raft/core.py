@@ -267,7 +267,7 @@ class Raft(State):
             self.last_applied = ready.committed[-1].index
         if ready.batches:
             last = ready.batches[-1].entries[-1]
-            assert self.log.matches(last.index, last.term), "other input came in before the round was finished"
+            assert self.log.matches(last.index, last.term), "the log changed between ready() and advance()"
             self.log.stable_index = last.index
         if ready.hard_state is not None:
             self._durable = ready.hard_state

@@ -68,5 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index from which ``configuration`` is in force. This is the index of its log entry, unless the cluster began with a
-    snapshot that already contained the configuration."""
+    """Log index from which ``configuration`` is in force. Usually, this is the index of its log entry. If the cluster began
+    with a snapshot, its first configuration has no log entry."""

@@ -66,8 +66,8 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     A round ends when the learner has the log as it was when the round began. If the round took less than an election timeout,
     the learner has caught up, and promoting it will not stall commits.
 
-    A learner that has the whole log has also caught up. An idle cluster needs this rule: a round ends only with an
-    acknowledgement, and rare writes would make every round look slow.
+    A learner that has the whole log has also caught up. Without this rule, every round in an idle cluster would look slow,
+    because it would not end until the next write.
     """
     if progress.match_index < progress.catch_up_target:
         return

@@ -24,12 +24,12 @@ ANNOUNCEMENT_TIMEOUTS = 4
 """How long a commit index that the leader has announced stays valid, in multiples of the longest election timeout."""
 
 MAX_PROBE_BYTES = 4096
-"""Limit on the entries in a probe, in bytes. A probe is repeated with each heartbeat, and a large probe might still be
-in transit at the next one."""
+"""Limit on the entries in a probe, in bytes. Each heartbeat repeats the probe, so a large probe might be sent again while it is
+still in transit."""
 
 LARGE_BATCH_BYTES = 128 * 1024
-"""Minimum size of a large batch, which takes about a millisecond to encode. A Ready has at most one large unencoded batch per
-follower, because encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
+"""After an unencoded batch of at least this size, the follower's next batch waits for the next Ready. Encoding this much takes about
+a millisecond. Encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
 
 # The leader
 

@@ -22,7 +22,7 @@ def begin(raft: State, target: str | None) -> str:
         raise Rejected(f"{target} already leads.")
     if not raft.configuration.is_voter(target):
         raise Rejected(f"{target} is not a voter.")
-    assert raft.lead is not None, "the caller has checked that"
+    assert raft.lead is not None, "only a leader can begin a transfer"
     raft.lead.transfer = Transfer(target)
     return target
 

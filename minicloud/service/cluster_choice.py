@@ -11,7 +11,7 @@ has a cluster id   they are in our cluster             take part
 has a cluster id   their cluster replaces ours (*)     suspend
 has a cluster id   our cluster replaces theirs (*)     ignore them
 has a cluster id   another cluster lists this node     leave ours if it has no data and no other member, else suspend
-has a cluster id   unknown nodes of another cluster    reject the data folder: it is the wrong one
+has a cluster id   in another cluster, unknown to us   reject the data folder: it is the wrong one
 =================  ==================================  ======================================================
 
 (*) ``cloudctl recover`` created the new cluster from the old cluster's data.
@@ -66,8 +66,8 @@ class OwnState:
     cluster_id: str = ""
     """Empty if the data folder is empty."""
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log. This node is omitted while that configuration still names its old
-    data folder, which happens when it catches up after rejoining."""
+    """Node ids in the newest configuration in our log. After this node rejoins, that configuration may still name its old data
+    folder. This node is then left out."""
     has_stored: bool = False
     """Whether a key may ever have been written."""
 
@@ -136,7 +136,7 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
         claims.append(claim)
     if claims:
         # Leave only if we are the sole member, because other members may need our vote.
-        # If our log is empty, we have just joined, so there are other members.
+        # Empty `members` does not mean that we are alone: we have just joined, and have no log yet.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
     # Do not reject our data folder while a member has not responded, because that member may be in our cluster.

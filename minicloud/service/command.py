@@ -32,7 +32,7 @@ _TWISTD_LOGFILE = "twistd.log"
 """Where twistd logs by default in the background."""
 
 _TWIST_OBSERVER = "fileLogObserverFactory"
-"""The twist option that holds the log observer factory. twistd lacks it, so it also distinguishes twist from twistd."""
+"""The twist option that holds the log observer factory. Only twist has this option, so we also use it to detect twist."""
 
 _log = Logger()
 

@@ -96,7 +96,7 @@ def read_log(files: Files, snapshot: SnapshotMeta | None) -> LogContent:
     first_wanted = 1 if snapshot is None else snapshot.index + 1
     if content.first_index > first_wanted:
         oldest, begins = files.describe(segment_path(first)), content.first_index
-        raise Damaged(oldest, 0, f"the entries from {first_wanted} on are missing: the log begins with {begins}")
+        raise Damaged(oldest, 0, f"entries are missing: the log begins at entry {begins} instead of {first_wanted}")
     return content
 
 
@@ -119,7 +119,7 @@ def _read_segment(
         raise Damaged(
             files.describe(path),
             0,
-            f"it begins at entry {header.next_index}, but the entries from {content.next_index} on are missing",
+            f"entries are missing: it begins at entry {header.next_index} instead of {content.next_index}",
         )
     successor = headers.get(number + 1)
     if successor is not None:

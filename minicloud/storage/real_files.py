@@ -68,7 +68,7 @@ class _Descriptors:
     def open_or_wait(self, path: Path, flags: int) -> int:
         """Like :meth:`open`, but block while the whole system is out of descriptors. Use it during a change that cannot be undone.
 
-        To the cluster, the wait looks like a hung disk. If only this process is at its limit, it uses the reserve.
+        To the cluster, the wait looks like a hung disk. The per-process limit causes no wait: the reserve covers that case.
         """
         while True:
             try:
@@ -260,7 +260,7 @@ class RealFiles:
                 _sync_folder(new.parent)
 
     def check_private(self) -> None:
-        """See Files. The group may have write access, because it is often private to the user or to a volume.
+        """See Files. Group write access is allowed: the group often has only one user, or exists only to share a volume.
 
         ``data_dir`` itself may be a symbolic link. On Windows, only links are checked, because file modes do not show who has access.
         """

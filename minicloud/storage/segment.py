@@ -96,7 +96,7 @@ class Segment:
     first_index: int
     """The index at which the log will begin when all older segments have been removed."""
     last_index: int
-    """Index of the last entry written to this segment. If the segment holds higher indexes, those entries were replaced."""
+    """Index of the entry written last. Earlier records of this segment may have higher indexes, but those entries were replaced."""
 
     @property
     def path(self) -> str:
@@ -265,7 +265,8 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
     if not first_later:
         return True
     # A record's 4-byte length begins with zero bytes. Skip them: at the end of a sector, they would look like an unwritten sector.
-    # The stored length may be corrupt, so count the zero bytes of an upper bound instead: the distance to the next valid record.
+    # The stored length may be corrupt. The distance to the next valid record is an upper bound for it, so count the leading zero
+    # bytes of that distance.
     leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 

@@ -29,8 +29,8 @@ PROTOCOL_VERSION = 1
 
 FORMAT = 3
 """The newest format of log entries and messages that this version understands. Unlike PROTOCOL_VERSION, it may differ between two
-nodes: each sends only formats that its peer understands. A peer is rejected only if it does not understand the cluster's
-format."""
+nodes: each sends only formats that its peer understands. A peer is rejected only if its FORMAT is below the one that the cluster
+uses (``Configuration.format``)."""
 
 FIRST_FORMAT = 1
 """The format of version 0.1, whose handshake has no ``format``."""

@@ -98,7 +98,7 @@ def test_the_beginning_of_any_valid_key_is_a_valid_prefix(text):
     [
         ("k" * 1025, "prefix has at most 1024 bytes, this one has 1025"),
         ("ю" * 513, "this one has 1026"),
-        ("a\n", "no control characters, this one has U+000A at character 1"),
+        ("a\n", "must not have control characters, but has U+000A at character 1"),
         ("\x7f", "U+007F"),
         ("\x85", "U+0085"),
     ],

@@ -341,7 +341,7 @@ def test_a_ready_cannot_be_finished_after_its_entries_were_replaced() -> None:
     ready = raft.ready()
     last = entries_of(ready)[-1]
     raft.step("b", AppendEntries(3, last.index - 1, 2, (Entry(3, last.index),), 0))
-    with pytest.raises(AssertionError, match="before the round was finished"):
+    with pytest.raises(AssertionError, match="the log changed between"):
         raft.advance(ready)
 
 

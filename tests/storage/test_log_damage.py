@@ -208,7 +208,7 @@ def test_a_missing_snapshot_is_rejected_if_the_log_needs_it():
     append_synced(storage, entries(21, 30))
     storage.close()
     files.remove(_snapshot_path(files))
-    with pytest.raises(Damaged, match="the entries from 1 on are missing"):
+    with pytest.raises(Damaged, match=r"entries are missing: the log begins at entry \d+ instead of 1;"):
         open_storage(files)
 
 

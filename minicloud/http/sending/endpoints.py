@@ -211,7 +211,7 @@ def _too_slow(_outcome: object, _timeout_s: float) -> NoReturn:
 
 
 def _ip_version(host: str) -> int | None:
-    """Return 4 or 6, or None for a host name. An address with a zone id returns 6, because a name lookup would drop the zone."""
+    """Return 4 or 6, or None for a host name. ``fe80::1%eth0`` must count as an address: a name lookup would drop its zone."""
     try:
         return ipaddress.ip_address(host).version
     except ValueError:
