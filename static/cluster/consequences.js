@@ -5,7 +5,7 @@ export function consequencesOfAdding(member, cluster) {
   const voters = countVoters(cluster);
   const existing = cluster.members.find(({ node_id: nodeId }) => nodeId === member.node_id);
   const points = [`Other members connect to it at ${member.raft_addr} (Raft) and ${member.http_addr || "the Raft port minus 10"} (HTTP).`];
-  if (existing) points.push(`${member.node_id} is already a member. It gets these addresses.`);
+  if (existing) points.push(`${member.node_id} is already a member. Its addresses will be updated.`);
   if (!member.voter && existing?.suffrage === "Voter") {
     points.push("It stays a voter. To make it a learner, remove it and add it again, with an empty data folder.");
   } else if (!member.voter) {

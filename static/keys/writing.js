@@ -85,7 +85,7 @@ async function put(mine, base) {
     if (isUnchanged(mine)) put(mine, base);
     else showAtValue("warn", "The token is set. You have edited the text meanwhile, so it is not saved yet.");
   };
-  await write({ ...mine, advice: "Save again to find out. Nothing is written twice.", repeat }, async () => {
+  await write({ ...mine, advice: "It is safe to save again. Nothing is written twice.", repeat }, async () => {
     showAtValue("none", "Saving…");
     const ttlMs = ttlFor(mine, base);
     const expiresAt = ttlMs === null ? null : Date.now() + ttlMs;
@@ -190,7 +190,7 @@ async function remove(item) {
     if (isCurrent()) showAtValue("none", "Not deleted.");
     return readIfOutdated();
   }
-  await write({ key, bytes: null, advice: "Delete again to find out.", repeat: () => remove(item) }, async () => {
+  await write({ key, bytes: null, advice: "It is safe to delete again.", repeat: () => remove(item) }, async () => {
     showAtValue("none", "Deleting…");
     let result;
     try {

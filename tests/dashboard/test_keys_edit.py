@@ -398,7 +398,7 @@ async def test_a_write_with_an_unknown_outcome_can_be_retried(browser: Browser, 
     keys = await open_note(browser, nodes)
     keys.page.expect_errors("status of 504", CONFLICT)
     nodes.cluster.nodes["node1"].script.append(ProposalUnresolved())
-    assert "Save again" in await keys.edit("mine", "The change was proposed")
+    assert "safe to save again" in await keys.edit("mine", "The change was proposed")
     assert await keys.editor_text() == "mine"
     nodes.put("note", b"mine", 90)
     await keys.click("save", "This value is already stored, at revision 90")

@@ -40,7 +40,7 @@ async def test_after_a_response_that_is_not_from_the_node_the_outcome_is_unknown
     keys.page.expect_errors(CONFLICT)
     await requests.replace(f"method === 'PUT' ? {response} : null")
     text = await keys.edit("mine", message)
-    assert "The change may have taken effect. Save again" in text
+    assert "The change may have taken effect. It is safe to save again" in text
     assert await keys.editor_text() == "mine"
     await requests.replace("null")
     await keys.click("save", "This value is already stored, at revision 11")
@@ -64,8 +64,8 @@ async def test_a_missing_key_may_be_the_result_of_an_earlier_delete(
     if not by_another:
         nodes.cluster.nodes["node1"].script.append(ProposalUnresolved())
         text = await keys.delete("The change was proposed")
-        assert "Delete again" in text
-        assert "Save again" not in text
+        assert "safe to delete again" in text
+        assert "safe to save again" not in text
     nodes.delete("note")
     deleted_by = "Another client" if by_another else "Your earlier attempt or another client"
     await keys.delete(f"{deleted_by} has already deleted this key.")

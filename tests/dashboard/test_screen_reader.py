@@ -93,7 +93,7 @@ async def test_keys_work_with_a_screen_reader(browser: Browser, nodes: FakeNodes
     page.expect_errors("status of 412")
     await keys.click("save", "Not saved")
     buttons = ("Keep editing", "Use theirs", "Overwrite theirs")
-    await assert_readable(page, "Theirs beside mine", *buttons, announced=("value-message",))
+    await assert_readable(page, "Stored value and your value", *buttons, announced=("value-message",))
     await page.evaluate("location.hash = '#keys/m'")
     await assert_dialog(page, "question", "Discard your changes?", "Keep editing", "Discard")
     await keys.answer("yes")

@@ -122,7 +122,7 @@ async def test_if_the_node_dies_during_a_write_the_outcome_is_unknown(
     await nodes.stop("node1")
     keys.page.expect_errors(GONE)
     text = await keys.message("The node did not respond")
-    assert "The change may have taken effect. Save again" in text
+    assert "The change may have taken effect. It is safe to save again" in text
     assert await keys.editor_text() == "mine"
     if is_applied:
         held.finish_write()
