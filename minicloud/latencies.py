@@ -6,6 +6,11 @@ import math
 from collections.abc import Sequence
 
 
+def percentile(ordered: Sequence[float], rank: float) -> float:
+    """Return a percentile of one or more sorted values. The rank is above 0 and at most 1: 0.99 gives the 99th percentile."""
+    return ordered[math.ceil(rank * len(ordered)) - 1]
+
+
 class Latencies:
     """Keeps the request count, the longest latency, and an evenly spread sample of at most ``limit`` latencies.
 
@@ -31,8 +36,8 @@ class Latencies:
             self.longest_s = seconds
 
     def percentiles_ms(self, *ranks: float) -> Sequence[float | None]:
-        """Return percentiles of the latency in milliseconds. A rank is above 0 and at most 1: 0.99 gives the 99th percentile."""
+        """Return percentiles of the latency in milliseconds, or None for each rank if there were no requests."""
         ordered = sorted(self._selected)
         if not ordered:
             return [None] * len(ranks)
-        return [round(ordered[math.ceil(rank * len(ordered)) - 1] * 1000, 3) for rank in ranks]
+        return [round(percentile(ordered, rank) * 1000, 3) for rank in ranks]

@@ -9,13 +9,13 @@ import signal
 import sys
 import tempfile
 from pathlib import Path
+from statistics import median_low
 
 from minicloud import __version__
 from tests.bench import timed_node
 from tests.bench.failover import Measured, kill_leaders, silence_leaders
 from tests.bench.growth import measure_growth
 from tests.bench.load import Wrk, load_driver, measure_load
-from tests.bench.numbers import median
 from tests.bench.streams import measure_transfers, measure_watches
 from tests.bench.systems import Minicloud, other_systems
 from tests.harness.processes import TWISTD
@@ -71,7 +71,7 @@ def measure_failover(cluster: Measured, count: int) -> None:
 
 
 def print_outages(cause: str, outages_ms: list[float]) -> None:
-    print(f"{cause:24}{len(outages_ms):>7}{median(outages_ms):>9.0f}{max(outages_ms):>9.0f}", flush=True)
+    print(f"{cause:24}{len(outages_ms):>7}{median_low(outages_ms):>9.0f}{max(outages_ms):>9.0f}", flush=True)
 
 
 def main() -> None:

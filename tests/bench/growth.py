@@ -6,11 +6,11 @@ import compileall
 import re
 import time
 from collections.abc import Sequence
+from statistics import median_low
 
 from attrs import define, field
 
 from tests.bench.load import HEADER, KEYS, ROUNDS, Load, Wrk, compare
-from tests.bench.numbers import median
 from tests.bench.systems import PATIENCE_S, Minicloud, System, ask, wait_until
 from tests.bench.timed_node import RECORDED_MS, long_turns_ms
 from tests.harness.processes import TOP
@@ -96,7 +96,7 @@ def print_growths(growths: Sequence[Growth]) -> None:
 def measure_restarts(systems: Sequence[System], keys: int) -> None:
     """Kill and start a follower of each system, in turns. Print how long it takes until it is ready."""
     rounds = [[_restart_s(system) for system in systems] for _ in range(ROUNDS)]
-    medians = [f"{system.name} {median(times):.2f} s" for system, *times in zip(systems, *rounds, strict=True)]
+    medians = [f"{system.name} {median_low(times):.2f} s" for system, *times in zip(systems, *rounds, strict=True)]
     print(f"Restart with {keys:,} keys, median of {ROUNDS}: {', '.join(medians)}.", flush=True)
 
 

@@ -9,12 +9,12 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from statistics import median_low
 from typing import Protocol
 
 import msgspec
 from attrs import frozen
 
-from tests.bench.numbers import median
 from tests.bench.systems import System
 from tests.harness.processes import TOP, environment
 
@@ -171,9 +171,9 @@ def compare(what: str, connections: int, systems: Sequence[System], measure: Cal
 
 def _median(loads: Sequence[Load]) -> Row:
     return Row(
-        median([load.rate for load in loads]),
-        median([load.p50_ms for load in loads]),
-        median([load.p99_ms for load in loads]),
+        median_low([load.rate for load in loads]),
+        median_low([load.p50_ms for load in loads]),
+        median_low([load.p99_ms for load in loads]),
         sum(load.errors for load in loads),
     )
 

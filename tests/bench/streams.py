@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from functools import partial
 
+from minicloud.latencies import percentile
 from tests.bench.load import HEADER, VALUE_BYTES, Load, compare, rounds
-from tests.bench.numbers import percentile
 from tests.bench.systems import System
 
 OTHER_WATCHERS = 100
@@ -44,7 +44,8 @@ def _load(others: int, seconds: float, system: System) -> Load:
             next(line for line in events if b'"key"' in line)
             delays_ms.append((time.monotonic() - sent_at) * 1000)
             writer.getresponse().read()
-    p50, p99, worst = (percentile(delays_ms, percent) for percent in (50, 99, 100))
+    delays_ms.sort()
+    p50, p99, worst = (percentile(delays_ms, rank) if delays_ms else 0.0 for rank in (0.5, 0.99, 1))
     return Load(len(delays_ms), seconds, p50, p99, worst, errors=0)
 
 
