@@ -15,8 +15,8 @@ from minicloud.cli.failures import Explanation, explain
 from minicloud.client import ClientError, OutcomeUnknown, Unavailable
 from minicloud.client.errors import FailedAttempt, ProblemDetails
 from tests.cli.fake_node import fake_node
+from tests.harness.certificates import Authority
 from tests.harness.processes import CLOUDCTL, run
-from tests.service.certificates import Authority
 
 ADDRESS = "check the address: http:// or https://, and the HTTP port of a node, not its Raft port"
 LOOK = "before you write again"

@@ -21,7 +21,7 @@ from twisted.web.server import NOT_DONE_YET, Site
 
 from minicloud.client import AsyncClient, Client, OutcomeUnknown, TwistedClient, Unavailable, httpx_transport
 from minicloud.clock import monotonic
-from tests.service.certificates import Authority
+from tests.harness.certificates import Authority
 
 
 class Page(Resource):
@@ -160,7 +160,7 @@ def serve_https(page: Page) -> Iterator[ServeHttps]:
     ports: list[Any] = []
 
     def serve(authority: Authority, name: str) -> int:
-        pem = b"".join(file.read_bytes() for file in authority.issue("server", name))
+        pem = b"".join(file.read_bytes() for file in authority.issue(name))
         context = ssl.PrivateCertificate.loadPEM(pem).options()
         ports.append(reactor.listenSSL(0, Site(page), context, interface="127.0.0.1"))
         number: int = ports[-1].getHost().port

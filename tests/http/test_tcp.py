@@ -18,10 +18,10 @@ from minicloud.http.messages import Response
 from minicloud.http.server import Server
 from minicloud.http.sockets import listen
 from minicloud.service.https import server_tls
+from tests.harness.certificates import Authority
 from tests.harness.turns import turns, until
 from tests.http.memory import encode_request, parse_responses
 from tests.http.stage import Echo
-from tests.service.certificates import Authority
 
 LARGE = bytes(range(256)) * 16384
 FOREVER_S = 3600.0

@@ -25,9 +25,9 @@ from minicloud.peer.tls import PeerTls, PeerTlsError
 from minicloud.raft.entries import Entry
 from minicloud.raft.messages import AppendEntries, Heartbeat
 from minicloud.wire.messages import decode_message, encode_message
+from tests.harness.certificates import Authority
 from tests.harness.ports import free_ports
 from tests.harness.turns import until
-from tests.peer.authority import START, Authority
 from tests.peer.cluster import SECRET, Notes
 
 HEARTBEAT = Heartbeat(3, 7)
@@ -255,7 +255,7 @@ async def test_with_tls_invalid_or_missing_certificates_get_no_link(tmp_path, ki
     one = await TcpNode("n1", tls=authority.peer_tls("n1")).listen()
     tls = {
         "another authority": lambda: Authority(tmp_path, "another").peer_tls("n2"),
-        "expired": lambda: authority.peer_tls("n2", end=START.replace(year=2021)),
+        "expired": lambda: authority.peer_tls("n2", expired=True),
         "nameless": lambda: authority.peer_tls(),
         "plain dialler": lambda: None,
         "plain peer": lambda: None,
@@ -272,8 +272,8 @@ async def test_with_tls_invalid_or_missing_certificates_get_no_link(tmp_path, ki
 
 @pytest_twisted.ensureDeferred
 async def test_with_tls_nodes_use_renewed_certificates_without_a_restart(tmp_path):
-    authority, expired = Authority(tmp_path), {"end": START.replace(year=2021)}
-    one, other = [await TcpNode(name, tls=authority.peer_tls(name, **expired)).listen() for name in ("n1", "n2")]
+    authority = Authority(tmp_path)
+    one, other = [await TcpNode(name, tls=authority.peer_tls(name, expired=True)).listen() for name in ("n1", "n2")]
     one.knows(other)
     other.knows(one)
     await until(lambda: one.said("cannot reach node n2"), "expired")
@@ -285,19 +285,19 @@ async def test_with_tls_nodes_use_renewed_certificates_without_a_restart(tmp_pat
 
 def test_wrong_tls_files_are_named(tmp_path):
     authority = Authority(tmp_path)
-    n1, n2 = authority.issue("n1"), authority.issue("n2")
+    n1, n2 = authority.peer_tls("n1"), authority.peer_tls("n2")
     (tmp_path / "empty").write_bytes(b"")
     (tmp_path / "locked").write_bytes(_pem(ec.generate_private_key(ec.SECP256R1()), b"passphrase"))
     (tmp_path / "x25519").write_bytes(_pem(x25519.X25519PrivateKey.generate()))
     locked, not_for_tls = str(tmp_path / "locked"), str(tmp_path / "x25519")
     empty, missing = str(tmp_path / "empty"), str(tmp_path / "missing")
     for files, named in (
-        (PeerTls(missing, n1.key, authority.file), missing),
-        (PeerTls(n1.certificate, empty, authority.file), empty),
-        (PeerTls(n1.certificate, n2.key, authority.file), n2.key),
-        (PeerTls(n1.certificate, n1.key, empty), empty),
-        (PeerTls(n1.certificate, locked, authority.file), locked),
-        (PeerTls(n1.certificate, not_for_tls, authority.file), not_for_tls),
+        (PeerTls(missing, n1.key_file, n1.ca_file), missing),
+        (PeerTls(n1.certificate_file, empty, n1.ca_file), empty),
+        (PeerTls(n1.certificate_file, n2.key_file, n1.ca_file), n2.key_file),
+        (PeerTls(n1.certificate_file, n1.key_file, empty), empty),
+        (PeerTls(n1.certificate_file, locked, n1.ca_file), locked),
+        (PeerTls(n1.certificate_file, not_for_tls, n1.ca_file), not_for_tls),
     ):
         with pytest.raises(PeerTlsError) as caught:
             TcpEndpoints(reactor, files)

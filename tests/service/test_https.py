@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from minicloud.config import TlsSettings
 from minicloud.service.errors import StartError
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
-from tests.service.certificates import Authority
+from tests.harness.certificates import Authority
 
 
 def error_of(tls: TlsSettings) -> str:

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.certificates import Authority
 from tests.harness.processes import CLOUDCTL, PYTHON_M_TWISTED, TOP, TWIST, TWISTD, run
 from tests.process.cluster import NAMES, nodes_in
 from tests.process.plain_http import Connection, NoResponse, NotSent
-from tests.service.certificates import Authority
 
 
 @pytest.mark.thorough(but_first=1)
@@ -193,7 +193,7 @@ def test_a_cluster_works_with_tls_a_token_and_a_secret(tmp_path: Path) -> None:
     context = ssl.create_default_context(cafile=str(authority.file))
     with nodes_in(tmp_path) as nodes:
         for name in NAMES:
-            cert, key = map(str, authority.issue(name, name))
+            cert, key = map(str, authority.issue(name))
             ca = str(authority.file)
             node = nodes.add(
                 name,

@@ -21,9 +21,9 @@ from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.service import ports
 from minicloud.service.https import HttpsConnections, server_tls
 from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort, LateFactory, bind, result_now
+from tests.harness.certificates import Authority
 from tests.harness.ports import free_ports
 from tests.harness.turns import until
-from tests.service.certificates import Authority
 
 HERE = Address("127.0.0.1", 9001)
 

@@ -15,7 +15,7 @@ from minicloud.node.errors import NotLeader
 from minicloud.raft.configuration import Member
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.settings import WebSettings
-from tests.service.certificates import Authority
+from tests.harness.certificates import Authority
 
 
 class Leader(Protocol):

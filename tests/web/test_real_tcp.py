@@ -13,9 +13,9 @@ from minicloud.http.sending.sender import make_agent, make_pool
 from minicloud.raft.configuration import Configuration
 from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
+from tests.harness.certificates import Authority
 from tests.harness.turns import until
 from tests.http.memory import encode_request, parse_responses
-from tests.service.certificates import Authority
 from tests.web.stand_in import StandInCluster
 
 MEGABYTE = 1024 * 1024

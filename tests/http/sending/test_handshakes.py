@@ -20,7 +20,7 @@ from minicloud.http.sending.endpoints import HttpEndpoints
 from minicloud.http.sending.failures import HandshakeFailed, never_sent, reason_of, was_cancelled
 from minicloud.http.sending.handshakes import HANDSHAKE_TIMEOUT_S, why_it_failed
 from minicloud.limits import CONNECT_TIMEOUT_S
-from tests.service.certificates import Authority
+from tests.harness.certificates import Authority
 
 pytestmark = pytest.mark.filterwarnings("ignore:Passing pyOpenSSL:DeprecationWarning")
 
