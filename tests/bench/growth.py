@@ -11,10 +11,11 @@ from statistics import median_low
 from attrs import define, field
 
 from tests.bench.load import HEADER, KEYS, ROUNDS, Load, Wrk, compare
-from tests.bench.systems import PATIENCE_S, Minicloud, System, ask, wait_until
+from tests.bench.systems import PATIENCE_S, Minicloud, System, wait_ready
 from tests.bench.timed_node import RECORDED_MS, long_turns_ms
 from tests.harness.processes import TOP
 from tests.process.cluster import Cluster, Node, cluster_in
+from tests.process.plain_http import ask_once
 
 CONNECTIONS = 64
 TURN_S = 10
@@ -58,7 +59,7 @@ class Growth:
 
 def memory(port: int) -> float:
     """Return the resident memory of a node in bytes, from its metrics."""
-    found = re.search(rb"^process_resident_memory_bytes (\S+)", ask(port, "GET", "/metrics")[1], re.MULTILINE)
+    found = re.search(rb"^process_resident_memory_bytes (\S+)", ask_once(port, "GET", "/metrics").body, re.MULTILINE)
     return float(found[1]) if found else 0.0
 
 
@@ -105,7 +106,7 @@ def _restart_s(system: System) -> float:
     port = next(port for port in system.ports() if port != leader)
     system.restart(port)
     began = time.monotonic()
-    wait_until(lambda: system.is_ready(port))
+    wait_ready(system, port)
     return time.monotonic() - began
 
 

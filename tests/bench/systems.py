@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import functools
-import http.client
-import json
 import shutil
 import subprocess
-import time
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
 from tests.harness.ports import free_ports
-from tests.process.cluster import Cluster
+from tests.process.cluster import Cluster, wait_for
+from tests.process.plain_http import ask_once
 
 PATIENCE_S = 300
 """How long the restart of a full node may take."""
@@ -42,7 +39,7 @@ class System(Protocol):
         """Kill the member with that HTTP port and start it again."""
 
     def is_ready(self, port: int) -> bool:
-        """Return whether a member is caught up and responds."""
+        """Return whether a member is caught up. Raises NotSent or NoResponse if it is down."""
 
     def put(self, key: str) -> Request:
         """Return the request that writes a key."""
@@ -68,7 +65,7 @@ class Minicloud:
         self._cluster.start(name)
 
     def is_ready(self, port: int) -> bool:
-        return ask(port, "GET", "/readyz")[0] == 200
+        return ask_once(port, "GET", "/readyz").status == 200
 
     def put(self, key: str) -> Request:
         return "PUT", f"/kv/{key}", b"v"
@@ -106,8 +103,8 @@ class Etcd:
 
     def leader(self) -> int:
         for port in self._commands:
-            wait_until(functools.partial(self.is_ready, port))
-            status = json.loads(ask(port, "POST", "/v3/maintenance/status", b"{}")[1])
+            wait_ready(self, port)
+            status = ask_once(port, "POST", "/v3/maintenance/status", b"{}").json()
             if status["leader"] == status["header"]["member_id"]:
                 return port
         raise SystemExit(f"etcd has no leader: {self._log.read_text()}")
@@ -120,7 +117,7 @@ class Etcd:
         self._start(port)
 
     def is_ready(self, port: int) -> bool:
-        return ask(port, "GET", "/health")[0] == 200
+        return ask_once(port, "GET", "/health").status == 200
 
     def put(self, key: str) -> Request:
         return "POST", "/v3/kv/put", b'{"key": "%b", "value": "dg=="}' % b64encode(key.encode())
@@ -137,24 +134,9 @@ class Etcd:
             self._end(port)
 
 
-def ask(port: int, method: str, path: str, body: bytes | None = None) -> tuple[int, bytes]:
-    """Send a request, and return status and body. Without a response, the status is 0."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-    with contextlib.closing(connection):
-        try:
-            connection.request(method, path, body)
-            response = connection.getresponse()
-            return response.status, response.read()
-        except (OSError, http.client.HTTPException):
-            return 0, b""
-
-
-def wait_until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"a node was not ready within {PATIENCE_S} s")
-        time.sleep(0.01)
+def wait_ready(system: System, port: int) -> None:
+    """Wait until a member is ready. The interval is short, because restarts are timed."""
+    wait_for(lambda: system.is_ready(port), f"{system.name} is ready on port {port}", PATIENCE_S, interval_s=0.01)
 
 
 @contextlib.contextmanager

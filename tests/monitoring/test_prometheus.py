@@ -1,10 +1,8 @@
 """The alert rules and the dashboard's expressions in a real Prometheus that scrapes three real nodes."""
 
 import contextlib
-import http.client
 import json
 import subprocess
-import time
 import urllib.parse
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,10 +11,10 @@ import pytest
 import yaml
 
 from tests.harness.ports import free_ports
-from tests.harness.processes import START_LIMIT_S
 from tests.monitoring.conftest import MONITORING, send_requests, tool
 from tests.monitoring.expressions import queries, rules
-from tests.process.cluster import Node
+from tests.process.cluster import Node, wait_for
+from tests.process.plain_http import ask_once
 
 pytestmark = pytest.mark.thorough
 
@@ -44,12 +42,7 @@ class Prometheus:
 
     def ask(self, path: str, **query: str) -> dict:
         """Return the data of an API response."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
-        try:
-            connection.request("GET", f"/api/v1/{path}?{urllib.parse.urlencode(query)}")
-            response = json.loads(connection.getresponse().read())
-        finally:
-            connection.close()
+        response = ask_once(self.port, "GET", f"/api/v1/{path}?{urllib.parse.urlencode(query)}").json()
         assert response["status"] == "success", response
         return response["data"]
 
@@ -59,14 +52,13 @@ class Prometheus:
 
     def wait_for(self, expression: str) -> None:
         """Wait until an expression has a result."""
-        deadline = time.monotonic() + START_LIMIT_S
-        while time.monotonic() < deadline:
+
+        def look() -> object:
             assert self.process.poll() is None, "Prometheus has ended"
-            with contextlib.suppress(OSError, http.client.HTTPException, ValueError):
-                if self.query(expression):
-                    return
-            time.sleep(0.2)
-        raise AssertionError(f"{expression} has no result")
+            with contextlib.suppress(ValueError):  # While Prometheus starts, its responses are not JSON.
+                return self.query(expression)
+
+        wait_for(look, f"{expression} has a result", interval_s=0.2)
 
     def close(self) -> None:
         self.process.kill()

@@ -1,4 +1,7 @@
-"""Connections in memory on a simulated clock, which behave like TCP."""
+"""Connections in memory on a simulated clock, which behave like TCP.
+
+The simulator has its own network, ``tests.sim.network``, which is harsher than TCP on purpose: it loses, duplicates and reorders lines.
+"""
 
 from __future__ import annotations
 

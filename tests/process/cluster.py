@@ -33,9 +33,11 @@ POLL_INTERVAL_S = 0.03
 _T = TypeVar("_T")
 
 
-def wait_for(look: Callable[[], _T], what: str, patience_s: float = PATIENCE_S) -> _T:
+def wait_for(
+    look: Callable[[], _T], what: str, timeout_s: float = PATIENCE_S, interval_s: float = POLL_INTERVAL_S
+) -> _T:
     """Call ``look`` until it returns a true value, and return that. Meanwhile, nodes may be down."""
-    deadline = time.monotonic() + patience_s
+    deadline = time.monotonic() + timeout_s
     last: object = None
     while time.monotonic() < deadline:
         try:
@@ -44,7 +46,7 @@ def wait_for(look: Callable[[], _T], what: str, patience_s: float = PATIENCE_S) 
                 return found
         except (NotSent, NoResponse) as error:
             last = error
-        time.sleep(POLL_INTERVAL_S)
+        time.sleep(interval_s)
     raise AssertionError(f"this did not happen: {what}; last result: {last!r}")
 
 

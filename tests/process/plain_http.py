@@ -132,12 +132,21 @@ class Connection:
         while line := self._line():
             name, _, value = line.partition(":")
             headers[name.lower()] = value.strip()
-        length = 0 if status in (100, 204, 304) else int(headers["content-length"])
-        body = self._file.read(length)
-        if len(body) < length:
-            raise ValueError("the connection ended within a response")
+        if headers.get("transfer-encoding") == "chunked":
+            body = b"".join(iter(self._chunk, b""))
+        else:
+            body = self._read(0 if status in (100, 204, 304) else int(headers["content-length"]))
         self.is_ending = headers.get("connection", "").lower() == "close"
         return Response(status, headers, body)
+
+    def _chunk(self) -> bytes:
+        return self._read(int(self._line(), 16) + 2).removesuffix(b"\r\n")
+
+    def _read(self, length: int) -> bytes:
+        data = self._file.read(length)
+        if len(data) < length:
+            raise ValueError("the connection ended within a response")
+        return data
 
     def _line(self) -> str:
         line = self._file.readline()
