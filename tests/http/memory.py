@@ -163,7 +163,7 @@ class Connection:
     def closing(self):
         return self.transport.disconnecting
 
-    def answer(self, number=None, turns=2000):
+    def response(self, number=None, turns=2000):
         """Wait for the response to the newest request, or to the request with that number."""
         number = number or len(self.methods)
         for _ in range(turns):

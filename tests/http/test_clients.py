@@ -44,7 +44,7 @@ def test_a_new_client_replaces_the_one_that_was_idle_for_the_longest_time(small)
     late = small.connect("10.0.0.9")
     assert [one.closing for one in (first, second, third, fourth)] == [False, True, False, False]
     late.request("GET", "/")
-    assert late.answer().code == 200
+    assert late.response().code == 200
     assert small.server.counters.shed == 1
 
 
@@ -60,7 +60,7 @@ def test_a_client_with_a_waiting_request_keeps_its_connection(small):
     small.connect("10.0.0.9")
     assert not waiting.closing
     small.turn()
-    assert waiting.answer().code == 200
+    assert waiting.response().code == 200
 
 
 @pytest.mark.parametrize("sent", [b"", b"GET / HTTP/1.1\r\nHo", encode_request("PUT", "/", body=b"1234")[:-2]])
@@ -71,7 +71,7 @@ def test_a_client_that_loses_its_connection_during_a_request_gets_a_retryable_er
     small.clock.advance(1)
     for number in range(4):
         small.connect(f"10.0.1.{number}")
-    assert (first.answer(1).problem, first.answer(1).json["retryable"]) == ("overloaded", True)
+    assert (first.response(1).problem, first.response(1).json["retryable"]) == ("overloaded", True)
     assert first.closing
     first.send(encode_request("PUT", "/", body=b"12"))
     assert not small.echo.served
@@ -83,7 +83,7 @@ def test_active_clients_keep_their_connections_and_new_ones_are_rejected(small):
         connection.request("GET", "/")
     late = small.connect("10.0.0.9")
     late.request("GET", "/")
-    assert late.answer().problem == "overloaded"
+    assert late.response().problem == "overloaded"
     assert not any(connection.closing for connection in active)
 
 
@@ -96,7 +96,7 @@ def test_a_client_without_a_complete_request_loses_its_connection_first(small):
         small.clock.advance(0.01)
     assert not steady.closing
     steady.request("GET", "/")
-    assert steady.answer().code == 200
+    assert steady.response().code == 200
 
 
 def test_a_new_client_keeps_its_connection_until_its_request_is_read(make_stage):
@@ -108,7 +108,7 @@ def test_a_new_client_keeps_its_connection_until_its_request_is_read(make_stage)
     for number in range(NEWEST_CONNECTIONS - 1):  # they connect before the request of the probe is read
         full.connect(f"10.0.2.{number}")
     probe.request("GET", "/")
-    assert probe.answer().code == 200
+    assert probe.response().code == 200
 
 
 def test_one_address_does_not_get_all_connections(small):
@@ -129,7 +129,7 @@ def test_a_waiting_read_is_cancelled_for_a_new_client(small):
     parked = [park(small, connection) for connection in connections]
     small.connect("10.0.0.9")
     assert parked[0][1] == [parked[0][0]]
-    assert connections[0].answer().problem == "overloaded"
+    assert connections[0].response().problem == "overloaded"
     assert connections[0].closing
     assert [one.closing for one in connections[1:]] == [False] * 3
 
@@ -140,10 +140,10 @@ def test_writes_are_never_cancelled_for_new_clients_and_health_checks_are_served
     parked = [park(small, connection, "PUT") for connection in writers]
     late = small.connect("10.0.1.1")
     late.request("GET", "/")
-    assert late.answer().problem == "overloaded"
+    assert late.response().problem == "overloaded"
     probe = small.connect("10.0.1.1")
     probe.request("GET", "/livez")
-    assert (probe.answer().code, probe.answer()["Connection"]) == (200, "close")
+    assert (probe.response().code, probe.response()["Connection"]) == (200, "close")
     assert [cancelled for _, cancelled in parked] == [[]] * 4
 
 
@@ -156,15 +156,15 @@ def test_members_can_keep_some_of_the_reserved_connections_and_health_checks_get
     for number in range(MEMBER_CONNECTIONS + 1):
         members.append(small.connect(f"10.0.1.{number}"))
         park(small, members[-1], "PUT", {"Member": "yes"})[0].callback(Response(204))
-    assert [member.answer().code for member in members] == [204] * MEMBER_CONNECTIONS + [503]
+    assert [member.response().code for member in members] == [204] * MEMBER_CONNECTIONS + [503]
     assert [member.closing for member in members] == [False] * MEMBER_CONNECTIONS + [True]
     probe = small.connect("10.0.2.1")
     probe.request("GET", "/livez")
-    assert probe.answer().code == 200
+    assert probe.response().code == 200
     members[0].disconnect()
     late = small.connect("10.0.1.99")
     park(small, late, "PUT", {"Member": "yes"})[0].callback(Response(204))
-    assert late.answer().code == 204
+    assert late.response().code == 204
 
 
 def test_connections_beyond_the_reserve_are_rejected_and_counted(small):
@@ -174,7 +174,7 @@ def test_connections_beyond_the_reserve_are_rejected_and_counted(small):
     assert small.server.counters.refused == 0
     refused = small.connect("10.0.1.1")
     assert (small.server.counters.refused, small.server.counters.shed) == (1, 0)
-    assert (refused.answer(1).problem, refused.closing) == ("overloaded", True)
+    assert (refused.response(1).problem, refused.closing) == ("overloaded", True)
     assert len(small.server.connections) == 4 + RESERVED_CONNECTIONS
     handshake = begin_handshake(small.server)
     assert handshake.aborted

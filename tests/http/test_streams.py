@@ -99,7 +99,7 @@ def test_after_an_early_response_the_rest_of_the_body_is_read_and_the_connection
     importing.requests[0].pause_body(is_paused)
     connection.send(b"x" * (MAX_UNREAD_BYTES + 1))
     importing.done.callback(Response(400))
-    assert (connection.answer().code, connection.answer()["Connection"]) == (400, "close")
+    assert (connection.response().code, connection.response()["Connection"]) == (400, "close")
     assert connection.transport.producerState == "producing"
     assert not connection.closing
     connection.send(b"x" * (MAX_UNREAD_BYTES - 1))
@@ -131,7 +131,7 @@ def test_an_application_can_reject_a_request_in_the_middle_of_its_body(importing
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/import", {"Content-Length": "10"}) + b"good")
     connection.send(b"bad")
-    assert connection.answer().json["detail"] == "line 1 is bad"
+    assert connection.response().json["detail"] == "line 1 is bad"
     assert connection.closing
     assert importing.pieces == ["cancelled"]
 

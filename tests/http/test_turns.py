@@ -86,7 +86,7 @@ def test_slow_responses_for_many_clients_are_spread_over_several_turns(busy):
         assert 0 < (len(busy.built) - before) * BUILDING_S <= TURN_BUDGET_S + BUILDING_S
         turns += 1
     assert turns >= 4
-    assert [connection.answer().body for connection in connections] == [b"page"] * 12
+    assert [connection.response().body for connection in connections] == [b"page"] * 12
 
 
 def test_a_quick_request_does_not_wait_for_slow_ones(busy):
@@ -121,7 +121,7 @@ def test_a_body_of_one_byte_chunks_is_read_over_several_turns(busy):
 def test_head_does_not_build_the_body(busy):
     connection = busy.connect()
     connection.request("HEAD", "/page")
-    assert (connection.answer().code, connection.answer().get("Content-Length")) == (200, None)
+    assert (connection.response().code, connection.response().get("Content-Length")) == (200, None)
     assert busy.built == []
 
 
@@ -150,4 +150,4 @@ def test_an_error_while_a_body_is_built_gets_an_internal_error(busy):
     busy.echo.routes[b"/broken"] = lambda request: LazyResponse(200, build=lambda: 1 // 0)
     connection = busy.connect()
     connection.request("GET", "/broken")
-    assert connection.answer().problem == "internal_error"
+    assert connection.response().problem == "internal_error"

@@ -8,7 +8,7 @@ from minicloud.node.errors import NodeError, NodeStopping, NotLeader, Overloaded
 from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.wire.limits import MAX_INT, MAX_REVISIONS
 from tests.sim.clients import read_barrier
-from tests.sim.stage import Traffic, answered, elect, isolate, others, rejoin, result, settle, world_of
+from tests.sim.stage import Traffic, elect, isolate, others, rejoin, result, settle, succeeded, world_of
 
 VALUE = b"x" * 10_000
 
@@ -109,7 +109,7 @@ def test_a_stopping_leader_transfers_its_leadership_and_rejects_later_requests()
     result(world, old.node.hand_over())
     old.node.stop()
     for write in writes:
-        answered(world, write)
+        succeeded(world, write)
     assert world.leader not in (None, old)
     for request in (old.node.propose(Put("b", b"1"), 1.0), read_barrier(old.node, 1.0)):
         with pytest.raises(NodeStopping):

@@ -157,8 +157,8 @@ def test_a_node_applies_commands_for_thousands_of_keys_in_several_turns():
         drain()
 
     driver._apply_one, driver._drain = take_six_milliseconds, count_entries
-    answers = [ask(process, lambda: process.node.propose(DeletePrefix("k"), 5.0)) for _ in range(30)]
-    world.until(lambda: all(answer.result for answer in answers), 5.0)
+    responses = [ask(process, lambda: process.node.propose(DeletePrefix("k"), 5.0)) for _ in range(30)]
+    world.until(lambda: all(response.result for response in responses), 5.0)
     assert (max(applied), sum(applied)) == (2, 30)
 
 

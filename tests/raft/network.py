@@ -378,10 +378,10 @@ class Network:
         self[to].step(sender, message)
         self.check(self.servers[to])
         self.flush(to)
-        answers = [packet for packet in self.sent[before:] if packet.to == sender and packet.sender == to]
+        replies = [packet for packet in self.sent[before:] if packet.to == sender and packet.sender == to]
         if sender not in self.servers:
             self.packets = [packet for packet in self.packets if packet.to != sender]
-        return [packet.message for packet in answers]
+        return [packet.message for packet in replies]
 
     def isolate(self, *node_ids: str) -> None:
         """Cut these servers off from all others, but not from each other."""

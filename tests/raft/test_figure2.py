@@ -37,7 +37,7 @@ def entries(first_index: int, *terms: int) -> tuple[Entry, ...]:
     return tuple(Entry(term, index, data=b"%d" % index) for index, term in enumerate(terms, start=first_index))
 
 
-def answer(network: Network, message: Message, sender: str = "b") -> Message:
+def reply_to(network: Network, message: Message, sender: str = "b") -> Message:
     (reply,) = network.step("a", sender, message)
     return reply
 
@@ -52,7 +52,7 @@ def terms(network: Network) -> list[int]:
 def test_term_and_vote_are_on_disk_before_the_reply_is_sent() -> None:
     """Persistent state: "updated on stable storage before responding to RPCs"."""
     network = follower()
-    assert answer(network, VoteRequest(2, 9, 1)) == VoteReply(2, True)
+    assert reply_to(network, VoteRequest(2, 9, 1)) == VoteReply(2, True)
     assert network.servers["a"].disk.hard_state == HardState(2, "b")
 
 
@@ -93,15 +93,15 @@ def test_a_new_leader_starts_with_next_index_after_its_log_and_match_index_zero(
 def test_an_append_of_an_older_term_is_rejected() -> None:
     """AppendEntries, receiver 1."""
     network = follower(current_term=3)
-    assert answer(network, AppendEntries(2, 1, 1, entries(2, 2), 0)) == AppendReply(3, False, 1)
+    assert reply_to(network, AppendEntries(2, 1, 1, entries(2, 2), 0)) == AppendReply(3, False, 1)
     assert terms(network) == [1]
 
 
 def test_an_append_is_rejected_if_the_log_lacks_the_previous_entry() -> None:
     """AppendEntries, receiver 2: the log is too short, or has another term there."""
     network = follower(1, 1)
-    too_short = answer(network, AppendEntries(2, 9, 2, (), 0))
-    other_term = answer(network, AppendEntries(2, 3, 2, (), 0))
+    too_short = reply_to(network, AppendEntries(2, 9, 2, (), 0))
+    other_term = reply_to(network, AppendEntries(2, 3, 2, (), 0))
     assert (too_short.success, too_short.match_index) == (False, 9)
     assert (other_term.success, other_term.match_index) == (False, 3)
 
@@ -109,23 +109,23 @@ def test_an_append_is_rejected_if_the_log_lacks_the_previous_entry() -> None:
 def test_a_conflicting_entry_is_deleted_with_all_that_follow() -> None:
     """AppendEntries, receiver 3."""
     network = follower(1, 1, 1)
-    assert answer(network, AppendEntries(2, 2, 1, entries(3, 2), 0)) == AppendReply(2, True, 3)
+    assert reply_to(network, AppendEntries(2, 2, 1, entries(3, 2), 0)) == AppendReply(2, True, 3)
     assert terms(network) == [1, 1, 2]
 
 
 def test_matching_entries_stay_and_new_ones_are_appended() -> None:
     """AppendEntries, receiver 4."""
     network = follower(1, 1)
-    assert answer(network, AppendEntries(1, 1, 1, entries(2, 1, 1, 1), 0)) == AppendReply(1, True, 4)
+    assert reply_to(network, AppendEntries(1, 1, 1, entries(2, 1, 1, 1), 0)) == AppendReply(1, True, 4)
     assert terms(network) == [1, 1, 1, 1]
 
 
 def test_the_commit_index_follows_the_leaders_up_to_the_last_new_entry() -> None:
     """AppendEntries, receiver 5: min(leaderCommit, index of last new entry)."""
     network = follower(1, 1, 1)
-    answer(network, AppendEntries(1, 1, 1, entries(2, 1), 9))
+    reply_to(network, AppendEntries(1, 1, 1, entries(2, 1), 9))
     assert network["a"].commit_index == 2
-    answer(network, AppendEntries(1, 2, 1, entries(3, 1), 1))
+    reply_to(network, AppendEntries(1, 2, 1, entries(3, 1), 1))
     assert network["a"].commit_index == 2
 
 
@@ -134,24 +134,24 @@ def test_the_commit_index_follows_the_leaders_up_to_the_last_new_entry() -> None
 
 def test_a_vote_request_of_an_older_term_is_rejected() -> None:
     """RequestVote, receiver 1."""
-    assert answer(follower(current_term=3), VoteRequest(2, 9, 2)) == VoteReply(3, False)
+    assert reply_to(follower(current_term=3), VoteRequest(2, 9, 2)) == VoteReply(3, False)
 
 
 def test_a_server_votes_for_one_candidate_in_a_term() -> None:
     """RequestVote, receiver 2: votedFor is null or candidateId. This survives a restart."""
     network = follower()
-    assert answer(network, VoteRequest(2, 1, 1), "b").granted
-    assert not answer(network, VoteRequest(2, 1, 1), "c").granted
+    assert reply_to(network, VoteRequest(2, 1, 1), "b").granted
+    assert not reply_to(network, VoteRequest(2, 1, 1), "c").granted
     network.restart("a")
-    assert not answer(network, VoteRequest(2, 1, 1), "c").granted
-    assert answer(network, VoteRequest(2, 1, 1), "b").granted
+    assert not reply_to(network, VoteRequest(2, 1, 1), "c").granted
+    assert reply_to(network, VoteRequest(2, 1, 1), "b").granted
 
 
 @pytest.mark.parametrize(("index", "term", "granted"), [(4, 1, False), (2, 2, False), (3, 2, True), (2, 3, True)])
 def test_a_candidate_with_an_older_log_gets_no_vote(index: int, term: int, granted: bool) -> None:
     """RequestVote, receiver 2, and section 5.4.1."""
     network = follower(1, 2)
-    assert answer(network, VoteRequest(4, index, term)) == VoteReply(4, granted)
+    assert reply_to(network, VoteRequest(4, index, term)) == VoteReply(4, granted)
 
 
 # Rules for all servers
@@ -160,7 +160,7 @@ def test_a_candidate_with_an_older_log_gets_no_vote(index: int, term: int, grant
 def test_committed_entries_are_applied_once_and_in_order() -> None:
     """All servers: if commitIndex > lastApplied."""
     network = follower(1, 1, 1, 1, 1)
-    answer(network, AppendEntries(1, 6, 1, (), 6))
+    reply_to(network, AppendEntries(1, 6, 1, (), 6))
     assert network["a"].last_applied == 6
     assert network.servers["a"].commands == [b"2", b"3", b"4", b"5", b"6"]
 
@@ -198,11 +198,11 @@ def test_a_heartbeat_or_a_granted_vote_delays_the_election() -> None:
     network = follower()
     for _ in range(4):
         network.tick("a", count=ELECTION_TICKS - 1)
-        assert answer(network, VoteRequest(1, 9, 1)).granted
+        assert reply_to(network, VoteRequest(1, 9, 1)).granted
     for _ in range(4):
         network.tick("a", count=ELECTION_TICKS - 1)
         assert network["a"].role is Role.FOLLOWER
-        answer(network, Heartbeat(1, 0))
+        reply_to(network, Heartbeat(1, 0))
 
 
 def test_a_candidate_starts_a_new_term_votes_for_itself_and_requests_all_votes() -> None:

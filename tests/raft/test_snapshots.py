@@ -162,8 +162,8 @@ def test_a_repeated_snapshot_is_acknowledged_but_not_installed_again() -> None:
     network.settle()
     catch_up(network)
     (packet,) = filter(is_snapshot, network.sent)
-    answers = network.step("c", "a", packet.message)
-    assert answers == [AppendReply(2, True, network["c"].commit_index)]
+    replies = network.step("c", "a", packet.message)
+    assert replies == [AppendReply(2, True, network["c"].commit_index)]
     assert network.servers["c"].state == network.servers["a"].state
 
 

@@ -101,7 +101,7 @@ def run_chunk(work: tuple[Campaign, int]) -> tuple[int, Totals]:
         totals.steps += result.steps
         totals.simulated_s += result.simulated_s
         totals.operations += result.operations
-        totals.answered += result.answered
+        totals.answered += result.succeeded
         totals.faults += result.faults
         totals.lines += result.lines
         totals.slowest_recovery_s = max(totals.slowest_recovery_s, result.recovery_s)

@@ -94,17 +94,17 @@ class Call:
         if self.command is None:
             return self._operation(Kind.GET, value=self.value)
         outcome = self.outcome
-        answer: dict[str, Any] = {"expected": self.expected, "applied": not isinstance(outcome, PreconditionNotMet)}
+        result: dict[str, Any] = {"expected": self.expected, "applied": not isinstance(outcome, PreconditionNotMet)}
         if isinstance(outcome, PutDone | DeleteDone):
             existed = not outcome.created if isinstance(outcome, PutDone) else outcome.deleted
-            answer |= {"existed": existed, "revision": outcome.revision}
+            result |= {"existed": existed, "revision": outcome.revision}
         if isinstance(self.command, Put):
-            return self._operation(Kind.PUT, value=self.number, **answer)
-        return self._operation(Kind.DELETE, **answer)
+            return self._operation(Kind.PUT, value=self.number, **result)
+        return self._operation(Kind.DELETE, **result)
 
-    def _operation(self, kind: Kind, **answer: Any) -> Operation:
+    def _operation(self, kind: Kind, **result: Any) -> Operation:
         client = f"#{self.number} via {self.via}"
-        return Operation(self.key, kind, self.invoked, self.returned, client=client, **answer)
+        return Operation(self.key, kind, self.invoked, self.returned, client=client, **result)
 
 
 def written_by(value: bytes) -> int:
@@ -122,7 +122,7 @@ class Clients:
         """For each key, the newest revision that a client knows, and the call that wrote it."""
         self.newest_revision = 0
         """The newest revision that a client knows."""
-        self.answer_loss = 0.0
+        self.response_loss = 0.0
         """Share of the responses that are lost."""
         self._events = 0
 
@@ -202,12 +202,12 @@ class Clients:
         else:
             self._await(read_barrier(node, NODE_TIMEOUT_S), self._read, call, process)
 
-    def _await(self, asked: Deferred[Any], answered: Any, call: Call, process: Process) -> None:
+    def _await(self, asked: Deferred[Any], on_success: Any, call: Call, process: Process) -> None:
         self.world.expect_response(process, asked)
-        asked.addCallbacks(answered, self._failed, (call, process), None, (call, process))
+        asked.addCallbacks(on_success, self._failed, (call, process), None, (call, process))
 
     def _written(self, outcome: Outcome, call: Call, process: Process) -> None:
-        self.world.check(process, self.world.invariants.answering, call, outcome)
+        self.world.check(process, self.world.invariants.acknowledging, call, outcome)
         self._travel(process, self._learn_written, call, outcome)
 
     def _read(self, _: object, call: Call, process: Process) -> None:
@@ -229,13 +229,13 @@ class Clients:
     def _travel(self, process: Process, arrive: Any, call: Call, *what: Any) -> None:
         """Send the response to the client. It may be lost."""
         world = self.world
-        if self.answer_loss and world.random.random() < self.answer_loss:
+        if self.response_loss and world.random.random() < self.response_loss:
             world.counts["answer lost"] += 1
             return
         leaves = max(world.clock.rightNow, process.busy_until)
-        world.clock.call_at(leaves + self._delay(), self._answer, arrive, call, what)
+        world.clock.call_at(leaves + self._delay(), self._deliver, arrive, call, what)
 
-    def _answer(self, arrive: Any, call: Call, what: tuple[Any, ...]) -> None:
+    def _deliver(self, arrive: Any, call: Call, what: tuple[Any, ...]) -> None:
         if not call.is_settled:
             arrive(call, *what)
 

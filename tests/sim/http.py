@@ -37,20 +37,20 @@ class SimExchange:
 
     async def send(self, server: str, request: ClientRequest, token: str, timeout_s: float) -> ClientResponse:
         """Send a request once. Raises NotSent or NoResponse."""
-        answered: Deferred[ClientResponse] = Deferred()
-        answered.addTimeout(timeout_s, self._clock, lambda *_: Failure(NoResponse(f"no response within {timeout_s} s")))
+        response: Deferred[ClientResponse] = Deferred()
+        response.addTimeout(timeout_s, self._clock, lambda *_: Failure(NoResponse(f"no response within {timeout_s} s")))
         target = server.removeprefix("http://").partition(":")[0]
-        _SimRequest(self._process, request, answered).travel(target)
-        return await answered
+        _SimRequest(self._process, request, response).travel(target)
+        return await response
 
 
 class _SimRequest:
     """A request and its response."""
 
-    def __init__(self, process: AnyProcess, request: ClientRequest, answered: Deferred[ClientResponse]) -> None:
+    def __init__(self, process: AnyProcess, request: ClientRequest, response: Deferred[ClientResponse]) -> None:
         self._process = process
         self._request = request
-        self._answered = answered
+        self._response = response
         self._hops = 0
 
     def travel(self, target: str) -> None:
@@ -77,8 +77,8 @@ class _SimRequest:
 
     def _end(self, result: ClientResponse | Failure) -> None:
         """Let the request end, unless it has ended already. While the process was stopped, it could time out and get a response, too."""
-        if not self._answered.called:
-            self._answered.callback(result)
+        if not self._response.called:
+            self._response.callback(result)
 
     def _serve(self, process: Process) -> None:
         if self._request.method == "GET":

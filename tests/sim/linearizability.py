@@ -65,13 +65,13 @@ class Operation:
     def __str__(self) -> str:
         """Return a line for the report."""
         span = f"[{self.invoked}, {'unknown' if self.returned is None else self.returned}]"
-        return f"{span:<18} {self.client:<8} {self._asked()}{self._answered()}"
+        return f"{span:<18} {self.client:<8} {self._asked()}{self._result()}"
 
     def _asked(self) -> str:
         condition = "" if self.expected is None else f" if {_content(self.expected)}"
         return f"{self.kind.value}{f' {self.value}' if self.kind is Kind.PUT else ''}{condition}"
 
-    def _answered(self) -> str:
+    def _result(self) -> str:
         if self.returned is None:
             return ""
         if self.kind is Kind.GET:
@@ -131,7 +131,7 @@ def _assert_well_formed(operations: Sequence[Operation]) -> None:
     puts = []
     for operation in operations:
         if operation.returned is not None:
-            assert operation.returned > operation.invoked, f"answered before it was asked: {operation}"
+            assert operation.returned > operation.invoked, f"returned before it was invoked: {operation}"
             positions.append(operation.returned)
         if operation.kind is Kind.GET:
             assert operation.expected is None, f"a GET has no condition: {operation}"

@@ -47,7 +47,7 @@ def check_log_order(calls: Sequence[Call], model: Model, entries: Iterable[Entry
     done = [call for call in calls if call.status == "done"]
     _check_time(done)
     for call in done:
-        _check_answer(call, model)
+        _check_result(call, model)
     _check_counts(calls, Counter(entry.data for entry in entries if not isinstance(entry.data, Expire | None)))
     _check_repeats(done)
     _check_fences(done)
@@ -69,7 +69,7 @@ def _check_time(done: Sequence[Call]) -> None:
             latest = call
 
 
-def _check_answer(call: Call, model: Model) -> None:
+def _check_result(call: Call, model: Model) -> None:
     """Each result must be that of the model at the same place."""
     if call.command is not None:
         if call.outcome != model.outcomes[call.place]:

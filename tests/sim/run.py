@@ -95,7 +95,7 @@ class Result:
     simulated_s: float = 0.0
     seconds: float = 0.0
     operations: int = 0
-    answered: int = 0
+    succeeded: int = 0
     recovery_s: float = 0.0
     """Time from the end of the faults to the first successful write."""
     faults: Counter[str] = Factory(Counter)
@@ -183,7 +183,7 @@ class Run:
             self._undo_one(number)
         world.note("all faults end", "")
         world.network.mend_all()
-        world.clients.answer_loss = 0.0
+        world.clients.response_loss = 0.0
         for node_id, machine in sorted(world.machines.items()):
             world.cancel_change(f"remove {node_id}")
             machine.disk.heal()
@@ -320,7 +320,7 @@ class Run:
         """Check that all members serve linearizable reads."""
         world = self.world
         probes = [world.clients.get("probe", member.node_id) for member in world.configuration.members]
-        world.until(lambda: all(probe.is_settled for probe in probes), CONVERGENCE_S, "probes are answered")
+        world.until(lambda: all(probe.is_settled for probe in probes), CONVERGENCE_S, "all probes have their results")
         if not all(probe.status == "done" for probe in probes):
             raise Violation("liveness", f"probes after all faults: {[(probe.via, probe.status) for probe in probes]}")
 
@@ -469,7 +469,7 @@ def _describe(run: Run, result: Result) -> None:
     result.steps = world.steps
     result.simulated_s = world.clock.rightNow
     result.operations = len(world.clients.calls)
-    result.answered = sum(call.status == "done" for call in world.clients.calls)
+    result.succeeded = sum(call.status == "done" for call in world.clients.calls)
     result.recovery_s = run.recovery_s
     result.faults = world.counts
     counts = world.network.counts

@@ -95,7 +95,7 @@ def rejoin(world: World, node_id: str) -> None:
 # Requests
 
 
-def answered(world: World, call: Call) -> Call:
+def succeeded(world: World, call: Call) -> Call:
     """Wait until a request has succeeded."""
     world.until(lambda: call.is_settled, CONVERGENCE_S, f"the response to call #{call.number}")
     assert call.status == "done", f"#{call.number} through {call.via}: {call.status}"
@@ -104,23 +104,23 @@ def answered(world: World, call: Call) -> Call:
 
 def write(world: World, key: str = "k", via: str | None = None, **options: Any) -> Call:
     """Write and wait for the outcome. Without ``via``, write through the leader."""
-    return answered(world, world.clients.put(key, via or leader_of(world).node_id, **options))
+    return succeeded(world, world.clients.put(key, via or leader_of(world).node_id, **options))
 
 
 def propose(world: World, command: Command, via: str | None = None) -> Outcome:
     """Propose any command and return its outcome. Without ``via``, propose it through the leader."""
-    outcome = answered(world, world.clients.write(command, via or leader_of(world).node_id)).outcome
+    outcome = succeeded(world, world.clients.write(command, via or leader_of(world).node_id)).outcome
     assert outcome is not None
     return outcome
 
 
 def read(world: World, key: str = "k", via: str | None = None, **options: Any) -> int:
     """Return the number of the call that wrote the key, or 0 without such a key. Without ``via``, read through the leader."""
-    return answered(world, world.clients.get(key, via or leader_of(world).node_id, **options)).value
+    return succeeded(world, world.clients.get(key, via or leader_of(world).node_id, **options)).value
 
 
 @define
-class Answer:
+class NodeResponse:
     """The result of a request to a node."""
 
     result: Any = None
@@ -135,11 +135,11 @@ class Answer:
         self.error, self.is_there = failure.value, True
 
 
-def ask(process: Process, call: Callable[[], Deferred[Any]]) -> Answer:
+def ask(process: Process, call: Callable[[], Deferred[Any]]) -> NodeResponse:
     """Call a method of a node directly, as the HTTP routes do. Call this between two steps of the world."""
-    answer = Answer()
-    process.run("asked", lambda: call().addCallbacks(answer._take, answer._take_failure))
-    return answer
+    response = NodeResponse()
+    process.run("asked", lambda: call().addCallbacks(response._take, response._take_failure))
+    return response
 
 
 def result(world: World, asked: Deferred[Any], timeout_s: float = CONVERGENCE_S) -> Any:
@@ -152,7 +152,7 @@ def result(world: World, asked: Deferred[Any], timeout_s: float = CONVERGENCE_S)
     return outcome[0]
 
 
-def join(world: World, node_id: str, voter: bool = True) -> Answer:
+def join(world: World, node_id: str, voter: bool = True) -> NodeResponse:
     """Ask the leader once to add a node, which need not be running."""
     machine = world.machines[node_id]
     instance_id = machine.process.instance_id if machine.process is not None else ""
@@ -161,10 +161,10 @@ def join(world: World, node_id: str, voter: bool = True) -> Answer:
     return ask(leader, lambda: leader.node.join(request, 10.0))
 
 
-def granted(world: World, answer: Answer) -> None:
+def granted(world: World, response: NodeResponse) -> None:
     """Wait until a membership change is committed."""
-    world.until(lambda: answer.is_there, ELECTION_S, "the response to the change")
-    assert answer.error is None
+    world.until(lambda: response.is_there, ELECTION_S, "the response to the change")
+    assert response.error is None
 
 
 def add(world: World, node_id: str, voter: bool = True) -> Process:
@@ -301,7 +301,7 @@ def check(world: World) -> None:
     """End all faults and start all nodes. Then writes must succeed, states must be equal, and the history linearizable."""
     world.network.script = None
     world.network.mend_all()
-    world.clients.answer_loss = 0.0
+    world.clients.response_loss = 0.0
     for node_id, machine in sorted(world.machines.items()):
         machine.disk.heal()
         if machine.process is not None:

@@ -18,12 +18,12 @@ def small_histories(thorough):
     return 4000 if thorough else 600
 
 
-def put(value, invoked, returned, key="k", **answer):
-    return Operation(key, Kind.PUT, invoked, returned, value, **answer)
+def put(value, invoked, returned, key="k", **result):
+    return Operation(key, Kind.PUT, invoked, returned, value, **result)
 
 
-def delete(invoked, returned, key="k", **answer):
-    return Operation(key, Kind.DELETE, invoked, returned, **answer)
+def delete(invoked, returned, key="k", **result):
+    return Operation(key, Kind.DELETE, invoked, returned, **result)
 
 
 def get(value, invoked, returned, key="k"):
@@ -245,9 +245,9 @@ def test_a_wrong_key_is_reported_rather_than_an_undecided_one():
     [
         pytest.param([put(1, 0, 1), put(1, 2, 3)], id="two puts of one id"),
         pytest.param([put(0, 0, 1)], id="put of absence"),
-        pytest.param([put(1, 1, 0)], id="answered before it was asked"),
+        pytest.param([put(1, 1, 0)], id="returned before it was invoked"),
         pytest.param([put(1, 0, 1), get(1, 1, 2)], id="two events at one position"),
-        pytest.param([put(1, 0, 1, applied=None)], id="answered without an outcome"),
+        pytest.param([put(1, 0, 1, applied=None)], id="returned without an outcome"),
         pytest.param([put(1, 0, 1, expected=-1)], id="condition on an invalid id"),
         pytest.param([evolve(get(0, 0, 1), expected=0)], id="conditional get"),
         pytest.param([get(-1, 0, 1)], id="read of an invalid id"),

@@ -36,14 +36,14 @@ class History:
             self.model.apply(entry.data)
             self.add(entry.data, entry.index, outcome=self.model.outcomes[-1])
 
-    def add(self, command, place, **answer):
+    def add(self, command, place, **result):
         """Add an operation that begins after all others have returned."""
         number = len(self.calls) + 1
         times = {"invoked": 2 * number, "returned": 2 * number + 1, "status": "done"}
-        self.calls.append(Call(number, "n1", command, place=place, **times | answer))
+        self.calls.append(Call(number, "n1", command, place=place, **times | result))
 
-    def get(self, key, place, **answer):
-        self.add(None, place, key=key, record=self.model.states[place].get(key), **answer)
+    def get(self, key, place, **result):
+        self.add(None, place, key=key, record=self.model.states[place].get(key), **result)
 
     def change(self, number, **fields):
         self.calls[number - 1] = evolve(self.calls[number - 1], **fields)

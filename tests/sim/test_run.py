@@ -171,11 +171,11 @@ def test_requests_to_a_killed_process_need_no_response():
     world = run_of().world
     first, second = world.up[:2]
     world.expect_response(first, Deferred())
-    world.expect_response(second, answer := Deferred())
+    world.expect_response(second, response := Deferred())
     assert world.unfinished == {first.name: 1, second.name: 1}
     world.kill(first.node_id)
     assert world.unfinished == {second.name: 1}
-    answer.callback(None)
+    response.callback(None)
     assert world.unfinished == {}
 
 

@@ -240,11 +240,11 @@ class World:
         """Count a request of a process until there is a response."""
         self._unfinished[process] += 1
 
-        def answered(answer: object) -> object:
+        def responded(result: object) -> object:
             self._unfinished[process] -= 1
-            return answer
+            return result
 
-        asked.addBoth(answered)
+        asked.addBoth(responded)
 
     @property
     def unfinished(self) -> dict[str, int]:
@@ -327,12 +327,12 @@ class World:
             if asked is not None:
                 self._open_changes[leader] += 1
                 self.expect_response(leader, asked.response)
-                asked.response.addBoth(answered)
+                asked.response.addBoth(responded)
                 asked.response.addCallbacks(granted, _is_refusal, (asked, term))
 
-        def answered(answer: object) -> object:
+        def responded(result: object) -> object:
             self._open_changes[leader] -= 1
-            return answer
+            return result
 
         def granted(_: object, asked: RequestedChange, term: int) -> None:
             if not asked.is_committed(leader, term):

@@ -146,4 +146,4 @@ class Stage:
     def ask(self, target, node_id="node1", method="GET", **options):
         connection = self.connect(node_id)
         connection.request(method, target, **options)
-        return connection.answer()
+        return connection.response()

@@ -196,7 +196,7 @@ def test_a_restore_that_was_overtaken_by_another_one_says_so(world):
     world.wait_for(lambda: world.node().store.staged is not None, "keys are staged")
     assert restore(world, backup).code == 200
     begun.send(backup[-10:])
-    assert begun.answer().problem == "restore_lost"
+    assert begun.response().problem == "restore_lost"
 
 
 def test_without_a_leader_only_a_stale_backup_works(world):
@@ -233,7 +233,7 @@ def test_a_change_of_leader_in_the_middle_changes_nothing(world):
     world.wait_for(lambda: world.node().store.staged is not None, "keys are staged")
     elect(world.cluster, world.id_of("follower"))
     begun.send(backup[-10:])
-    assert begun.answer().json["retryable"]
+    assert begun.response().json["retryable"]
     assert contents(world) == contents(world, "follower") == before
     assert restore(world, backup).json["restored"] == len(MANY)
     assert list(contents(world, "follower")) == MANY

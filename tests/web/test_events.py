@@ -446,7 +446,7 @@ def test_a_stopping_node_begins_no_stream(stage, target):
     stage.sites["node1"].shut_down(10.0)
     stage.pass_time(STOP_LINGER_S / 2)
     connection.request("GET", target)
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response.problem, response["Connection"]) == (503, "stopping", "close")
 
 

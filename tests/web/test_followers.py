@@ -90,7 +90,7 @@ def test_the_connection_stays_open_after_a_redirect_of_a_small_write(world):
     connection = world.connect("follower")
     for _ in range(2):
         connection.request("PUT", "/kv/a", body=b"x")
-        assert connection.answer().code == 307
+        assert connection.response().code == 307
 
 
 # Forwarding
@@ -206,7 +206,7 @@ def test_if_the_connection_to_the_leader_is_lost_the_outcome_is_unknown_and_noth
         scripted_forwarding.pump()
     assert len(scripted_forwarding.leader.calls) == 1
     scripted_forwarding.network.links[0][1].serverIO.loseConnection()
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response.problem, response.json["retryable"]) == (504, "outcome_unknown", False)
     assert len(scripted_forwarding.leader.calls) == 1
     assert scripted_forwarding.network.dialled == ["127.0.0.1:9001"]
@@ -221,7 +221,7 @@ def test_if_the_leader_does_not_respond_the_outcome_is_unknown(scripted_forwardi
     scripted_forwarding.clock.advance(1.9 + FORWARD_MARGIN_S)
     assert connection.responses == []
     scripted_forwarding.clock.advance(0.2)
-    assert connection.answer().problem == "outcome_unknown"
+    assert connection.response().problem == "outcome_unknown"
 
 
 def test_if_the_connection_to_the_leader_times_out_the_error_is_retryable(scripted_forwarding):
@@ -229,7 +229,7 @@ def test_if_the_connection_to_the_leader_times_out_the_error_is_retryable(script
     connection = scripted_forwarding.connect("follower")
     connection.request("PUT", "/kv/a?timeout=1s", body=b"x")
     scripted_forwarding.clock.advance(1.0 + FORWARD_MARGIN_S)
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response.problem, response.json["retryable"]) == (503, "leader_unreachable", True)
 
 
@@ -270,7 +270,7 @@ def test_members_can_forward_writes_while_all_connections_of_the_leader_are_in_u
     client = scripted.connect("follower")
     for _ in range(3 * MEMBER_CONNECTIONS):
         client.request("PUT", "/kv/a?forward", body=b"x")
-        assert client.answer().code == code
+        assert client.response().code == code
         assert scripted.ask("GET", "/livez").code == 200
 
 
@@ -291,7 +291,7 @@ def test_a_response_of_the_leader_has_a_maximum_size(scripted_forwarding):
         scripted_forwarding.pump()
     server = scripted_forwarding.network.links[0][1].serverIO
     server.write(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999\r\n\r\n" + b"x" * (MAX_FORWARD_RESPONSE_BYTES + 1))
-    assert connection.answer().problem == "outcome_unknown"
+    assert connection.response().problem == "outcome_unknown"
 
 
 def test_the_reason_why_the_leader_is_unreachable_is_returned_and_logged_once(scripted_forwarding, logged):
@@ -305,7 +305,7 @@ def test_the_reason_why_the_leader_is_unreachable_is_returned_and_logged_once(sc
     connection = scripted_forwarding.connect("follower")
     connection.request("PUT", "/kv/a?timeout=1s", body=b"x")
     scripted_forwarding.clock.advance(1.0 + FORWARD_MARGIN_S)
-    connection.answer()
+    connection.response()
     assert [formatEvent(event) for event in logged[1:]] == [line + "no connection within 2 s"]
 
 

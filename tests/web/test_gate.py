@@ -66,7 +66,7 @@ def test_the_token_is_checked_before_the_body_is_read(guarded, node):
     connection = guarded.connect(node)
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "1000"}))
-    response = connection.answer()
+    response = connection.response()
     assert response.code == 401
     assert response["Connection"] == "close"
     assert not connection.closing, "a reset could arrive before the client has read the response"
@@ -131,7 +131,7 @@ def test_http_1_0_needs_no_host(world):
     connection = world.connect()
     connection.methods.append("GET")
     connection.send(b"GET /health HTTP/1.0\r\n\r\n")
-    assert connection.answer().body == b"OK"
+    assert connection.response().body == b"OK"
     assert connection.closing
 
 
@@ -183,7 +183,7 @@ def test_the_origin_is_checked_before_the_body_is_read(world):
     connection = world.connect()
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "1000", "Origin": "http://evil.example"}))
-    assert connection.answer().problem == "foreign_origin"
+    assert connection.response().problem == "foreign_origin"
 
 
 def test_the_cache_of_hosts_has_a_maximum_size(world):

@@ -93,9 +93,9 @@ def test_the_first_bad_line_ends_the_import_and_is_reported(make_world, node, li
 def test_a_connection_can_be_used_after_a_bad_line(world):
     connection = world.connect()
     connection.request("POST", "/kv", NDJSON, b"bad")
-    assert connection.answer().problem == "bad_line"
+    assert connection.response().problem == "bad_line"
     connection.request("GET", "/health")
-    assert connection.answer().body == b"OK"
+    assert connection.response().body == b"OK"
 
 
 def begin(world, node="leader", headers=NDJSON):
@@ -141,7 +141,7 @@ def test_an_import_that_ends_for_lack_of_connections_has_the_number_of_written_k
     connection.send(lines_of(*BATCH))
     assert connection.protocol.can_be_shed
     connection.protocol.shed()
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response.problem, response.json.get("written")) == (503, "overloaded", MAX_IMPORTED_KEYS)
 
 
@@ -154,12 +154,12 @@ def test_an_import_continues_after_a_change_of_leader(world):
     world.node().transfer(world.id_of("follower"), 5.0)
     world.wait_for(lambda: world.node("follower").status().state == "Leader", "the follower leads")
     connection.send(lines_of("b"))
-    assert connection.answer().json["written"] == MAX_IMPORTED_KEYS + 1
+    assert connection.response().json["written"] == MAX_IMPORTED_KEYS + 1
     assert world.value("b", "follower") == b"v"
 
 
 def test_a_follower_redirects_an_import_before_the_body_arrives(make_world):
-    response = begin(make_world(), "follower").answer()
+    response = begin(make_world(), "follower").response()
     assert (response.code, response["Location"].endswith("/kv")) == (307, True)
 
 

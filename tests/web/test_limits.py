@@ -36,7 +36,7 @@ def test_a_value_up_to_the_limit_is_stored(small, size):
     connection = small.connect()
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/b", CHUNKED) + (chunk(b"x" * size) if size else b"") + b"0\r\n\r\n")
-    assert connection.answer().code == 200
+    assert connection.response().code == 200
     assert len(small.cluster.store.get("b").value) == size
 
 
@@ -51,7 +51,7 @@ def test_a_larger_value_is_rejected_before_its_body_arrives(small, node):
     connection = small.connect(node)
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": str(LIMIT + 1)}))
-    assert_too_large(connection.answer())
+    assert_too_large(connection.response())
     assert small.leader.calls == small.follower.calls == []
 
 
@@ -61,7 +61,7 @@ def test_a_chunked_value_is_rejected_as_soon_as_it_is_too_large(small):
     connection.send(encode_request("PUT", "/kv/a", CHUNKED) + chunk(b"x" * LIMIT))
     assert connection.responses == []
     connection.send(chunk(b"x"))
-    assert_too_large(connection.answer())
+    assert_too_large(connection.response())
     connection.send(chunk(b"x" * 100) + b"0\r\n\r\n" + encode_request("PUT", "/kv/a", body=b"smuggled"))
     assert connection.closing
     assert small.leader.calls == []
@@ -94,9 +94,9 @@ def test_all_bodies_together_have_a_maximum_size(small):
     connection = small.connect()
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/b", CHUNKED) + chunk(b"x" * 10))
-    assert connection.answer().problem == "overloaded"
+    assert connection.response().problem == "overloaded"
     waiting[0].send(b"x")
-    assert waiting[0].answer().code == 200
+    assert waiting[0].response().code == 200
     waiting[1].disconnect()
     assert small.ask("PUT", "/kv/b", body=b"x" * 10).code == 200
     assert site.body_bytes == 0
@@ -109,7 +109,7 @@ def test_a_body_counts_until_the_response_is_sent(small):
     connection.request("PUT", "/kv/a", body=b"x" * 500)
     assert small.sites["node1"].body_bytes == 500
     done.callback(PutDone(9, True))
-    assert connection.answer().code == 200
+    assert connection.response().code == 200
     assert small.sites["node1"].body_bytes == 0
 
 
@@ -122,7 +122,7 @@ def test_a_client_that_expects_100_continue_gets_it(scripted):
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": "5", "Expect": "100-Continue"}))
     assert [response.code for response in connection.responses] == [100]
     connection.send(b"12345")
-    assert connection.answer().code == 200
+    assert connection.response().code == 200
 
 
 def test_a_client_that_expects_100_continue_gets_the_error_instead(small):
@@ -156,7 +156,7 @@ def rejected(scripted):
     connection = scripted.connect()
     connection.methods.append("PUT")
     connection.send(encode_request("PUT", "/kv/a", {"Content-Length": str(DRAIN_LIMIT_BYTES * 4)}))
-    assert connection.answer().code == 413
+    assert connection.response().code == 413
     return connection
 
 
@@ -225,7 +225,7 @@ def test_each_request_extends_the_idle_time(scripted):
     for _ in range(3):
         pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - 2 * SWEEP_INTERVAL_S)
         connection.request("GET", "/health")
-        assert connection.answer().code == 200
+        assert connection.response().code == 200
 
 
 def test_a_pending_request_only_has_its_own_timeout(scripted):
@@ -236,7 +236,7 @@ def test_a_pending_request_only_has_its_own_timeout(scripted):
     pass_time(scripted, 290)
     assert not connection.closing
     done.callback(PutDone(9, True))
-    assert connection.answer().code == 200
+    assert connection.response().code == 200
 
 
 def test_a_connection_that_does_not_close_is_aborted(scripted):
@@ -330,7 +330,7 @@ def test_a_connection_serves_many_requests(scripted):
     connection = scripted.connect()
     for n in range(20):
         connection.request("PUT", f"/kv/{n}", body=b"%d" % n)
-        assert connection.answer().code == 200
+        assert connection.response().code == 200
     assert not connection.closing
 
 
@@ -371,7 +371,7 @@ def test_thousands_of_requests_can_be_pipelined(scripted):
 def test_a_client_can_request_that_the_connection_is_closed(scripted, value):
     connection = scripted.connect()
     connection.request("GET", "/health", {"Connection": value})
-    assert connection.answer()["Connection"] == "close"
+    assert connection.response()["Connection"] == "close"
     assert connection.closing
 
 

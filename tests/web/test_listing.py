@@ -367,7 +367,7 @@ def test_a_listing_waits_for_the_barrier(scripted, node):
     assert connection.responses == []
     scripted.put("a")
     barrier.callback(None)
-    response = connection.answer()
+    response = connection.response()
     assert keys_of(response.json) == ["a"]
     assert response.json["revision"] == scripted.revision() == int(response["Minicloud-Revision"])
     assert ("read_barrier", 3.0) in scripted.node(node).calls
@@ -398,7 +398,7 @@ def test_min_revision_waits_for_that_revision(world, node):
     world.put("a")
     assert connection.responses == []
     world.put("b")
-    assert keys_of(connection.answer().json) == ["a", "b"]
+    assert keys_of(connection.response().json) == ["a", "b"]
 
 
 @pytest.mark.parametrize(

@@ -22,8 +22,8 @@ class Poll:
     def is_waiting(self):
         return not self.connection.transport.value()
 
-    def answer(self):
-        return self.connection.answer()
+    def response(self):
+        return self.connection.response()
 
 
 def test_the_response_is_the_new_value_as_soon_as_the_key_changes(world, node):
@@ -32,7 +32,7 @@ def test_the_response_is_the_new_value_as_soon_as_the_key_changes(world, node):
     world.put("other")
     assert poll.is_waiting
     revision = world.put("k", b"new")
-    response = poll.answer()
+    response = poll.response()
     assert (response.code, response.body, response["ETag"]) == (200, b"new", f'"{revision}"')
     assert world.node(node).watchers == 0
 
@@ -41,14 +41,14 @@ def test_a_key_need_not_exist_yet(world, node):
     poll = Poll(world, node=node)
     assert poll.is_waiting
     world.put("k", b"new")
-    assert poll.answer().body == b"new"
+    assert poll.response().body == b"new"
 
 
 def test_a_deleted_key_gives_404(world, node):
     world.put("k")
     poll = Poll(world, node=node)
     world.apply(Delete("k"))
-    assert poll.answer().problem == "key_not_found"
+    assert poll.response().problem == "key_not_found"
 
 
 def test_when_the_time_is_up_the_response_is_304(world, node):
@@ -56,7 +56,7 @@ def test_when_the_time_is_up_the_response_is_304(world, node):
     poll = Poll(world, "wait=1s", node=node)
     assert poll.is_waiting
     world.pass_time(1.1)
-    response = poll.answer()
+    response = poll.response()
     assert (response.code, response["Minicloud-Revision"]) == (304, f"{revision}")
     assert world.node(node).watchers == 0
 
@@ -67,18 +67,18 @@ def test_a_change_counts_if_the_time_is_up_before_the_client_is_told(world, monk
     monkeypatch.setattr(Watches, "notify", lambda watches: False)
     world.put("k", b"new")
     world.pass_time(1.1)
-    assert poll.answer().body == b"new"
+    assert poll.response().body == b"new"
 
 
 def test_after_a_revision_an_earlier_change_counts(world, node):
     first = world.put("k", b"1")
     second = world.put("k", b"2")
-    assert Poll(world, f"wait=30s&after={first}", node=node).answer().body == b"2"
+    assert Poll(world, f"wait=30s&after={first}", node=node).response().body == b"2"
     poll = Poll(world, f"wait=30s&after={second}", node=node)
     assert poll.is_waiting
     world.apply(Delete("k"))
-    assert poll.answer().code == 404
-    assert Poll(world, f"wait=30s&after={second}", node=node).answer().code == 404
+    assert poll.response().code == 404
+    assert Poll(world, f"wait=30s&after={second}", node=node).response().code == 404
     assert Poll(world, f"wait=30s&after={second + 1}", node=node).is_waiting
 
 
@@ -91,7 +91,7 @@ def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world,
         monkeypatch.setattr(watching, "MAX_POLL_PARTS", 0)
     world.put("other")
     world.put("other")
-    response = Poll(world, f"wait=30s&after={start}", node=node).answer()
+    response = Poll(world, f"wait=30s&after={start}", node=node).response()
     assert response.code == 404
     monkeypatch.undo()
     assert Poll(world, f"wait=30s&after={response['Minicloud-Revision']}", node=node).is_waiting
@@ -122,8 +122,8 @@ def test_a_node_that_is_cut_off_does_not_claim_that_a_key_is_unchanged(world):
     world.put("k", b"new")
     poll = Poll(world, f"wait=1s&after={revision}", node="follower")
     world.pass_time(2.0)
-    assert poll.answer().code == 503
-    assert Poll(world, f"wait=1s&after={revision - 1}&stale", node="follower").answer().body == b"old"
+    assert poll.response().code == 503
+    assert Poll(world, f"wait=1s&after={revision - 1}&stale", node="follower").response().body == b"old"
 
 
 def test_a_client_that_leaves_no_longer_waits(world, node):
@@ -139,13 +139,13 @@ def test_waiting_clients_make_room_for_others(make_world):
     polls = [Poll(world) for _ in range(4)]
     world.pass_time(6.0)
     assert world.ask("GET", "/kv?count").code == 200
-    assert {poll.answer().problem for poll in polls if not poll.is_waiting} == {"overloaded"}
+    assert {poll.response().problem for poll in polls if not poll.is_waiting} == {"overloaded"}
 
 
 def test_a_stopping_node_tells_waiting_clients_to_ask_another(world):
     poll = Poll(world)
     world.sites[world.id_of("leader")].shut_down(10.0)
-    assert poll.answer().problem == "stopping"
+    assert poll.response().problem == "stopping"
 
 
 @pytest.mark.parametrize("query", ["after=3", "wait=0s", "wait=x", "wait=1h", "wait=1s&after=x"])
@@ -156,11 +156,11 @@ def test_wrong_parameters_are_rejected(world, query):
 def test_reads_that_wait_have_their_own_route_in_the_metrics(world):
     poll = Poll(world)
     world.put("k")
-    poll.answer()
+    poll.response()
     assert [route for method, route, _, _ in world.counts.requests if method == "GET"] == ["/kv/{key}?wait"]
 
 
 def test_the_value_can_be_json(world):
     poll = Poll(world, "wait=30s&format=json")
     world.apply(Put("k", b"new"))
-    assert poll.answer().json["value"] == "new"
+    assert poll.response().json["value"] == "new"

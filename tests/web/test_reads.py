@@ -22,7 +22,7 @@ def test_a_read_waits_for_the_barrier(scripted, node):
     assert connection.responses == []
     scripted.put("a", b"new")
     barrier.callback(None)
-    assert connection.answer().body == b"new"
+    assert connection.response().body == b"new"
 
 
 @pytest.mark.parametrize("query", ["stale", "stale=true", "stale=1", "consistency=stale"])
@@ -79,7 +79,7 @@ def test_min_revision_waits_for_that_revision(world, node):
     for n in range(3):
         assert connection.responses == []
         world.put("a", b"%d" % n)
-    assert connection.answer().body == b"2"
+    assert connection.response().body == b"2"
 
 
 @pytest.mark.parametrize("query", ["", "?min_revision=99999&timeout=300s"], ids=["linearizable", "min_revision"])

@@ -37,7 +37,7 @@ def test_a_request_on_an_idle_connection_is_still_served(scripted):
     connection = scripted.connect()
     stopped = shut_down(scripted)
     connection.request("GET", "/health")
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response["Connection"]) == (200, "close")
     assert connection.closing
     connection.disconnect()
@@ -53,7 +53,7 @@ def test_pending_requests_are_finished(scripted):
     stopped = shut_down(scripted)
     assert not connection.closing
     done.callback(PutDone(9, True))
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response["Connection"]) == (200, "close")
     assert connection.closing
     connection.disconnect()
@@ -67,7 +67,7 @@ def test_the_server_waits_for_the_rest_of_a_header(scripted):
     shut_down(scripted)
     scripted.clock.advance(STOP_LINGER_S + 1)
     connection.send(b"st: 127.0.0.1\r\n\r\n")
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response["Connection"]) == (200, "close")
     assert connection.closing
 
@@ -79,7 +79,7 @@ def test_the_server_waits_for_the_rest_of_a_body(scripted):
     shut_down(scripted)
     assert not connection.closing
     connection.send(b"c")
-    assert connection.answer().code == 200
+    assert connection.response().code == 200
     assert connection.closing
 
 

@@ -283,7 +283,7 @@ def test_watches_end_at_once_when_the_node_stops(world):
     site.shut_down(10.0)
     assert watcher.received.endswith(b"0\r\n\r\n")
     connection.request("GET", "/watch")
-    assert connection.answer().problem == "stopping"
+    assert connection.response().problem == "stopping"
 
 
 # Requests

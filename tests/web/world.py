@@ -102,7 +102,7 @@ class World:
     def ask(self, method, target, headers=(), body=None, node="leader", **options):
         connection = self.connect(node)
         connection.request(method, target, headers, body, **options)
-        response = connection.answer()
+        response = connection.response()
         check_documented(method, target, bool(body), response)
         return response
 

@@ -129,5 +129,5 @@ def slow_links(run: Run, fault: Fault) -> Undo:
 def answers_lost(run: Run, fault: Fault) -> Undo:
     """Lose some of the responses to clients."""
     clients = run.world.clients
-    clients.answer_loss = fault.amount
-    return lambda: setattr(clients, "answer_loss", 0.0)
+    clients.response_loss = fault.amount
+    return lambda: setattr(clients, "response_loss", 0.0)

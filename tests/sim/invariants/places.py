@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 class Places:
     """Records the place of an operation when the node responds. ``log_order`` checks it later."""
 
-    def answering(self, process: Process, call: Call, outcome: Any) -> None:
+    def acknowledging(self, process: Process, call: Call, outcome: Any) -> None:
         log, last_index = process.raft.log, process.node.store.applied_index
         entries = log.between(log.first_index, last_index) if log.first_index <= last_index else ()
         found = [entry.index for entry in entries if entry.data is call.command]

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from minicloud.raft.role import Role
-from tests.sim.invariants.answers import Answers
 from tests.sim.invariants.commit_rule import CommitRule
 from tests.sim.invariants.commit_safety import CommitSafety
 from tests.sim.invariants.configuration_safety import ConfigurationSafety
@@ -21,6 +20,7 @@ from tests.sim.invariants.one_vote import OneVote
 from tests.sim.invariants.order import Order
 from tests.sim.invariants.places import Places
 from tests.sim.invariants.promises import Promises
+from tests.sim.invariants.results import Results
 from tests.sim.invariants.saved_first import SavedFirst
 from tests.sim.invariants.state_machine_safety import StateMachineSafety
 
@@ -44,7 +44,7 @@ class Invariants:
         self.expected_store = ExpectedStore(world, self.state_machine_safety)
         """Only used in runs with all operations."""
         has_all = world.settings.all_operations
-        self._answers = Places() if has_all else Answers(world, self.state_machine_safety)
+        self._results = Places() if has_all else Results(world, self.state_machine_safety)
         self._each = (
             Order(),
             Monotonic(),
@@ -90,10 +90,10 @@ class Invariants:
         self._promises.sending(process, message)
         self._one_vote.sending(process, to, message)
 
-    def answering(self, process: Process, call: Call, outcome: Any) -> None:
+    def acknowledging(self, process: Process, call: Call, outcome: Any) -> None:
         """Check the outcome of a write before the client gets it. Raises Violation."""
-        self._answers.answering(process, call, outcome)
+        self._results.acknowledging(process, call, outcome)
 
     def reading(self, process: Process, call: Call, record: Any) -> None:
         """Check the result of any read before the client gets it. Raises Violation."""
-        self._answers.reading(process, call, record)
+        self._results.reading(process, call, record)

@@ -12,7 +12,7 @@ from minicloud.raft.state import PendingRead, ReadRounds, State
 from tests.sim.planted.patcher import Patcher, bug
 
 
-@bug("A leader answers reads without confirming that it still leads.")
+@bug("A leader serves reads without confirming that it still leads.")
 def reads_without_a_round(patcher: Patcher) -> None:
     original = reads.begin_round
 
@@ -26,7 +26,7 @@ def reads_without_a_round(patcher: Patcher) -> None:
     patcher.set(reads, "begin_round", begin_round)
 
 
-@bug("A leader answers reads before an entry of its term is committed.")
+@bug("A leader serves reads before an entry of its term is committed.")
 def reads_before_the_first_commit(patcher: Patcher) -> None:
     def has_work(raft):
         waiting = bool(raft.leading.reads) and raft.leading.reads[-1].round == 0
@@ -35,7 +35,7 @@ def reads_before_the_first_commit(patcher: Patcher) -> None:
     patcher.set(reads, "has_work", has_work)
 
 
-@bug("A follower answers reads with its own commit index.")
+@bug("A follower serves reads with its own commit index.")
 def follower_asks_nobody(patcher: Patcher) -> None:
     original = reads.ask
 
@@ -54,8 +54,8 @@ def reads_before_it_is_applied(patcher: Patcher) -> None:
     patcher.set(NodeReads, "applied", lambda self, applied_index: original(self, 1 << 60))
 
 
-@bug("An aborted read is answered.")
-def aborted_reads_are_answered(patcher: Patcher) -> None:
+@bug("An aborted read is served.")
+def aborted_reads_are_served(patcher: Patcher) -> None:
     patcher.set(NodeReads, "aborted", lambda self, request_id: self.confirmed(request_id, 0))
 
 
@@ -68,8 +68,8 @@ def rejection_counts_as_read_index(patcher: Patcher) -> None:
     patcher.react(reads.on_reply, on_reply)
 
 
-@bug("A former leader answers read requests with its own commit index.")
-def former_leader_answers_reads(patcher: Patcher) -> None:
+@bug("A former leader serves read requests with its own commit index.")
+def former_leader_serves_reads(patcher: Patcher) -> None:
     def refuse(raft, sender, message):
         reads._respond(raft, PendingRead(sender, message.request_id, 0, raft.commit_index))
 
@@ -113,7 +113,7 @@ def reads_stay_valid_across_a_pause(patcher: Patcher) -> None:
     patcher.set(NodeReads, "aborted", aborted)
 
 
-@bug("A leader that is deposed while it confirms reads answers them with the recorded index.")
+@bug("A leader that is deposed while it confirms reads serves them with the recorded index.")
 def read_index_wins_against_a_change_of_leader(patcher: Patcher) -> None:
     """As in etcd until March 2026 (https://github.com/etcd-io/etcd/pull/21375)."""
     original = reads.abort_all

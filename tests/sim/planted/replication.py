@@ -179,7 +179,7 @@ def commit_index_goes_back(patcher: Patcher) -> None:
 
 
 @bug("A write is acknowledged when it is in the leader's log.")
-def answers_before_commit(patcher: Patcher) -> None:
+def acknowledges_before_commit(patcher: Patcher) -> None:
     original = Driver._append
 
     def append(driver, batches):

@@ -58,7 +58,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "counts_entries_of_old_terms": (4, "commit rule"),
     "heartbeat_commits_unknown_entries": (0, "peers follow the protocol"),
     "commit_index_goes_back": (0, "order of indexes"),
-    "answers_before_commit": (0, "acknowledged writes are committed"),
+    "acknowledges_before_commit": (0, "acknowledged writes are committed"),
     "new_leader_commits_its_whole_log": (0, "commit rule"),
     "applies_before_commit": (0, "order of indexes"),
     "applies_twice": (0, "NotLinearizable"),
@@ -68,9 +68,9 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "reads_before_the_first_commit": (21, "NotLinearizable"),
     "follower_asks_nobody": (4, "NotLinearizable"),
     "reads_before_it_is_applied": (0, "reads wait for their revision"),
-    "aborted_reads_are_answered": (4, "NotLinearizable"),
+    "aborted_reads_are_served": (4, "NotLinearizable"),
     "rejection_counts_as_read_index": (432, "NotLinearizable"),
-    "former_leader_answers_reads": (432, "NotLinearizable"),
+    "former_leader_serves_reads": (432, "NotLinearizable"),
     "leads_without_a_majority": (2, "liveness"),
     "read_index_one_too_low": (124, "NotLinearizable"),
     "two_changes_at_once": (28, "one change at a time"),
@@ -178,7 +178,7 @@ RARE: dict[str, Callable[[], None]] = {
         test_reads_and_clients.test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads
     ),
     "read_index_wins_against_a_change_of_leader": (
-        test_reads_and_clients.test_54_a_deposed_leader_does_not_answer_an_unconfirmed_read
+        test_reads_and_clients.test_54_a_deposed_leader_does_not_serve_an_unconfirmed_read
     ),
 }
 """Bugs that need a rare order of events, with the scenario that catches each."""

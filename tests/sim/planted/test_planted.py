@@ -20,7 +20,7 @@ QUICK = (
     "votes_for_any_log",
     "vote_reply_before_disk",
     "counts_what_was_sent",
-    "answers_before_commit",
+    "acknowledges_before_commit",
     "follower_asks_nobody",
     "log_not_synced",
     "delete_always_deleted",

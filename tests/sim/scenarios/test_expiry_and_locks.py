@@ -30,7 +30,6 @@ from tests.sim.stage import (
     ELECTION_S,
     SMALL,
     Traffic,
-    answered,
     check,
     elect,
     fall_behind,
@@ -40,6 +39,7 @@ from tests.sim.stage import (
     read,
     rejoin,
     settle,
+    succeeded,
     world_of,
 )
 from tests.web.test_export import Download
@@ -99,10 +99,10 @@ def test_57_a_retry_through_the_next_leader_gets_the_outcome_of_the_first_attemp
     world = cluster()
     traffic = Traffic(world)
     add = Keyed("one", b"add 1", Add("n", 1))
-    world.clients.answer_loss = 1.0
+    world.clients.response_loss = 1.0
     lost = world.clients.write(add, "n1")
     world.until(lambda: lost.is_settled, 3.0, "the client gives up")
-    world.clients.answer_loss = 0.0
+    world.clients.response_loss = 0.0
     assert lost.status == "unknown"
     world.kill("n1")
     traffic.only_candidate("n2")
@@ -135,7 +135,7 @@ def test_57_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retr
         follower.act_again()
     waiting.request("PUT", "/kv/k", {"Idempotency-Key": "one"}, b"1")
     follower.act_again()
-    response = waiting.answer()
+    response = waiting.response()
     assert sites.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
     world.run(1.1 * node.AFTER_PAUSE_S)
@@ -157,7 +157,7 @@ def test_57_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_af
     assert not world.store("n1").outcomes
     waiting = sites.connect("n2")
     waiting.request("PUT", "/kv/k", {"Idempotency-Key": "one"}, b"1")
-    response = waiting.answer()
+    response = waiting.response()
     assert sites.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
 
@@ -188,7 +188,7 @@ def test_57_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_
     world.run(pause_s)
     waiting.send(request[len(early) :])
     follower.act_again()
-    response = waiting.answer()
+    response = waiting.response()
     sites.pass_time(1.0)
     assert sites.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
@@ -224,7 +224,7 @@ def test_57_a_request_that_waited_for_a_leader_in_a_paused_node_is_not_forwarded
     heartbeat = Heartbeat(leader.current_term, 0)
     follower._backlog.insert(0, ("sent", follower.node.message_received, ("n1", heartbeat)))
     follower.act_again()
-    response = waiting.answer()
+    response = waiting.response()
     assert sites.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
 
@@ -321,7 +321,7 @@ def test_58_a_delayed_write_is_rejected_once_the_lock_has_a_new_holder():
         second = acquire(world)
     rejoin(world, "n1")
     assert isinstance(propose(world, Put("k", b"2", fence=second)), PutDone)
-    retried = answered(world, world.clients.write(Keyed("late", b"", Put("k", b"1", fence=first)), "n1"))
+    retried = succeeded(world, world.clients.write(Keyed("late", b"", Put("k", b"1", fence=first)), "n1"))
     assert retried.outcome == FenceLost("lock", second.create_revision)
     assert late.status != "done"
     assert read(world) == 2

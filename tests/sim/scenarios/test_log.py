@@ -13,7 +13,6 @@ from tests.sim.stage import (
     ELECTION_S,
     SentMessage,
     Traffic,
-    answered,
     check,
     elect,
     is_settled,
@@ -22,6 +21,7 @@ from tests.sim.stage import (
     leads,
     rejoin,
     settle,
+    succeeded,
     world_of,
     write,
 )
@@ -61,7 +61,7 @@ def test_18_delayed_repeated_and_reordered_appends_never_truncate_what_matches()
     for sent in replies.held:
         traffic.deliver(sent)
     replies.end()
-    assert [answered(world, call).status for call in calls] == ["done"] * 5
+    assert [succeeded(world, call).status for call in calls] == ["done"] * 5
     world.kill("n1")  # only n2 has the acknowledged entries
     traffic.release()
     world.start("n3")
@@ -78,7 +78,7 @@ def test_18_many_delayed_and_duplicated_lines_do_no_harm():
     for number in range(60):
         calls.append(world.clients.put(f"k{number % 4}", leader_of(world).node_id if world.leader else "n1"))
         world.run(0.01)
-    world.until(lambda: all(call.is_settled for call in calls), 5, "answers")
+    world.until(lambda: all(call.is_settled for call in calls), 5, "responses")
     counts = world.network.counts
     assert counts.duplicated > 100
     assert counts.reordered > 100

@@ -258,10 +258,10 @@ def test_51_the_second_cluster_does_not_accept_members_of_the_first() -> None:
     found_alone(world)
     founder = world.process("n1")
     request = JoinRequest("n2", "n2:9011", "n2:9001", instance_id="i", cluster_id=CLUSTER_ID)
-    answer = ask(founder, lambda: founder.node.join(request, 10.0))
-    world.until(lambda: answer.is_there, ELECTION_S, "it responds")
-    assert isinstance(answer.error, ChangeRejected)
-    assert f"belongs to cluster {CLUSTER_ID}" in answer.error.detail
+    response = ask(founder, lambda: founder.node.join(request, 10.0))
+    world.until(lambda: response.is_there, ELECTION_S, "it responds")
+    assert isinstance(response.error, ChangeRejected)
+    assert f"belongs to cluster {CLUSTER_ID}" in response.error.detail
     start_others(world)
     wait_until_rejoined(world, old)
 
@@ -275,9 +275,9 @@ def test_51_a_founder_with_new_keys_is_suspended_when_the_others_return() -> Non
     def put() -> object:
         call = world.clients.put("fork", "n1")
         world.clients.calls.remove(call)  # this write is not in the history of our cluster
-        answer = ask(forked, lambda: forked.node.propose(call.command, 1.0))
-        world.until(lambda: answer.is_there or answer.error, 2.0)
-        return answer.error or answer.result
+        response = ask(forked, lambda: forked.node.propose(call.command, 1.0))
+        world.until(lambda: response.is_there or response.error, 2.0)
+        return response.error or response.result
 
     assert put().created
     start_others(world)

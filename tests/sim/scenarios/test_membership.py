@@ -17,7 +17,7 @@ from minicloud.web.problems import explain
 from tests.sim.process import Process
 from tests.sim.stage import (
     ELECTION_S,
-    Answer,
+    NodeResponse,
     SentMessage,
     Traffic,
     add,
@@ -48,7 +48,7 @@ def start(**settings: Any) -> tuple[World, Traffic, Process]:
     return world, Traffic(world), elect(world)
 
 
-def remove(leader: Process, node_id: str, timeout_s: float = 10.0) -> Answer:
+def remove(leader: Process, node_id: str, timeout_s: float = 10.0) -> NodeResponse:
     """Let a leader remove a member, even if the remaining ones have no healthy majority."""
     return ask(leader, lambda: leader.node.remove(node_id, True, timeout_s))
 
@@ -173,7 +173,7 @@ def test_27_an_uncommitted_configuration_is_rolled_back_by_truncation():
     removed, third = others(world, old.node_id)
     before = old.raft.configuration
     traffic.hold(AppendEntries, source=old.node_id)
-    answer = remove(old, removed)
+    response = remove(old, removed)
     isolate(world, old.node_id)
     assert old.raft.configuration == before.without(removed)
     assert old.raft.committed_configuration[1] == before
@@ -182,7 +182,7 @@ def test_27_an_uncommitted_configuration_is_rolled_back_by_truncation():
     traffic.release()
     rejoin(world, old.node_id)
     settle(world)
-    assert isinstance(answer.error, ProposalLost)
+    assert isinstance(response.error, ProposalLost)
     assert old.raft.configuration == before
     old = world.restart(old.node_id)
     assert old.raft.configuration == before
@@ -261,16 +261,16 @@ def test_28_a_leader_that_removes_itself_commits_without_counting_itself_and_ste
     world, traffic, old = start()
     one, other = others(world, old.node_id)
     held = traffic.hold(AppendEntries, target=other)
-    answer = remove(old, old.node_id)
+    response = remove(old, old.node_id)
     term, index = old.raft.current_term, old.raft.configuration_index
     world.until(lambda: old.raft.progress[one].match_index >= index, ELECTION_S, "one other voter has the entry")
     world.run(1.0)
     assert leads(old)
     assert old.raft.current_term == term
     assert old.raft.commit_index < index
-    assert not answer.is_there
+    assert not response.is_there
     held.end()
-    granted(world, answer)
+    granted(world, response)
     assert not leads(old)
     assert world.until(lambda: world.leader is not None, ELECTION_S, "another node leads") < ELECTION_TIMEOUT_S
     new = leader_of(world)
@@ -460,6 +460,6 @@ def test_a_change_that_waited_in_a_paused_node_does_not_undo_a_later_one(change)
     body = {"node_id": "n4"} | ({"raft_addr": "n4:9011"} if change == "join" else {})
     waiting.request("POST", f"/raft/{change}", {"Content-Type": "application/json"}, json.dumps(body).encode("ascii"))
     follower.act_again()
-    response = waiting.answer()
+    response = waiting.response()
     assert [member.node_id for member in world.configuration.members] == before
     assert (response.code, response.json["retryable"]) == (503, True)

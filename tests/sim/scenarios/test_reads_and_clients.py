@@ -18,13 +18,13 @@ from minicloud.raft.role import Role
 from tests.sim.stage import (
     ELECTION_S,
     Traffic,
-    answered,
     ask,
     check,
     elect,
     leader_of,
     leads,
     settle,
+    succeeded,
     world_of,
     write,
 )
@@ -64,7 +64,7 @@ def test_11_a_read_waits_for_the_new_leaders_no_op():
     assert world.store("n2").get("k").revision == old.revision, "a read would return this"
     assert [call.status for call in reads] == ["under way", "under way"]
     no_op.end()
-    assert [answered(world, call).value for call in reads] == [new.number, new.number]
+    assert [succeeded(world, call).value for call in reads] == [new.number, new.number]
     check(world)
 
 
@@ -72,7 +72,7 @@ def test_11_a_read_fails_if_the_no_op_does_not_commit_in_time():
     """The same, but the no-op never commits. The reads fail."""
     world, _, _, _ = leader_whose_no_op_waits()
     reads = [world.clients.get("k", via) for via in ("n2", "n3")]
-    world.until(lambda: all(call.is_settled for call in reads), 3, "answers")
+    world.until(lambda: all(call.is_settled for call in reads), 3, "responses")
     assert leader_of(world).raft.commit_index < leader_of(world).raft.leading.term_start_index
     assert [call.status for call in reads] == ["refused", "refused"]
     check(world)
@@ -107,7 +107,7 @@ def test_12_a_repeated_read_request_gets_a_new_read_index():
     ids = [sent.message.request_id for sent in traffic.messages(ReadIndexRequest, source="n2")]
     assert len(set(ids)) == len(ids) >= 3
     traffic.release(replies, behind)
-    assert [answered(world, call).value for call in (first, second)] == [two.number, two.number]
+    assert [succeeded(world, call).value for call in (first, second)] == [two.number, two.number]
     check(world)
 
 
@@ -144,7 +144,7 @@ def deposed_leader():
     return world, traffic, (one, two), (early, late), confirmations.held, rest
 
 
-def test_13_a_deposed_leader_does_not_answer_its_waiting_reads():
+def test_13_a_deposed_leader_does_not_serve_its_waiting_reads():
     """n1 learns the new term before it gets the confirmations. Both reads succeed through the new leader."""
     world, traffic, (_, two), reads, confirmations, rest = deposed_leader()
     old = world.process("n1")
@@ -157,7 +157,7 @@ def test_13_a_deposed_leader_does_not_answer_its_waiting_reads():
     world.run(0.1)
     assert [call.status for call in reads] == ["under way", "under way"]
     traffic.release(rest)
-    assert [answered(world, call).value for call in reads] == [two.number, two.number]
+    assert [succeeded(world, call).value for call in reads] == [two.number, two.number]
     check(world)
 
 
@@ -172,7 +172,7 @@ def test_13_a_round_does_not_confirm_later_reads():
     assert old.reads.confirmed_round == 1, "the confirmations count"
     assert [call.status for call in reads] == ["under way", "under way"]
     traffic.release(rest)
-    assert [answered(world, call).value for call in reads] == [two.number, two.number]
+    assert [succeeded(world, call).value for call in reads] == [two.number, two.number]
     check(world)
 
 
@@ -195,10 +195,10 @@ def test_14_a_restarted_node_serves_reads_after_applying_its_log():
     world.until(lambda: traffic.messages(ReadIndexReply, target="n2"), 1, "the leader confirms the read")
     world.run(0.2)
     assert restarted.raft.log.last_index >= last.revision > restarted.node.store.applied_index
-    assert answered(world, seen).value == 0, "a read would return this"
+    assert succeeded(world, seen).value == 0, "a read would return this"
     assert [call.status for call in reads] == ["under way", "under way"]
     appends.end()
-    assert [answered(world, call).value for call in reads] == [last.number, last.number]
+    assert [succeeded(world, call).value for call in reads] == [last.number, last.number]
     check(world)
 
 
@@ -220,7 +220,7 @@ def test_14_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     world.until(lambda: confirmations.held, 0.1, "a follower confirms the read")
     entries.end()
     traffic.deliver(entries.held[0])
-    answered(world, newer)
+    succeeded(world, newer)
     end(world, "n3")
     world.start("n3")
     world.until(lambda: world.process("n3").raft.leader_id == "n1", 0.2, "the new process knows the leader")
@@ -231,7 +231,7 @@ def test_14_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     world.until(lambda: traffic.messages(ReadIndexReply), 0.1, "the response to the first request")
     world.run(0.002)
     traffic.release(missing, confirmations)
-    assert answered(world, late).value == newer.number
+    assert succeeded(world, late).value == newer.number
     check(world)
 
 
@@ -250,7 +250,7 @@ def test_14_a_restarted_cluster_returns_its_data(voters):
         process.raft.settings = evolve(process.raft.settings, max_apply_entries=1)
     assert [process.node.store.applied_index for process in world.up] == [0] * voters
     reads = [world.clients.get("k", name) for name in names]
-    assert [answered(world, call).value for call in reads] == [last.number] * voters
+    assert [succeeded(world, call).value for call in reads] == [last.number] * voters
     check(world)
 
 
@@ -286,7 +286,7 @@ def test_15_a_forwarded_write_with_a_lost_response_is_not_repeated(method, is_re
     assert leader_of(world).raft.last_applied == leader_of(world).raft.log.last_index, "the leader has applied it"
     if is_reset:
         sites.network.links[0][1].serverIO.loseConnection()
-    response = connection.answer(turns=5000)
+    response = connection.response(turns=5000)
     assert (response.code, response.problem, response.json["retryable"]) == (504, "outcome_unknown", False)
     sites.network.loses_responses = False
     for _ in range(500):
@@ -310,7 +310,7 @@ def test_17_a_forwarded_request_is_not_forwarded_again():
     elect(world, "n1")
     assert world.process("n2").raft.leader_id == "n1"
     assert connection.responses == [], "it is still on its way"
-    response = connection.answer()
+    response = connection.response()
     assert (response.code, response.problem, response.json["retryable"]) == (503, "not_leader", True)
     assert (response["Minicloud-Node"], response["Minicloud-Forwarded-By"]) == ("n2", "n1")
     assert sites.network.dialled == ["n2:9001"], "one hop"
@@ -332,7 +332,7 @@ def test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads():
     messages = traffic.hold(target="n3")
     world.clients.get("k", "n3")
     world.until(lambda: traffic.messages(ReadIndexReply), 0.1, "the response")
-    answer = traffic.messages(ReadIndexReply)[0]
+    reply = traffic.messages(ReadIndexReply)[0]
     reader.stop_acting()
     ask(old, lambda: old.node.transfer("n2", 2.0))
     world.until(lambda: leads(world.process("n2")), ELECTION_S, "n2 leads")
@@ -341,18 +341,18 @@ def test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads():
     world.run(reader.node._driver.reads._retry_s)
     reader.act_again()
     world.run(0.02)
-    traffic.deliver(answer)
+    traffic.deliver(reply)
     world.run(0.02)
     assert late.status == "under way"
     traffic.release(messages)
-    assert answered(world, late).value == two.number
+    assert succeeded(world, late).value == two.number
     check(world)
 
 
 # 54
 
 
-def test_54_a_deposed_leader_does_not_answer_an_unconfirmed_read():
+def test_54_a_deposed_leader_does_not_serve_an_unconfirmed_read():
     """A leader freezes, another node is elected, and a write succeeds. The old leader continues and begins to confirm a read. Then it
     learns the new term."""
     world = world_of()
@@ -374,5 +374,5 @@ def test_54_a_deposed_leader_does_not_answer_an_unconfirmed_read():
     assert not leads(old)
     assert late.status == "under way"
     traffic.release(messages)
-    assert answered(world, late).value == two.number
+    assert succeeded(world, late).value == two.number
     check(world)

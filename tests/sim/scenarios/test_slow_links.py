@@ -22,18 +22,18 @@ def test_49_large_values_commit_over_a_slow_link_without_an_election(values, val
     term = leader.raft.current_term
     world.network.set_conditions(bytes_per_s=bytes_per_s)
     sent_before = world.network.bytes_sent
-    answers = []
+    responses = []
     for number in range(values):
-        answers.append(
+        responses.append(
             ask(leader, lambda number=number: leader.node.propose(Put(f"k{number}", b"x" * value_bytes), 20.0))
         )
         world.run(0.05)
-    while not all(answer.is_there for answer in answers):
+    while not all(response.is_there for response in responses):
         began = world.clock.rightNow
         read(world)
         assert world.clock.rightNow - began < 0.6, "a read needs one heartbeat and its response"
         world.run(0.1)
-    assert [answer.error for answer in answers] == [None] * values
+    assert [response.error for response in responses] == [None] * values
     settle(world)
     assert leads(leader) and leader.raft.current_term == term
     assert world.network.bytes_sent - sent_before < 1.1 * 2 * values * value_bytes * 4 / 3, (
@@ -49,14 +49,16 @@ def test_49_consecutive_large_values_are_sent_only_once():
     write(world)
     world.network.set_conditions(bytes_per_s=2 * MBIT)
     sent_before = world.network.bytes_sent
-    answers = []
+    responses = []
     for number in range(3):
-        answers.append(ask(leader, lambda number=number: leader.node.propose(Put(f"k{number}", b"x" * 400_000), 10.0)))
+        responses.append(
+            ask(leader, lambda number=number: leader.node.propose(Put(f"k{number}", b"x" * 400_000), 10.0))
+        )
         world.run(0.05)
-    world.until(lambda: all(answer.is_there for answer in answers), 10.0, "all writes have outcomes")
+    world.until(lambda: all(response.is_there for response in responses), 10.0, "all writes have outcomes")
     settle(world)
     world.run(5.0)  # repeated data would follow now
-    assert [answer.error for answer in answers] == [None] * 3
+    assert [response.error for response in responses] == [None] * 3
     assert world.network.bytes_sent - sent_before < 1.1 * 2 * 3 * 400_000 * 4 / 3, (
         "the size in base64, so nothing was repeated"
     )

@@ -286,8 +286,8 @@ def test_24_a_snapshot_of_another_cluster_is_not_installed():
     traffic.deliver(evolve(sent, message=evolve(message, data=foreign)))
     world.run(0.1)
     assert late.raft.snapshot is None
-    (answer,) = traffic.messages(InstallSnapshotReply, source=late.node_id)
-    assert answer.message.next_offset == 0
+    (reply,) = traffic.messages(InstallSnapshotReply, source=late.node_id)
+    assert reply.message.next_offset == 0
     snapshots.end()
     world.until(lambda: late.raft.snapshot == message.snapshot, ELECTION_S, "the right one is installed")
     check(world)

@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.node.errors import TransferFailed
 from minicloud.raft.messages import AppendEntries, TimeoutNow
-from tests.sim.stage import ELECTION_S, Traffic, answered, ask, check, elect, leader_of, leads, others, world_of, write
+from tests.sim.stage import ELECTION_S, Traffic, ask, check, elect, leader_of, leads, others, succeeded, world_of, write
 
 ELECTION_TIMEOUT_S = 0.25
 """The shortest election timeout of the simulation."""
@@ -19,7 +19,7 @@ def test_36_a_leadership_transfer_leaves_a_short_gap_in_writes():
     old = elect(world)
     target = others(world, old.node_id)[0]
     term = old.raft.current_term
-    calls, answers = [], [world.clock.rightNow]
+    calls, acknowledged_at = [], [world.clock.rightNow]
     transfer = None
     for turn in range(400):
         if turn % 10 == 0:
@@ -29,13 +29,13 @@ def test_36_a_leadership_transfer_leaves_a_short_gap_in_writes():
         before = sum(call.status == "done" for call in calls)
         world.run(0.001)
         if sum(call.status == "done" for call in calls) > before:
-            answers.append(world.clock.rightNow)
+            acknowledged_at.append(world.clock.rightNow)
     assert transfer.is_there
     assert transfer.error is None
     assert (leader_of(world).node_id, leader_of(world).raft.current_term) == (target, term + 1)
     for call in calls:
-        answered(world, call)
-    gaps = [later - earlier for earlier, later in itertools.pairwise(answers)]
+        succeeded(world, call)
+    gaps = [later - earlier for earlier, later in itertools.pairwise(acknowledged_at)]
     assert max(gaps) < ELECTION_TIMEOUT_S / 4
     check(world)
 
@@ -55,7 +55,7 @@ def test_36_a_leadership_transfer_is_aborted_after_one_election_timeout(what):
     world.run(0.8 * ELECTION_TIMEOUT_S)
     assert not held.is_settled
     assert not transfer.is_there
-    answered(world, held)
+    succeeded(world, held)
     assert world.clock.rightNow - began < 1.2 * ELECTION_TIMEOUT_S
     world.until(lambda: transfer.is_there, ELECTION_S, "the response to the transfer")
     assert isinstance(transfer.error, TransferFailed)

@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from tests.sim.world import World
 
 
-class Answers:
+class Results:
     """Compares results with the applied entries."""
 
     def __init__(self, world: World, state_machine: StateMachineSafety) -> None:
         self._world = world
         self._state_machine = state_machine
 
-    def answering(self, process: Process, call: Call, outcome: Any) -> None:
+    def acknowledging(self, process: Process, call: Call, outcome: Any) -> None:
         if isinstance(outcome, PreconditionNotMet):
             return
         if not isinstance(outcome, PutDone | DeleteDone):
