@@ -12,7 +12,7 @@ from attrs import define, field
 from tests.process.cluster import Cluster, Node, wait_for
 from tests.process.plain_http import Connection, NoResponse, NotSent, Request, Response
 
-LIVEZ_LIMIT_S = 1.0
+LIVEZ_TIMEOUT_S = 1.0
 """The default timeout of a health check in Kubernetes, which restarts a container after several failures."""
 
 MEMORY_LIMIT_MB = 32
@@ -85,7 +85,7 @@ class SteadyClient(threading.Thread):
     def _check_health(self) -> None:
         """Measure the time until /livez responds with 200. Failed connections are repeated."""
         begun_s = self._node_time_s()
-        while not self._is_alive() and self._node_time_s() - begun_s <= LIVEZ_LIMIT_S:
+        while not self._is_alive() and self._node_time_s() - begun_s <= LIVEZ_TIMEOUT_S:
             time.sleep(PAUSE_S)
         self.slowest_check_s = max(self.slowest_check_s, self._node_time_s() - begun_s)
 
@@ -132,7 +132,7 @@ class FloodedCluster:
         failures = [f"failed: {failure}" for client in self.clients for failure in client.failures]
         if terms(self.cluster) != self._terms:
             failures.append(f"there was an election: {self._terms} became {terms(self.cluster)}")
-        if self.slowest_check_s > LIVEZ_LIMIT_S:
+        if self.slowest_check_s > LIVEZ_TIMEOUT_S:
             failures.append(f"/livez took {self.slowest_check_s:.2f} s")
         deadline_s = time.monotonic() + MEMORY_TIMEOUT_S
         while self.growth_mb() > MEMORY_LIMIT_MB and time.monotonic() < deadline_s:

@@ -20,7 +20,7 @@ NICENESS = 5
 ADDRESSES = 50
 """The number of local addresses that a flood uses on Linux, so that a limit for each address does not stop it."""
 
-START_LIMIT_S = 30.0
+START_TIMEOUT_S = 30.0
 """Timeout for the first connection, in seconds. On a busy machine, this process may wait long because of its priority."""
 
 RETRY_S = 0.01
@@ -159,7 +159,7 @@ async def _flood(wanted: Flood, ports: Sequence[int], seconds: float) -> int:
         *(connect_repeatedly(ports[number % len(ports)], number) for number in range(wanted.clients))
     )
     with contextlib.suppress(TimeoutError):
-        await asyncio.wait_for(has_begun.wait(), START_LIMIT_S)
+        await asyncio.wait_for(has_begun.wait(), START_TIMEOUT_S)
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(clients, seconds)
     return connected

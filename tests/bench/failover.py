@@ -19,7 +19,7 @@ WRITES_BEFORE = 20
 ATTEMPT_INTERVAL_S = 0.002
 """Between two attempts to write to a node, in seconds. It limits the precision of the result."""
 
-ATTEMPT_LIMIT_S = 5.0
+ATTEMPT_TIMEOUT_S = 5.0
 RESPONSE_TIMEOUT_S = 30.0
 
 
@@ -62,7 +62,7 @@ def _outage_ms(cluster: Measured, name: str, lose: Callable[[str], None], restor
 
 
 def _write_some(cluster: Measured, leader: str, name: str) -> None:
-    connection = http.client.HTTPConnection("127.0.0.1", cluster.members[leader].http_port, timeout=ATTEMPT_LIMIT_S)
+    connection = http.client.HTTPConnection("127.0.0.1", cluster.members[leader].http_port, timeout=ATTEMPT_TIMEOUT_S)
     with contextlib.closing(connection):
         for number in range(WRITES_BEFORE):
             _write(cluster, connection, f"{name}-before-{number}")
@@ -85,7 +85,7 @@ def _next_acknowledged_write(cluster: Measured, survivors: list[str], name: str)
 
     def keep_writing(node: str) -> None:
         deadline = time.monotonic() + RESPONSE_TIMEOUT_S
-        connection = http.client.HTTPConnection("127.0.0.1", cluster.members[node].http_port, timeout=ATTEMPT_LIMIT_S)
+        connection = http.client.HTTPConnection("127.0.0.1", cluster.members[node].http_port, timeout=ATTEMPT_TIMEOUT_S)
         with contextlib.closing(connection):
             while not done.is_set() and time.monotonic() < deadline:
                 with contextlib.suppress(OSError):

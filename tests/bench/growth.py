@@ -11,7 +11,7 @@ from statistics import median_low
 from attrs import define, field
 
 from tests.bench.load import HEADER, KEYS, ROUNDS, Load, Wrk, compare
-from tests.bench.systems import PATIENCE_S, Minicloud, System, wait_ready
+from tests.bench.systems import READY_TIMEOUT_S, Minicloud, System, wait_ready
 from tests.bench.timed_node import RECORDED_MS, long_turns_ms
 from tests.harness.processes import TOP
 from tests.process.cluster import Cluster, Node, cluster_in
@@ -142,8 +142,8 @@ def measure_catching_up(cluster: Cluster, wrk: Wrk, keys: int) -> None:
     cluster.thaw(follower.name)
     loads = [write(1)]
     while "installed a snapshot" not in follower.log or _lag(leader, follower) > loads[-1].rate / 10:
-        if len(loads) > PATIENCE_S:
-            raise SystemExit(f"the follower did not catch up within {PATIENCE_S} s")
+        if len(loads) > READY_TIMEOUT_S:
+            raise SystemExit(f"the follower did not catch up within {READY_TIMEOUT_S} s")
         loads.append(write(1))
     rate = sum(load.rate for load in loads) / len(loads)
     print(f"\nA follower that needed a snapshot caught up in {len(loads)} s.", end=" ")

@@ -14,7 +14,7 @@ from tests.harness.ports import free_ports
 from tests.process.cluster import Cluster, wait_for
 from tests.process.plain_http import ask_once
 
-PATIENCE_S = 300
+READY_TIMEOUT_S = 300
 """How long the restart of a full node may take."""
 
 MEMBERS = ("node1", "node2", "node3")
@@ -136,7 +136,7 @@ class Etcd:
 
 def wait_ready(system: System, port: int) -> None:
     """Wait until a member is ready. The interval is short, because restarts are timed."""
-    wait_for(lambda: system.is_ready(port), f"{system.name} is ready on port {port}", PATIENCE_S, interval_s=0.01)
+    wait_for(lambda: system.is_ready(port), f"{system.name} is ready on port {port}", READY_TIMEOUT_S, interval_s=0.01)
 
 
 @contextlib.contextmanager

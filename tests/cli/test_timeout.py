@@ -11,15 +11,15 @@ from tests.cli.conftest import SERVER, Cloudctl
 from tests.cli.test_list import page
 from tests.client.network import NO_LEADER, Network, Responder, document, found, member, members, raw, silence
 
-LIMIT_S = 3.0
+TIMEOUT_S = 3.0
 STEPS_S = 0.1
 """Tolerance for the steps of the simulated clock."""
 
 PLACES = {
-    "before the command": lambda command: ("--timeout", f"{LIMIT_S:g}", *command),
-    "after the command": lambda command: (*command, "--timeout", f"{LIMIT_S:g}"),
-    "with =": lambda command: (command[0], f"--timeout={LIMIT_S:g}", *command[1:]),
-    "the last one counts": lambda command: ("--timeout", "9", *command, "--timeout", f"{LIMIT_S:g}"),
+    "before the command": lambda command: ("--timeout", f"{TIMEOUT_S:g}", *command),
+    "after the command": lambda command: (*command, "--timeout", f"{TIMEOUT_S:g}"),
+    "with =": lambda command: (command[0], f"--timeout={TIMEOUT_S:g}", *command[1:]),
+    "the last one counts": lambda command: ("--timeout", "9", *command, "--timeout", f"{TIMEOUT_S:g}"),
 }
 
 READS = [("get", "k"), ("get", "k", "--stale"), ("list",), ("list", "a", "--values"), ("members",), ("status",)]
@@ -47,7 +47,7 @@ def test_a_read_from_a_silent_server_times_out(
 ) -> None:
     network.serve(SERVER, always=silence)
     status, took_s = timed(network, cloudctl, *PLACES[place](command))
-    assert (status, took_s) == (5, pytest.approx(LIMIT_S, abs=STEPS_S))
+    assert (status, took_s) == (5, pytest.approx(TIMEOUT_S, abs=STEPS_S))
 
 
 @pytest.mark.parametrize("place", PLACES)
@@ -57,7 +57,7 @@ def test_a_write_to_a_silent_server_times_out_with_an_unknown_outcome(
 ) -> None:
     network.serve(SERVER, always=silence)
     status, took_s = timed(network, cloudctl, *PLACES[place](command))
-    assert (status, took_s) == (6, pytest.approx(LIMIT_S, abs=STEPS_S))
+    assert (status, took_s) == (6, pytest.approx(TIMEOUT_S, abs=STEPS_S))
 
 
 @pytest.mark.parametrize("place", PLACES)
@@ -69,7 +69,7 @@ def test_without_a_leader_a_command_retries_until_the_timeout(
     status, took_s = timed(network, cloudctl, *PLACES[place](command))
     assert status == 5
     # The command ends when the next pause, a second at most, would be longer than the remaining time.
-    assert LIMIT_S - 1.0 - STEPS_S <= took_s <= LIMIT_S + STEPS_S
+    assert TIMEOUT_S - 1.0 - STEPS_S <= took_s <= TIMEOUT_S + STEPS_S
 
 
 def test_without_the_option_the_default_timeout_applies(network: Network, cloudctl: Cloudctl) -> None:
@@ -95,21 +95,21 @@ def test_the_node_times_out_a_little_earlier(
 ) -> None:
     network.serve(SERVER, RESPONSES[command])
     assert cloudctl(*PLACES[place](command)).status == 0
-    assert node_timeouts_ms(network) == [round((LIMIT_S - RESPONSE_MARGIN_S) * 1000)]
+    assert node_timeouts_ms(network) == [round((TIMEOUT_S - RESPONSE_MARGIN_S) * 1000)]
 
 
 def test_the_timeout_applies_to_each_page_of_a_listing(network: Network, cloudctl: Cloudctl) -> None:
     def delayed(reply: Responder) -> Responder:
         def wait(request: Any) -> int:
-            network.clock.callLater(LIMIT_S * 0.9, lambda: (request.write(reply(request)), request.finish()))
+            network.clock.callLater(TIMEOUT_S * 0.9, lambda: (request.write(reply(request)), request.finish()))
             return silence(request)
 
         return wait
 
     network.serve(SERVER, delayed(page(then="1")), delayed(page()))
-    status, took_s = timed(network, cloudctl, "list", "--timeout", f"{LIMIT_S:g}")
-    assert (status, took_s) == (0, pytest.approx(2 * 0.9 * LIMIT_S, abs=STEPS_S))
-    assert node_timeouts_ms(network) == [round((LIMIT_S - RESPONSE_MARGIN_S) * 1000)] * 2
+    status, took_s = timed(network, cloudctl, "list", "--timeout", f"{TIMEOUT_S:g}")
+    assert (status, took_s) == (0, pytest.approx(2 * 0.9 * TIMEOUT_S, abs=STEPS_S))
+    assert node_timeouts_ms(network) == [round((TIMEOUT_S - RESPONSE_MARGIN_S) * 1000)] * 2
 
 
 def test_a_silent_member_does_not_delay_status_beyond_the_timeout(network: Network, cloudctl: Cloudctl) -> None:

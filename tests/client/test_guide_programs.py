@@ -13,7 +13,7 @@ import pytest
 from minicloud import Client
 from tests.cli.real_cluster import Cluster
 from tests.harness.processes import environment
-from tests.process.cluster import PATIENCE_S, cluster_in
+from tests.process.cluster import TIMEOUT_S, cluster_in
 from tests.readme.document import examples
 
 MOST_LINES = 19
@@ -34,7 +34,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def kv(cluster: Cluster) -> Iterator[Client]:
-    with Client(cluster.servers, timeout_s=PATIENCE_S) as kv:
+    with Client(cluster.servers, timeout_s=TIMEOUT_S) as kv:
         yield kv
 
 

@@ -33,7 +33,7 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
-from tests.process.cluster import PATIENCE_S, Cluster, cluster_in
+from tests.process.cluster import TIMEOUT_S, Cluster, cluster_in
 
 NDJSON = {"Content-Type": "application/x-ndjson"}
 
@@ -80,12 +80,12 @@ def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
 @pytest.fixture(params=[Client, AsyncClient])
 def kv(request: pytest.FixtureRequest, server: str) -> Iterator[Any]:
     if request.param is Client:
-        with Client(server, timeout_s=PATIENCE_S) as client:
+        with Client(server, timeout_s=TIMEOUT_S) as client:
             client.delete_prefix("test/")
             yield client
         return
     with asyncio.Runner() as runner:
-        asynchronous = Synchronous(runner, AsyncClient(server, timeout_s=PATIENCE_S))
+        asynchronous = Synchronous(runner, AsyncClient(server, timeout_s=TIMEOUT_S))
         asynchronous.delete_prefix("test/")
         yield asynchronous
         asynchronous.close()
@@ -131,7 +131,7 @@ def test_a_key_with_a_ttl_expires_and_a_read_can_wait_for_that(kv: Any) -> None:
     assert 0 < kv.item("test/a").expires_in_s <= 60
     kv.put("test/a", b"v", ttl=TTL_S)
     with pytest.raises(NotFound):
-        kv.get("test/a", wait_s=PATIENCE_S)
+        kv.get("test/a", wait_s=TIMEOUT_S)
 
 
 def test_a_read_that_waits_returns_a_change_or_says_that_there_was_none(kv: Any) -> None:
@@ -139,7 +139,7 @@ def test_a_read_that_waits_returns_a_change_or_says_that_there_was_none(kv: Any)
     with pytest.raises(NotModified):
         kv.get("test/a", unless_revision=old, wait_s=0.01)
     kv.put("test/a", b"2")
-    assert kv.get("test/a", unless_revision=old, wait_s=PATIENCE_S).value == b"2"
+    assert kv.get("test/a", unless_revision=old, wait_s=TIMEOUT_S).value == b"2"
 
 
 def test_a_counter_adds_numbers_only(kv: Any) -> None:
@@ -241,9 +241,9 @@ def test_both_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
     with cluster_in(tmp_path, auth_token="secret") as cluster, asyncio.Runner() as runner:
         for new_client, node in product((Client, asynchronous), cluster.members.values()):
             server = f"http://127.0.0.1:{node.http_port}"
-            with closing(new_client(server, token="secret", timeout_s=PATIENCE_S)) as kv:
+            with closing(new_client(server, token="secret", timeout_s=TIMEOUT_S)) as kv:
                 kv.put("a", b"1")
-            with closing(new_client(server, token="wrong", timeout_s=PATIENCE_S)) as kv:
+            with closing(new_client(server, token="wrong", timeout_s=TIMEOUT_S)) as kv:
                 with pytest.raises(Unauthorized, match="token is wrong"):
                     kv.delete("a")
                 assert kv.get("a").value == b"1"
@@ -253,7 +253,7 @@ def test_both_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
 
 
 def test_a_client_can_be_used_like_a_dictionary(server: str) -> None:
-    with Client(server, timeout_s=PATIENCE_S) as kv:
+    with Client(server, timeout_s=TIMEOUT_S) as kv:
         kv["test/a"] = b"1"
         assert kv["test/a"] == b"1"
         assert "test/a" in kv
@@ -270,10 +270,10 @@ def test_only_one_client_holds_a_lock(server: str) -> None:
     order = []
 
     def wait_for_lock() -> None:
-        with Client(server, timeout_s=PATIENCE_S) as other, other.lock("test/lock"):
+        with Client(server, timeout_s=TIMEOUT_S) as other, other.lock("test/lock"):
             order.append("other")
 
-    with Client(server, timeout_s=PATIENCE_S) as kv:
+    with Client(server, timeout_s=TIMEOUT_S) as kv:
         with kv.lock("test/lock") as lock:
             waiting = threading.Thread(target=wait_for_lock)
             waiting.start()
@@ -281,7 +281,7 @@ def test_only_one_client_holds_a_lock(server: str) -> None:
                 pass
             kv.put("test/a", b"1", fence=lock)
             order.append("first")
-        waiting.join(PATIENCE_S)
+        waiting.join(TIMEOUT_S)
         assert order == ["first", "other"]
         assert "test/lock" not in kv
 
@@ -296,14 +296,14 @@ def test_a_free_lock_is_acquired_with_any_timeout(timeout_s: float) -> None:
 
 @pytest.mark.thorough(but_first=1)
 def test_a_lock_is_renewed_while_it_is_held(server: str) -> None:
-    with Client(server, timeout_s=PATIENCE_S) as kv, kv.lock("test/lock", ttl=1):
+    with Client(server, timeout_s=TIMEOUT_S) as kv, kv.lock("test/lock", ttl=1):
         events = kv.watch(key="test/lock", initial=True)
         renewed = [event.kind for event, _ in zip(events, range(5), strict=False)]
         assert renewed == ["put", "synced", "put", "put", "put"]
 
 
 def test_a_block_ends_with_an_error_if_its_lock_is_lost(server: str) -> None:
-    with Client(server, timeout_s=PATIENCE_S) as kv:
+    with Client(server, timeout_s=TIMEOUT_S) as kv:
         with pytest.raises(LockLost), kv.lock("test/lock") as lock:
             del kv["test/lock"]
             with pytest.raises(LockLost):
@@ -316,7 +316,7 @@ def test_a_block_ends_with_an_error_if_its_lock_is_lost(server: str) -> None:
 @pytest.mark.thorough(but_first=1)
 def test_threads_that_share_a_lock_object_never_have_the_same_fence(server: str) -> None:
     """The first thread loses the lock. If the object got the fence of the second thread, the writes of both would be accepted."""
-    with Client(server, timeout_s=PATIENCE_S) as kv:
+    with Client(server, timeout_s=TIMEOUT_S) as kv:
         shared = kv.lock("test/lock")
         has_lock = threading.Event()
 
@@ -337,7 +337,7 @@ def test_threads_that_share_a_lock_object_never_have_the_same_fence(server: str)
 @pytest.mark.thorough(but_first=1)
 def test_tasks_that_share_a_lock_object_never_have_the_same_fence(server: str) -> None:
     async def work() -> None:
-        async with AsyncClient(server, timeout_s=PATIENCE_S) as kv:
+        async with AsyncClient(server, timeout_s=TIMEOUT_S) as kv:
             shared = kv.lock("test/lock")
             has_lock = asyncio.Event()
 
@@ -359,7 +359,7 @@ def test_tasks_that_share_a_lock_object_never_have_the_same_fence(server: str) -
 
 def test_an_asynchronous_block_is_cancelled_as_soon_as_its_lock_is_lost(server: str) -> None:
     async def hold() -> None:
-        async with AsyncClient(server, timeout_s=PATIENCE_S) as kv, kv.lock("test/lock", TTL_S) as lock:
+        async with AsyncClient(server, timeout_s=TIMEOUT_S) as kv, kv.lock("test/lock", TTL_S) as lock:
             await kv.put("test/a", b"1", fence=lock)
             await kv.delete("test/lock")
             await asyncio.Event().wait()
@@ -370,7 +370,7 @@ def test_an_asynchronous_block_is_cancelled_as_soon_as_its_lock_is_lost(server: 
 
 def test_an_asynchronous_lock_is_free_after_its_block(server: str) -> None:
     async def hold_twice() -> None:
-        async with AsyncClient(server, timeout_s=PATIENCE_S) as kv:
+        async with AsyncClient(server, timeout_s=TIMEOUT_S) as kv:
             for _ in range(2):
                 async with kv.lock("test/lock", ttl=60):
                     assert (await kv.item("test/lock")).version == 1
@@ -406,7 +406,7 @@ assert os.waitpid(child, 0)[1] == 0 and len(deletes) == 1
 @pytest.mark.parametrize("child", ["acquires", "leaves"])
 def test_a_process_that_was_forked_during_a_block_does_not_hold_the_lock(child: str) -> None:
     """It can acquire the lock later. If it only leaves the block, its parent still holds the lock."""
-    subprocess.run([sys.executable, "-c", FORKS_IN_BLOCK, child], check=True, timeout=PATIENCE_S)
+    subprocess.run([sys.executable, "-c", FORKS_IN_BLOCK, child], check=True, timeout=TIMEOUT_S)
 
 
 WITHOUT_TWISTED = """
@@ -421,7 +421,7 @@ assert Client(transport=found)["k"] == b"v"
 
 
 def test_the_clients_work_without_twisted() -> None:
-    subprocess.run([sys.executable, "-c", WITHOUT_TWISTED], check=True, timeout=PATIENCE_S)
+    subprocess.run([sys.executable, "-c", WITHOUT_TWISTED], check=True, timeout=TIMEOUT_S)
 
 
 def test_without_httpx_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:

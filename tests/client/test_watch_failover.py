@@ -5,7 +5,7 @@ from pathlib import Path
 
 from minicloud import Client
 from minicloud.client import WatchEvent
-from tests.process.cluster import PATIENCE_S, cluster_in
+from tests.process.cluster import TIMEOUT_S, cluster_in
 from tests.process.writers import load_on
 
 LAST = "watched/zzz"
@@ -13,7 +13,7 @@ LAST = "watched/zzz"
 
 def watch(servers: list[str], seen: list[WatchEvent]) -> None:
     """Collect all events up to that of the key LAST."""
-    with Client(servers, timeout_s=PATIENCE_S) as kv:
+    with Client(servers, timeout_s=TIMEOUT_S) as kv:
         for event in kv.watch("watched", after=0):
             seen.append(event)
             if event.key == LAST:
@@ -34,9 +34,9 @@ def test_a_watch_shows_every_write_once_and_in_order_although_nodes_are_killed(t
                 cluster.start(name)
                 cluster.wait_ready(name)
             written = load.finish().written
-        with Client(servers, timeout_s=PATIENCE_S) as kv:
+        with Client(servers, timeout_s=TIMEOUT_S) as kv:
             kv[LAST] = b""
-            watching.join(PATIENCE_S)
+            watching.join(TIMEOUT_S)
             revisions = [event.revision for event in seen]
             assert revisions == sorted(set(revisions))
             assert {each.key for each in written} <= {event.key for event in seen}

@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.containers.nodes import PORTS, leader
 from tests.containers.report import check, say
 
-LIMIT_S = 30.0
+TIMEOUT_S = 30.0
 NOT_FOUND = 3
 SERVERS = {node: f"http://127.0.0.1:{port}" for node, port in PORTS.items()}
 
@@ -42,7 +42,7 @@ class Cloudctl:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=LIMIT_S,
+            timeout=TIMEOUT_S,
             check=False,
         )
 

@@ -14,8 +14,8 @@ from pathlib import Path
 from tests.containers.report import CheckFailed
 
 TOP = Path(__file__).resolve().parents[2]
-LIMIT_S = 600
-"""Time limit for all checks. Most of it is for the first build, and for the download of the images for monitoring."""
+TIMEOUT_S = 600
+"""Timeout for all checks. Most of it is for the first build, and for the download of the images for monitoring."""
 
 HEALTH = ("python", "-m", "minicloud.service.health")
 PROFILE = ("--profile", "monitoring")
@@ -34,7 +34,7 @@ class Engine:
         self.name, self.compose_name = name, " ".join(compose)
         self.project = f"minicloudcheck{secrets.token_hex(4)}"
         self._compose = (*compose, "-p", self.project, "-f", "compose.yml")
-        self._ends_at = time.monotonic() + LIMIT_S
+        self._ends_at = time.monotonic() + TIMEOUT_S
         self.environment = dict(os.environ, MINICLOUD_CLUSTER_SECRET=secrets.token_hex(16), AUTH_TOKEN="")
         # "version" does not read compose.yml, so an error in that file is not mistaken for an old compose.
         self.knows_profiles = self.attempt(*self._compose, *PROFILE, "version").returncode == 0

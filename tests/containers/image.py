@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from tests.containers.engine import HEALTH, LIMIT_S, TOP, Engine
+from tests.containers.engine import HEALTH, TIMEOUT_S, TOP, Engine
 from tests.containers.report import check, say, skip
 
 IMAGE = "minicloud"
@@ -98,13 +98,13 @@ def check_settings(inspected: Mapping[str, Any]) -> None:
 def check_image(engine: Engine) -> None:
     """Build the image, and check that it is slim."""
     say("image")
-    engine.compose("build", "node1", timeout_s=LIMIT_S)  # all nodes have the same image
+    engine.compose("build", "node1", timeout_s=TIMEOUT_S)  # all nodes have the same image
     say("  ok  compose build")
     check_settings(json.loads(engine.run("image", "inspect", IMAGE))[0])
     ours = _files(engine, IMAGE)
     check("it has no compiler", not (found := compilers(ours)), found)
     base = base_image()
-    listed = engine.attempt(*_listing(engine, base), timeout_s=LIMIT_S)
+    listed = engine.attempt(*_listing(engine, base), timeout_s=TIMEOUT_S)
     if listed.returncode:
         skip("the files that the image adds", f"the base image {base} does not start: {listed.stderr.strip()[-200:]}")
         return

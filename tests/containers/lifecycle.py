@@ -11,9 +11,9 @@ from tests.containers.nodes import PORTS, ask, get, is_ready, leader, put, statu
 from tests.containers.report import CheckFailed, check, say, skip, wait_for
 
 STOP_LIMIT_S = 3.0
-FAILOVER_LIMIT_S = 5.0
-RESTART_LIMIT_S = 30.0
-"""Time limit until a node has ended, and again until the engine has restarted it. Engines wait a moment before a restart."""
+FAILOVER_TIMEOUT_S = 5.0
+RESTART_TIMEOUT_S = 30.0
+"""Timeout until a node has ended, and again until the engine has restarted it. Engines wait a moment before a restart."""
 
 TOKEN = "a-token-of-the-container-check"
 
@@ -95,7 +95,7 @@ def check_failover(engine: Engine, found: Mapping[str, str], cloudctl: Cloudctl 
     wait_for(
         f"{' or '.join(survivors)} acknowledges the next write",
         lambda: put(survivors[0], "failover", b"after").status == 200,
-        FAILOVER_LIMIT_S,
+        FAILOVER_TIMEOUT_S,
     )
     leaders = wait_for("a survivor leads", lambda: [s for n in survivors if (s := status(n)) and s["is_leader"]])
     check("in a newer term", leaders[0]["term"] > term, leaders)
@@ -164,9 +164,9 @@ def check_restart_policy(engine: Engine) -> None:
     container = found[node]
     before = started_at(engine, container)
     engine.execute(container, "sh", "-c", "kill 1")
-    wait_for(f"{node} has ended", lambda: started_at(engine, container) != before, RESTART_LIMIT_S)
+    wait_for(f"{node} has ended", lambda: started_at(engine, container) != before, RESTART_TIMEOUT_S)
     try:
-        wait_for(f"{node} runs again", lambda: started_at(engine, container), RESTART_LIMIT_S)
+        wait_for(f"{node} runs again", lambda: started_at(engine, container), RESTART_TIMEOUT_S)
     except CheckFailed:
         if engine.name != "podman":
             raise

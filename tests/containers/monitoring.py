@@ -20,11 +20,11 @@ from tests.containers.walkthrough import check_guide
 
 FILES = TOP / "configs" / "monitoring"
 PROMETHEUS, GRAFANA = 9090, 3000
-PULL_LIMIT_S = 180.0
-"""Time limit for the download of an image. Grafana's has about 250 MB."""
+PULL_TIMEOUT_S = 180.0
+"""Timeout for the download of an image. Grafana's has about 250 MB."""
 
-START_LIMIT_S = 120.0
-"""Time limit for the first start. On a small machine, Grafana needs half a minute to create its database."""
+START_TIMEOUT_S = 120.0
+"""Timeout for the first start. On a small machine, Grafana needs half a minute to create its database."""
 
 USERS = {"prometheus": "65534", "grafana": "472"}
 """The users of the two images. They must be able to read the mounted files."""
@@ -104,7 +104,7 @@ def is_available(engine: Engine, image: str) -> bool:
     if engine.has_image(image):
         return True
     try:
-        done = engine.attempt(engine.name, "pull", image, timeout_s=PULL_LIMIT_S)
+        done = engine.attempt(engine.name, "pull", image, timeout_s=PULL_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         return False
     if is_unknown(done.stderr):
@@ -161,8 +161,8 @@ def check_prometheus() -> None:
         found = [rule["name"] for group in groups for rule in group["rules"] if rule["health"] == "ok"]
         return sorted(found) == sorted(alerts())
 
-    wait_for(f"Prometheus: {len(targets())} targets are up", up, START_LIMIT_S)
-    wait_for(f"Prometheus: {len(alerts())} rules are evaluated without an error", evaluated, START_LIMIT_S)
+    wait_for(f"Prometheus: {len(targets())} targets are up", up, START_TIMEOUT_S)
+    wait_for(f"Prometheus: {len(alerts())} rules are evaluated without an error", evaluated, START_TIMEOUT_S)
 
 
 def check_grafana(password: str) -> None:
@@ -174,14 +174,14 @@ def check_grafana(password: str) -> None:
         response = ask_json(GRAFANA, f"/api/datasources/proxy/uid/{source}/api/v1/query?{query}")
         return len(list_at(response, "data", "result")) == len(targets())
 
-    wait_for("Grafana responds", lambda: ask_json(GRAFANA, "/api/health"), START_LIMIT_S)
+    wait_for("Grafana responds", lambda: ask_json(GRAFANA, "/api/health"), START_TIMEOUT_S)
     found = ask_json(GRAFANA, f"/api/datasources/uid/{source}", password)
     check("Grafana: the data source is provisioned", isinstance(found, dict) and found.get("readOnly") is True, found)
-    wait_for("Grafana: visitors can query Prometheus", finds_nodes, START_LIMIT_S)
+    wait_for("Grafana: visitors can query Prometheus", finds_nodes, START_TIMEOUT_S)
     found = wait_for(
         "Grafana: visitors can open the dashboard",
         lambda: _dashboard(ask_json(GRAFANA, f"/api/dashboards/uid/{board['uid']}")),
-        START_LIMIT_S,
+        START_TIMEOUT_S,
     )
     check("Grafana: the dashboard is provisioned", found["meta"].get("provisioned") is True, found["meta"])
     shown = (len(found["dashboard"].get("panels", [])), found["dashboard"].get("title"))

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 """How long to wait for anything. Most waits take a second, but the machine may be busy."""
 
 _skipped: list[str] = []
@@ -27,7 +27,7 @@ def check(claim: str, holds: object, found: object = "") -> None:
     say(f"  ok  {claim}")
 
 
-def wait_for(claim: str, look: Callable[[], Any], timeout_s: float = PATIENCE_S) -> Any:
+def wait_for(claim: str, look: Callable[[], Any], timeout_s: float = TIMEOUT_S) -> Any:
     """Call ``look`` until it returns a true value, and return that."""
     began = time.monotonic()
     while not (found := look()):

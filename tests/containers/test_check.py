@@ -176,7 +176,7 @@ def _healthy_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "leader", lambda: "node1")
     monkeypatch.setattr(lifecycle, "get", lambda *_: Response(200, {}, b"before"))
     monkeypatch.setattr(lifecycle, "wait_healthy", lambda *_: None)
-    monkeypatch.setattr(lifecycle, "RESTART_LIMIT_S", 0)
+    monkeypatch.setattr(lifecycle, "RESTART_TIMEOUT_S", 0)
     monkeypatch.setattr(report, "_skipped", [])
 
 

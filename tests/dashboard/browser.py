@@ -14,7 +14,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ProcessProtocol
 
-COMMAND_LIMIT_S = 20.0
+COMMAND_TIMEOUT_S = 20.0
 """A browser starts slowly on a busy machine."""
 
 FLAGS = (
@@ -110,7 +110,7 @@ class Browser(ProcessProtocol):
         result: Deferred[Any] = Deferred()
         self._waiting[self._number] = result
         self.transport.writeToChild(3, json.dumps(message).encode() + b"\0")
-        message = await result.addTimeout(COMMAND_LIMIT_S, reactor)
+        message = await result.addTimeout(COMMAND_TIMEOUT_S, reactor)
         assert "error" not in message, message
         return message["result"]
 
@@ -132,7 +132,7 @@ class Browser(ProcessProtocol):
             "Browser.setDownloadBehavior", behavior="allow", downloadPath=str(folder), eventsEnabled=True
         )
         self._saved = Deferred()
-        return self._saved.addTimeout(COMMAND_LIMIT_S, reactor)
+        return self._saved.addTimeout(COMMAND_TIMEOUT_S, reactor)
 
     async def close_pages(self) -> list[str]:
         """Close all tabs, and return their unexpected and missing errors."""

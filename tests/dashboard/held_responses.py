@@ -9,7 +9,7 @@ from attrs import define
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 
-from tests.dashboard.browser import COMMAND_LIMIT_S, Page
+from tests.dashboard.browser import COMMAND_TIMEOUT_S, Page
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 
@@ -50,7 +50,7 @@ class HeldCall:
             self.called.callback(None)
             return self._result
 
-        self.called.addTimeout(COMMAND_LIMIT_S, reactor)
+        self.called.addTimeout(COMMAND_TIMEOUT_S, reactor)
         setattr(node, call, hold)
 
     def finish_read(self) -> None:

@@ -15,7 +15,7 @@ from tests.dashboard.browser import Browser, Page
 from tests.dashboard.cluster_page import LIVE
 from tests.process.cluster import Cluster
 
-RESPONSE_LIMIT_S = 10.0
+RESPONSE_TIMEOUT_S = 10.0
 
 
 def dashboard_url(cluster: Cluster, name: str, view: str = "cluster") -> str:
@@ -41,7 +41,7 @@ class Traffic:
     _stopped: threading.Event = field(factory=threading.Event)
 
     def run(self) -> None:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=RESPONSE_LIMIT_S)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=RESPONSE_TIMEOUT_S)
         keys = list(self.values)
         for number in count():
             key = keys[number % len(keys)]

@@ -13,7 +13,7 @@ from twisted.internet import reactor
 from twisted.internet.task import deferLater
 
 from minicloud.web.limits import CLUSTER_INTERVAL_S
-from tests.dashboard.browser import COMMAND_LIMIT_S, Browser, Page
+from tests.dashboard.browser import COMMAND_TIMEOUT_S, Browser, Page
 
 POLL_S = 0.02
 
@@ -137,7 +137,7 @@ class SimulatedPage:
     async def _loaded(self) -> None:
         """Wait for the scripts of the new document. Its own timers do not run."""
         ready = "typeof advanceUntil === 'function' && document.readyState === 'complete'"
-        for _ in range(round(COMMAND_LIMIT_S / POLL_S)):
+        for _ in range(round(COMMAND_TIMEOUT_S / POLL_S)):
             if await self.page.evaluate(ready):
                 return
             await deferLater(reactor, POLL_S, lambda: None)

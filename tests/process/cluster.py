@@ -25,7 +25,7 @@ NAMES = ("node1", "node2", "node3")
 SHIPPED_PORTS = (9001, 9002, 9003, 9011, 9012, 9013)
 """The ports in the shipped configs: first for HTTP, then for peers."""
 
-PATIENCE_S = 40.0
+TIMEOUT_S = 40.0
 """How long tests wait for anything. No test measures speed by it, since the machine may be busy."""
 
 POLL_INTERVAL_S = 0.03
@@ -34,7 +34,7 @@ _T = TypeVar("_T")
 
 
 def wait_for(
-    look: Callable[[], _T], what: str, timeout_s: float = PATIENCE_S, interval_s: float = POLL_INTERVAL_S
+    look: Callable[[], _T], what: str, timeout_s: float = TIMEOUT_S, interval_s: float = POLL_INTERVAL_S
 ) -> _T:
     """Call ``look`` until it returns a true value, and return that. Meanwhile, nodes may be down."""
     deadline = time.monotonic() + timeout_s
@@ -90,7 +90,7 @@ class Node:
 
     def wait(self) -> int:
         """Wait until the process ends, and return its exit status."""
-        status = self.running.wait(PATIENCE_S)
+        status = self.running.wait(TIMEOUT_S)
         self.process = None
         return status
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import frozen
 
-RESPONSE_LIMIT_S = 30.0
+RESPONSE_TIMEOUT_S = 30.0
 """Longer than a node may take for a write (10 s), since the machine may be busy."""
 
 
@@ -64,7 +64,7 @@ class Connection:
     def __init__(
         self,
         port: int,
-        timeout_s: float = RESPONSE_LIMIT_S,
+        timeout_s: float = RESPONSE_TIMEOUT_S,
         https: ssl.SSLContext | None = None,
         host: str = "127.0.0.1",
     ) -> None:

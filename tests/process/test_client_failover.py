@@ -14,7 +14,7 @@ from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 
 from minicloud.client import Item, OutcomeUnknown, PreconditionFailed, TwistedClient
-from tests.process.cluster import PATIENCE_S, Cluster, cluster_in
+from tests.process.cluster import TIMEOUT_S, Cluster, cluster_in
 
 pytestmark = pytest.mark.thorough
 
@@ -72,7 +72,7 @@ class Changer:
         """Return a Deferred that fires after a number of further acknowledged changes."""
         waiting: Deferred[None] = Deferred()
         self._waiting.append((len(self.acknowledged) + changes, waiting))
-        return waiting.addTimeout(PATIENCE_S, reactor)
+        return waiting.addTimeout(TIMEOUT_S, reactor)
 
     def _fire_due(self) -> None:
         due = [waiting for goal, waiting in self._waiting if len(self.acknowledged) >= goal]
@@ -113,7 +113,7 @@ def restart(cluster: Cluster, name: str) -> None:
 
 @pytest_twisted.ensureDeferred
 async def test_a_client_continues_after_every_kill_and_applies_each_change_once(cluster: Cluster) -> None:
-    client = TwistedClient([f"127.0.0.1:{port}" for port in cluster.ports], timeout_s=PATIENCE_S, reactor=reactor)
+    client = TwistedClient([f"127.0.0.1:{port}" for port in cluster.ports], timeout_s=TIMEOUT_S, reactor=reactor)
     changers = [Changer(client, f"changed/{number}") for number in range(WRITERS)]
     running = [changer.start() for changer in changers]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.cluster import NAMES, PATIENCE_S, cluster_in, wait_for
+from tests.process.cluster import NAMES, TIMEOUT_S, cluster_in, wait_for
 from tests.process.plain_http import NoResponse, NotSent, Request
 from tests.process.writers import FailoverConnection
 
@@ -43,7 +43,7 @@ class StrictClient(threading.Thread):
 
     def _ask(self, request: Request) -> object:
         """Return the value of the key after a request, or None if the request failed."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while time.monotonic() < deadline:
             try:
                 response = self._connection.ask(request)
@@ -87,5 +87,5 @@ def test_46_no_connection_is_reset_while_nodes_are_restarted(tmp_path: Path, res
         for client in clients:
             client.stopped.set()
         for client in clients:
-            client.join(PATIENCE_S)
+            client.join(TIMEOUT_S)
         assert [failure for client in clients for failure in client.failures] == []

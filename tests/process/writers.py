@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 
 from attrs import define, field, frozen
 
-from tests.process.cluster import PATIENCE_S, Cluster, wait_for
-from tests.process.plain_http import RESPONSE_LIMIT_S, Connection, NoResponse, NotSent, Request, Response
+from tests.process.cluster import TIMEOUT_S, Cluster, wait_for
+from tests.process.plain_http import RESPONSE_TIMEOUT_S, Connection, NoResponse, NotSent, Request, Response
 
 PAUSE_S = 0.004
 """Between two writes of a writer. It limits the number of writes, since the test reads all of them at the end."""
@@ -19,14 +19,14 @@ PAUSE_S = 0.004
 RETRY_S = 0.02
 """Before a request to the next node."""
 
-ATTEMPT_LIMIT_S = 3.0
+ATTEMPT_TIMEOUT_S = 3.0
 """How long an attempt may take. A frozen node never responds."""
 
 
 class FailoverConnection:
     """Connects to one of several nodes at a time."""
 
-    def __init__(self, ports: Sequence[int], timeout_s: float = RESPONSE_LIMIT_S) -> None:
+    def __init__(self, ports: Sequence[int], timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
         self._ports = list(ports)
         self._timeout_s = timeout_s
         self._connection: Connection | None = None
@@ -89,7 +89,7 @@ class Writer(threading.Thread):
         self.record = Record()
         self.failure: BaseException | None = None
         self._prefix = name
-        self._connection = FailoverConnection(ports, ATTEMPT_LIMIT_S)
+        self._connection = FailoverConnection(ports, ATTEMPT_TIMEOUT_S)
         self._stopped = threading.Event()
 
     def run(self) -> None:
@@ -110,7 +110,7 @@ class Writer(threading.Thread):
     def finish(self) -> Record:
         """Stop, wait for the current write, and return the record."""
         self.stop()
-        self.join(PATIENCE_S)
+        self.join(TIMEOUT_S)
         assert not self.is_alive(), f"{self.name} still waits for a response"
         if self.failure is not None:
             raise self.failure
@@ -118,7 +118,7 @@ class Writer(threading.Thread):
 
     def _write(self, key: str, value: bytes) -> None:
         attempts = 0
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while time.monotonic() < deadline:
             try:
                 response = self._connection.ask(Request("PUT", f"/kv/{key}", value))

@@ -21,7 +21,7 @@ SHIPPED = ("minicloud", "twisted", "static", "configs", "setup.cfg", "pyproject.
 RUN_TWISTD = "from twisted.scripts.twistd import run; run()"
 """Does the same as the script twistd, which the environment lacks: it borrows Twisted without its scripts."""
 
-INSTALL_LIMIT_S = 300
+INSTALL_TIMEOUT_S = 300
 """A build takes a few seconds, and may have to wait for another test."""
 
 
@@ -45,7 +45,7 @@ class Installation:
             command,
             capture_output=True,
             text=True,
-            timeout=INSTALL_LIMIT_S,
+            timeout=INSTALL_TIMEOUT_S,
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr
@@ -126,7 +126,7 @@ def follow_readme(folder: Path, in_powershell: bool) -> None:
         command = ["sh", "-ec", example.block.text]
     environment = {**os.environ, **FOUND_HERE}
     done = subprocess.run(
-        command, cwd=folder, env=environment, capture_output=True, text=True, timeout=INSTALL_LIMIT_S, check=False
+        command, cwd=folder, env=environment, capture_output=True, text=True, timeout=INSTALL_TIMEOUT_S, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -187,7 +187,7 @@ def test_every_config_is_in_the_wheel_and_in_the_source_archive(source: Path, tm
     for kind in ("sdist", "wheel"):
         build = f"import sys; from setuptools import build_meta; build_meta.build_{kind}(sys.argv[1])"
         command = [sys.executable, "-c", build, str(tmp_path)]
-        subprocess.run(command, cwd=source, capture_output=True, timeout=INSTALL_LIMIT_S, check=True)
+        subprocess.run(command, cwd=source, capture_output=True, timeout=INSTALL_TIMEOUT_S, check=True)
     expected = {path.relative_to(TOP).as_posix() for path in (TOP / "configs").rglob("*") if path.is_file()}
     (wheel,) = tmp_path.glob("*.whl")
     packed = {name.partition(".data/data/share/minicloud/")[2] for name in zipfile.ZipFile(wheel).namelist()}

@@ -18,7 +18,7 @@ from tests.http.memory import encode_request
 from tests.web.event_stage import split_events
 from tests.web.stand_in import StandInCluster
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 
 
 class Served:
@@ -60,7 +60,7 @@ async def test_a_client_receives_changes_and_the_end(served):
     served.cluster.leader = None
     await until(lambda: b"no_leader" in body, "a change arrives")
     stopped = served.site.shut_down(5.0)
-    assert await ended.addTimeout(PATIENCE_S, reactor) is None, "the stream is complete"
+    assert await ended.addTimeout(TIMEOUT_S, reactor) is None, "the stream is complete"
     await stopped
     name, document = split_events(body)[0]
     assert (name, document["leader"]) == ("cluster", "node1")

@@ -17,7 +17,7 @@ from tests.sim.planted.patcher import PlantedBug
 from tests.sim.planted.table import BUGS
 from tests.sim.run import run_plan
 
-RUN_LIMIT_S = 60
+RUN_TIMEOUT_S = 60
 """A run takes a fifth of a second. One that takes this long never ends."""
 
 ENDLESS = "every run ends"
@@ -52,7 +52,7 @@ def _limit() -> Iterator[None]:
         yield
         return
     before = signal.signal(signal.SIGALRM, ring)
-    signal.alarm(RUN_LIMIT_S)
+    signal.alarm(RUN_TIMEOUT_S)
     try:
         yield
     finally:
@@ -66,7 +66,7 @@ def violation_of(seed: int, nodes: Sequence[int] = (3, 5), *, all_operations: bo
         with _limit():
             result = run_plan(draw_plan(seed, nodes, all_operations=all_operations))
     except _Endless:
-        return ENDLESS, f"not within {RUN_LIMIT_S} s"
+        return ENDLESS, f"not within {RUN_TIMEOUT_S} s"
     except Exception as error:
         return type(error).__name__, str(error)
     return result.violation, result.detail
