@@ -115,7 +115,7 @@ def test_bench_succeeds_if_its_real_terminal_is_closed(tmp_path: Path) -> None:
 def test_after_ctrl_c_bench_ends_soon_even_if_the_cluster_hangs(network: Network, store: Store, what: str) -> None:
     run = Run(network, evolve(PLAN, workload="mixed", keys=100))
     run.advance_to(what)
-    network.sites[SERVER].resource.always = silence
+    network.servers[SERVER].resource.always = silence
     network.advance(STEP_S)
     left = len(store.keys)
     assert left > 0
@@ -129,7 +129,7 @@ def test_after_ctrl_c_bench_ends_soon_even_if_the_cluster_hangs(network: Network
 def test_a_second_ctrl_c_ends_bench_at_once(network: Network, store: Store) -> None:
     run = Run(network)
     run.advance_to("put")
-    network.sites[SERVER].resource.always = silence
+    network.servers[SERVER].resource.always = silence
     over = run.interrupt()
     network.advance(1.0)
     assert not over.called

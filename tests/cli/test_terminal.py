@@ -95,13 +95,13 @@ def test_status_watch_continues_while_the_cluster_is_unavailable(
     network: Network, cloudctl: Cloudctl, terminal: Terminal
 ) -> None:
     network.serve(SERVER, ONE, STATUS)
-    original = network.sites[SERVER]
+    original = network.servers[SERVER]
 
     def stop() -> None:
-        del network.sites[SERVER]
+        del network.servers[SERVER]
 
     def start() -> None:
-        network.sites[SERVER] = original
+        network.servers[SERVER] = original
         original.resource.script[:] = [ONE, STATUS]
 
     network.clock.callLater(0.5, stop)

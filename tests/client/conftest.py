@@ -17,7 +17,7 @@ def make_cluster(network: Network):
         cluster = StandInCluster()
         for member in cluster.members:
             settings = WebSettings(advertise_addr=member.http_addr, **options)
-            network.sites[member.http_addr] = make_server(
+            network.servers[member.http_addr] = make_server(
                 cluster.nodes[member.node_id], settings, network.clock, sender=network.sender(network.clock)
             )
         return cluster

@@ -41,7 +41,7 @@ class Network(MemoryNetwork):
 
     def serve(self, server: str, *script: Responder, always: Responder | None = None) -> None:
         """Add a server that sends the responses in ``script``, one after the other, and then always ``always``."""
-        self.sites[server] = Site(Scripted(self, server, list(script), always), reactor=self.clock)
+        self.servers[server] = Site(Scripted(self, server, list(script), always), reactor=self.clock)
 
     def client(self, *servers: str, **options: Any) -> TwistedClient:
         """Return a client for these servers (``host:port`` or a URL)."""

@@ -88,7 +88,7 @@ def test_an_unreachable_leader_is_forgotten(network: Network) -> None:
     network.serve(C, DONE)
     client = network.client(A)
     network.result(client.put("k", b"v"))
-    del network.sites[C]
+    del network.servers[C]
     network.result(client.put("k", b"v"))
     assert network.requests()[-1] == "PUT a:9001/kv/k"
 

@@ -55,7 +55,7 @@ def test_the_token_is_sent_to_the_leader_after_a_redirect(network, make_cluster)
 
 
 def test_members_and_status_cover_the_whole_cluster(network, cluster) -> None:
-    del network.sites[THIRD]
+    del network.servers[THIRD]
     client = network.client(SECOND)
     members = network.result(client.members())
     assert [member.lag_entries for member in members.members] == [0, 0, 0]

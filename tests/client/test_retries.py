@@ -68,7 +68,7 @@ def test_without_a_leader_a_write_times_out(network: Network) -> None:
 def test_a_call_continues_while_all_servers_restart(network: Network) -> None:
     network.serve(A, NO_LEADER)
     written = network.start(network.client(A).put("k", b"v"))
-    del network.sites[A]
+    del network.servers[A]
     network.advance(1.0)
     network.serve(A, DONE)
     assert network.result(written).revision == 12
@@ -256,7 +256,7 @@ def test_a_write_is_repeated_while_its_only_server_restarts(network: Network) ->
     network.serve(A, silence)
     outcome = network.start(network.client(A).put("k", b"v"))
     network.cut(A)
-    del network.sites[A]
+    del network.servers[A]
     network.advance(0.5)
     network.serve(A, DONE)
     assert network.result(outcome).revision == 12

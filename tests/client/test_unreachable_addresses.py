@@ -69,7 +69,7 @@ def test_unreachable_members_are_listed_with_the_reason(inside: Network) -> None
 
 
 def test_a_member_is_unreachable_if_its_configured_server_is_down(inside: Network) -> None:
-    del inside.sites[THIRD]
+    del inside.servers[THIRD]
     reports = inside.result(inside.client(THIRD, FIRST, SECOND).status(), within_s=0.5)
     assert [report.reason for report in reports] == ["", "", "no such host"]
 
@@ -141,13 +141,13 @@ def test_silent_servers_do_not_exceed_the_timeout(inside: Network, call: str) ->
 
 @pytest.mark.parametrize("server", ["localhost:9001", "localhost:9002"])
 def test_a_node_is_recognised_by_the_id_in_its_response(network: Network, cluster: Any, server: str) -> None:
-    sites = {address.replace("127.0.0.1", "localhost"): site for address, site in network.sites.items()}
-    network.sites.clear()
-    network.sites.update(sites)
-    reports = network.result(network.client(server, *sites).status())
+    servers = {address.replace("127.0.0.1", "localhost"): each for address, each in network.servers.items()}
+    network.servers.clear()
+    network.servers.update(servers)
+    reports = network.result(network.client(server, *servers).status())
     assert [report.server for report in reports] == [f"http://localhost:900{number}" for number in (1, 2, 3)]
     assert [report.status and report.status["state"] for report in reports] == ["Leader", "Follower", "Follower"]
-    assert network.result(network.client(server, *sites).members()).members[2].lag_entries == 0
+    assert network.result(network.client(server, *servers).members()).members[2].lag_entries == 0
 
 
 def test_a_member_with_a_response_that_is_too_long_is_listed_with_the_reason(

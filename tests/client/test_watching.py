@@ -164,7 +164,7 @@ def test_later_it_waits_for_as_long_as_the_whole_cluster_is_down(network: Networ
     network.serve(A, stream(put("k", 7, "7")))
     events = network.client(A, timeout_s=1.0).watch()
     seen(network, events, 1)
-    del network.sites[A]
+    del network.servers[A]
     event = network.start(anext(events))
     for _ in range(100):
         network.advance(1.0)

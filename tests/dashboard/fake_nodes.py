@@ -24,11 +24,11 @@ read_once = cache(app.read_folder)
 """Reading the files for each node would take a tenth of the time of each test."""
 
 
-def listen(site: Any) -> Any:
+def listen(server: Any) -> Any:
     """Listen on the same ports in each test, if possible: the browser caches the dashboard's files by URL."""
     for number in own_ports()[:KEPT]:
         with suppress(CannotListenError):
-            return reactor.listenTCP(number, site, interface="127.0.0.1")
+            return reactor.listenTCP(number, server, interface="127.0.0.1")
     raise AssertionError(f"more than {KEPT} fake nodes")
 
 
@@ -49,8 +49,8 @@ class FakeNodes:
         node.members = lambda: self._members(node)
         settings = WebSettings(advertise_addr="127.0.0.1:1", auth_token=token, auth_reads=auth_reads)
         with patch.object(app, "read_folder", read_once):
-            site = app.make_server(node, settings, reactor, static_folder=STATIC, wall_clock=self.now)
-        return listen(site)
+            server = app.make_server(node, settings, reactor, static_folder=STATIC, wall_clock=self.now)
+        return listen(server)
 
     def _announce_ports(self) -> None:
         members = tuple(evolve(member, http_addr=self.address(member.node_id)) for member in self.cluster.members)

@@ -212,7 +212,7 @@ class MemoryNetwork:
     """
 
     clock: Clock = field(factory=Clock)
-    sites: dict = field(factory=dict)
+    servers: dict = field(factory=dict)
     links: list = field(factory=list)
     """The address and the pump of each open connection."""
     dialled: list = field(factory=list)
@@ -229,10 +229,10 @@ class MemoryNetwork:
         if address in self.silent:
             connecting = Deferred(lambda cancelled: cancelled.errback(ConnectingCancelledError(None)))
             return connecting.addTimeout(CONNECT_TIMEOUT_S, self.clock, lambda *_: Failure(TimeoutError()))
-        if address not in self.sites:
+        if address not in self.servers:
             host = address.rpartition(":")[0]
             return fail(DNSLookupError(host) if host.endswith(".invalid") else ConnectionRefusedError())
-        server = self.sites[address].buildProtocol(IPv4Address("TCP", "127.0.0.1", 50001))
+        server = self.servers[address].buildProtocol(IPv4Address("TCP", "127.0.0.1", 50001))
         client = factory.buildProtocol(None)
         ends = iosim.FakeTransport(server, isServer=True), iosim.FakeTransport(client, isServer=False)
         self.links.append((address, iosim.connect(server, ends[0], client, ends[1])))

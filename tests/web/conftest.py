@@ -21,7 +21,7 @@ def logged():
 
 @pytest.fixture
 def make_world(clusters):
-    """Make sites of real nodes, each time in another cluster. Later tests reuse the clusters: change nodes only with monkeypatch."""
+    """Make servers of real nodes, each time in another cluster. Later tests reuse the clusters: change nodes only with monkeypatch."""
     made = []
 
     def make_world(**options):

@@ -79,7 +79,7 @@ class Stage:
     clock: Clock = field(factory=Clock)
     settings: dict = field(factory=dict)
     network: MemoryNetwork = field(init=False)
-    sites: dict = field(factory=dict)
+    servers: dict = field(factory=dict)
     rates: dict = field(factory=dict)
     _counted: list = field(factory=list)
     time_of_day_step_s: float = 0.0
@@ -95,8 +95,8 @@ class Stage:
     @property
     def counted(self):
         """The labels of each finished request."""
-        for site in self.sites.values():
-            site.report_requests()
+        for server in self.servers.values():
+            server.report_requests()
         return self._counted
 
     def now(self):
@@ -105,7 +105,7 @@ class Stage:
     def start(self, node_id):
         node = self.cluster.nodes[node_id]
         self.rates[node_id] = Rates(self.clock.seconds, self.now)
-        site = self.sites[node_id] = self.network.sites[node.member.http_addr] = make_server(
+        server = self.servers[node_id] = self.network.servers[node.member.http_addr] = make_server(
             node,
             WebSettings(advertise_addr=node.member.http_addr, **self.settings),
             self.clock,
@@ -114,15 +114,15 @@ class Stage:
             sender=self.network.sender(self.clock),
             wall_clock=self.now,
         )
-        site.startFactory()
+        server.startFactory()
 
     def address(self, node_id):
         return self.cluster.nodes[node_id].member.http_addr
 
     def kill(self, node_id):
         """Refuse new connections to a node, and abort the others."""
-        site = self.network.sites.pop(self.address(node_id))
-        for connection in list(site.connections):
+        server = self.network.servers.pop(self.address(node_id))
+        for connection in list(server.connections):
             connection.abort()
         self.network.settle()
 
@@ -136,7 +136,7 @@ class Stage:
         self.pass_time(STEP_S)
 
     def connect(self, node_id="node1"):
-        return Connection(self.sites[node_id], self.pump)
+        return Connection(self.servers[node_id], self.pump)
 
     def watch(self, node_id="node1", headers=()):
         connection = self.connect(node_id)

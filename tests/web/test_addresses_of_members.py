@@ -23,7 +23,7 @@ def world(request, monkeypatch):
     monkeypatch.setattr(worlds, "StandInCluster", Cluster)
     scripted = worlds.ScriptedWorld(forward_writes=True)
     # Connections use the host without brackets.
-    scripted.network.sites[f"{request.param.strip('[]')}:9001"] = scripted.sites["node1"]
+    scripted.network.servers[f"{request.param.strip('[]')}:9001"] = scripted.servers["node1"]
     return scripted
 
 

@@ -98,7 +98,7 @@ def test_a_client_that_disconnects_during_its_request_is_not_logged(scripted, lo
     connection.disconnect()
     assert logged == []
     assert scripted.leader.calls == []
-    assert scripted.sites["node1"].body_bytes == 0
+    assert scripted.servers["node1"].body_bytes == 0
 
 
 def test_requests_are_not_logged(scripted, logged):

@@ -43,7 +43,7 @@ def test_an_http_1_0_client_gets_no_chunks(stage):
     assert "Transfer-Encoding" not in page.head
     assert "Connection: close" in page.head
     assert page.names() == ["cluster", "rates", "changes"]
-    stage.sites["node1"].shut_down(1.0)
+    stage.servers["node1"].shut_down(1.0)
     assert connection.closing
     assert len(split_events(page.body)) == 3
 
@@ -256,7 +256,7 @@ def test_requests_after_a_stream_are_ignored(stage):
     stage.pass_time(2.0)
     assert connection.transport.producerState == "producing", "the data is dropped, so the client need not wait"
     assert connection.transport.value().count(b"HTTP/1.1 ") == 1
-    stage.sites["node1"].shut_down(1.0)
+    stage.servers["node1"].shut_down(1.0)
     assert connection.transport.value().endswith(b"\r\n0\r\n\r\n")
     assert {labels[1] for labels in stage.counted} == {"/events", "/raft/status"}
 
@@ -418,7 +418,7 @@ def test_an_aborted_stream_does_not_count(stage):
 def test_a_stream_ends_when_the_node_stops(stage):
     page = stage.watch()
     stopped = []
-    stage.sites["node1"].shut_down(10.0).addCallback(stopped.append)
+    stage.servers["node1"].shut_down(10.0).addCallback(stopped.append)
     assert page.has_ended
     assert page.connection.closing
     page.connection.disconnect()
@@ -428,13 +428,13 @@ def test_a_stream_ends_when_the_node_stops(stage):
 def test_a_client_that_does_not_read_is_disconnected_when_the_node_stops(stage):
     page = stage.watch()
     page.stop_reading()
-    stage.sites["node1"].shut_down(10.0)
+    stage.servers["node1"].shut_down(10.0)
     assert page.connection.transport.aborted
 
 
 def test_a_client_has_little_time_to_read_the_end_of_the_stream(stage):
     page = stage.watch()
-    stage.sites["node1"].shut_down(10.0)
+    stage.servers["node1"].shut_down(10.0)
     assert not page.connection.transport.aborted
     stage.pass_time(TIMEOUTS_S[Phase.ENDING] + 1.01)
     assert page.connection.transport.aborted
@@ -443,7 +443,7 @@ def test_a_client_has_little_time_to_read_the_end_of_the_stream(stage):
 @pytest.mark.parametrize("target", ["/events", "/events?format=json"])
 def test_a_stopping_node_begins_no_stream(stage, target):
     connection = stage.connect()
-    stage.sites["node1"].shut_down(10.0)
+    stage.servers["node1"].shut_down(10.0)
     stage.pass_time(STOP_LINGER_S / 2)
     connection.request("GET", target)
     response = connection.response()
@@ -452,10 +452,10 @@ def test_a_stopping_node_begins_no_stream(stage, target):
 
 def test_no_timer_remains_after_the_end():
     stage = Stage()
-    pages = [stage.watch(node_id) for node_id in stage.sites]
+    pages = [stage.watch(node_id) for node_id in stage.servers]
     stage.pass_time(1.05)
-    for site, page in zip(stage.sites.values(), pages, strict=True):
-        site.shut_down(0.0)
+    for server, page in zip(stage.servers.values(), pages, strict=True):
+        server.shut_down(0.0)
         page.connection.disconnect()
     stage.pass_time(STOP_LINGER_S + 3.0)
     assert [call for call in stage.clock.getDelayedCalls() if "HTTPConnectionPool" not in str(call)] == []

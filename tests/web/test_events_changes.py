@@ -303,7 +303,7 @@ class SlowMember:
         self.delays_s = []
         """The delays of the next responses. Later ones have no delay."""
         self.requests = 0
-        site = self.stage.sites["node3"].application
+        site = self.stage.servers["node3"].application
         self._respond, site.respond = site.respond, self._respond_late
         self.page = self.stage.watch(node_id)
         self.stage.pass_time(1.0)

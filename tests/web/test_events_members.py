@@ -41,8 +41,8 @@ class FixedResponse(Protocol):
         self.factory.lost += 1
 
 
-def fake_site(response):
-    """Return a site that sends these bytes in response to every request. None means no response."""
+def fake_server(response):
+    """Return a server that sends these bytes in response to every request. None means no response."""
     factory = Factory.forProtocol(FixedResponse)
     factory.response, factory.requests, factory.lost, factory.connections = response, [], 0, {}
     return factory
@@ -131,7 +131,7 @@ def test_the_status_of_other_members_is_requested_at_once(stage):
 
 def test_the_status_is_requested_every_half_second_without_a_token():
     stage = Stage(settings={"auth_token": "secret"})
-    node3 = stage.network.sites[stage.address("node3")] = fake_site(None)
+    node3 = stage.network.servers[stage.address("node3")] = fake_server(None)
     node3.response = response(own_status(stage, "node3"))
     page = stage.watch()
     stage.pass_time(10 * POLL_INTERVAL_S + 0.1)
@@ -212,7 +212,7 @@ def test_there_is_only_one_connection_attempt_to_a_member_at_a_time(stage):
 @pytest.mark.parametrize("sent_bytes", [0, -1], ids=["nothing", "all but one byte"])
 def test_a_member_has_a_second_for_its_response(stage, sent_bytes):
     status = response(own_status(stage, "node3"))
-    stage.network.sites[stage.address("node3")] = node3 = fake_site(status[:sent_bytes])
+    stage.network.servers[stage.address("node3")] = node3 = fake_server(status[:sent_bytes])
     page = stage.watch()
     stage.pass_time(POLL_TIMEOUT_S - 0.1)
     assert known(page)[0] is None
@@ -222,7 +222,7 @@ def test_a_member_has_a_second_for_its_response(stage, sent_bytes):
 
 
 def test_the_response_of_another_node_at_the_address_does_not_count(stage):
-    stage.network.sites[stage.address("node3")] = stage.sites["node2"]
+    stage.network.servers[stage.address("node3")] = stage.servers["node2"]
     page = stage.watch()
     stage.pass_time(1.0)
     assert known(page) == (False, None, None)
@@ -242,7 +242,7 @@ def test_the_response_of_another_node_at_the_address_does_not_count(stage):
     ],
 )
 def test_an_invalid_response_counts_as_none(stage, invalid):
-    stage.network.sites[stage.address("node3")] = fake_site(invalid)
+    stage.network.servers[stage.address("node3")] = fake_server(invalid)
     page = stage.watch()
     stage.pass_time(1.3)
     assert known(page) == (False, None, None)
@@ -264,7 +264,7 @@ def _chunked(body):
 @pytest.mark.parametrize("write", [_padded, _compressed, _chunked])
 def test_a_response_that_is_or_may_be_too_long_is_not_read(stage, write):
     """A compressed response can be much longer than its Content-Length."""
-    stage.network.sites[stage.address("node3")] = node3 = fake_site(response(own_status(stage, "node3")))
+    stage.network.servers[stage.address("node3")] = node3 = fake_server(response(own_status(stage, "node3")))
     page = stage.watch()
     stage.pass_time(0.25)
     assert known(page)[0] is True
@@ -274,9 +274,9 @@ def test_a_response_that_is_or_may_be_too_long_is_not_read(stage, write):
 
 
 def test_redirects_are_not_followed(stage):
-    target = stage.network.sites["127.0.0.1:9007"] = fake_site(response(own_status(stage, "node3")))
+    target = stage.network.servers["127.0.0.1:9007"] = fake_server(response(own_status(stage, "node3")))
     location = "Location: http://127.0.0.1:9007/raft/status\r\n"
-    stage.network.sites[stage.address("node3")] = fake_site(response(b"", "HTTP/1.1 307 Redirect", location))
+    stage.network.servers[stage.address("node3")] = fake_server(response(b"", "HTTP/1.1 307 Redirect", location))
     page = stage.watch()
     stage.pass_time(1.0)
     assert known(page) == (False, None, None)
@@ -286,7 +286,7 @@ def test_redirects_are_not_followed(stage):
 @pytest.mark.parametrize("code", [401, 404, 500, 503])
 def test_a_response_with_an_error_code_counts_as_none(stage, code):
     body = own_status(stage, "node3")
-    stage.network.sites[stage.address("node3")] = fake_site(response(body, f"HTTP/1.1 {code} Error"))
+    stage.network.servers[stage.address("node3")] = fake_server(response(body, f"HTTP/1.1 {code} Error"))
     page = stage.watch()
     stage.pass_time(1.0)
     assert known(page) == (False, None, None)
@@ -297,7 +297,7 @@ def test_a_response_with_an_error_code_counts_as_none(stage, code):
 )
 def test_a_status_with_wrong_types_counts_as_none(stage, wrong):
     body = own_status(stage, "node3", **wrong)
-    stage.network.sites[stage.address("node3")] = fake_site(response(body))
+    stage.network.servers[stage.address("node3")] = fake_server(response(body))
     page = stage.watch()
     stage.pass_time(1.0)
     assert known(page) == (False, None, None)
@@ -305,7 +305,7 @@ def test_a_status_with_wrong_types_counts_as_none(stage, wrong):
 
 def test_unknown_fields_of_a_newer_version_are_ignored(stage):
     body = own_status(stage, "node3", mood="fine")
-    stage.network.sites[stage.address("node3")] = fake_site(response(body))
+    stage.network.servers[stage.address("node3")] = fake_server(response(body))
     page = stage.watch()
     stage.pass_time(1.0)
     assert set(known(page)[2]) == REPORTED
@@ -331,7 +331,7 @@ def test_after_a_change_of_its_address_a_member_has_not_responded_yet(stage):
 
 
 def test_a_removed_member_gets_no_requests(stage):
-    stage.network.sites[stage.address("node3")] = node3 = fake_site(response(own_status(stage, "node3")))
+    stage.network.servers[stage.address("node3")] = node3 = fake_server(response(own_status(stage, "node3")))
     page = stage.watch()
     stage.pass_time(1.0)
     assert node3.requests
@@ -424,10 +424,10 @@ def test_the_requests_continue_after_a_fault(stage):
 
 
 def test_pending_requests_are_cancelled_when_the_node_stops(stage):
-    stage.network.sites[stage.address("node3")] = node3 = fake_site(None)
+    stage.network.servers[stage.address("node3")] = node3 = fake_server(None)
     stage.watch()
     stage.pass_time(0.2)
-    stage.sites["node1"].shut_down(0.0)
+    stage.servers["node1"].shut_down(0.0)
     stage.pass_time(0.1)
     assert node3.lost == 1
     stage.pass_time(2.0)

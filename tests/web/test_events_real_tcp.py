@@ -26,8 +26,8 @@ class Served:
 
     def __init__(self):
         self.cluster = StandInCluster()
-        self.site = make_server(self.cluster.nodes["node1"], WebSettings("127.0.0.1:1"), reactor)
-        self._listening = reactor.listenTCP(0, self.site, interface="127.0.0.1")
+        self.server = make_server(self.cluster.nodes["node1"], WebSettings("127.0.0.1:1"), reactor)
+        self._listening = reactor.listenTCP(0, self.server, interface="127.0.0.1")
         self.port = self._listening.getHost().port
         self.cluster.configuration = self.cluster.configuration.without("node2").without("node3")
 
@@ -36,7 +36,7 @@ class Served:
 
     async def stop(self):
         await maybeDeferred(self._listening.stopListening)
-        await self.site.shut_down(0.2)
+        await self.server.shut_down(0.2)
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ async def test_a_client_receives_changes_and_the_end(served):
     await until(lambda: b'"kind":"leader"' in body, "the first events arrive")
     served.cluster.leader = None
     await until(lambda: b"no_leader" in body, "a change arrives")
-    stopped = served.site.shut_down(5.0)
+    stopped = served.server.shut_down(5.0)
     assert await ended.addTimeout(TIMEOUT_S, reactor) is None, "the stream is complete"
     await stopped
     name, document = split_events(body)[0]
@@ -86,8 +86,8 @@ async def test_a_client_that_never_reads_needs_little_memory(served):
     client = socket.create_connection(("127.0.0.1", served.port))
     try:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        await until(lambda: len(served.site.connections) == 1, "the connection is open")
-        (connection,) = served.site.connections
+        await until(lambda: len(served.server.connections) == 1, "the connection is open")
+        (connection,) = served.server.connections
         connection.transport.getHandle().setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
         client.sendall(encode_request("GET", "/events"))
         # Five events are due in that second. Part of one may be in our buffer, as the buffers of the system are full.
@@ -97,4 +97,4 @@ async def test_a_client_that_never_reads_needs_little_memory(served):
         assert connection.output.waiting_bytes < 2 * 1024 * 1024
     finally:
         client.close()
-    await until(lambda: not served.site.connections, "the connection is closed")
+    await until(lambda: not served.server.connections, "the connection is closed")

@@ -124,7 +124,7 @@ def test_the_number_of_concurrent_exports_is_limited(scripted):
 def test_a_stopping_node_finishes_its_exports(scripted):
     scripted.put("a")
     download = Download(scripted)
-    scripted.sites["node1"].shut_down(10.0)
+    scripted.servers["node1"].shut_down(10.0)
     assert download.keys() == ["a"]
 
 
@@ -132,7 +132,7 @@ def test_an_incomplete_export_is_aborted(scripted):
     scripted.put("a")
     download = Download(scripted)
     download.connection.protocol.output.pauseProducing()
-    scripted.sites["node1"].shut_down(10.0)
+    scripted.servers["node1"].shut_down(10.0)
     scripted.clock.advance(10.0)
     assert download.connection.transport.aborted
     assert not download.received.endswith(b"0\r\n\r\n")

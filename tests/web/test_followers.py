@@ -188,7 +188,7 @@ def test_a_forwarded_request_is_not_redirected(world):
 
 
 def test_if_the_leader_refuses_the_connection_the_error_is_retryable(scripted_forwarding):
-    del scripted_forwarding.network.sites["127.0.0.1:9001"]
+    del scripted_forwarding.network.servers["127.0.0.1:9001"]
     response = scripted_forwarding.ask("PUT", "/kv/a", body=b"x", node="follower")
     assert (response.code, response.problem, response.json["retryable"]) == (503, "leader_unreachable", True)
     assert response["Retry-After"] == "1"
@@ -295,7 +295,7 @@ def test_a_response_of_the_leader_has_a_maximum_size(scripted_forwarding):
 
 
 def test_the_reason_why_the_leader_is_unreachable_is_returned_and_logged_once(scripted_forwarding, logged):
-    del scripted_forwarding.network.sites["127.0.0.1:9001"]
+    del scripted_forwarding.network.servers["127.0.0.1:9001"]
     for _ in range(3):
         response = scripted_forwarding.ask("PUT", "/kv/a", body=b"x", node="follower")
         assert response.json["detail"] == "The leader could not be reached; nothing was sent (connection refused)."

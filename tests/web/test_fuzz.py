@@ -64,7 +64,7 @@ def check(world, connection, logged):
             assert response.problem
     assert [event for event in logged if "log_failure" in event] == []
     connection.disconnect()
-    assert world.sites["node1"].body_bytes == 0
+    assert world.servers["node1"].body_bytes == 0
 
 
 @pytest.mark.parametrize("seed", range(10))

@@ -190,4 +190,4 @@ def test_the_cache_of_hosts_has_a_maximum_size(world):
     for n in range(200):
         assert world.ask("GET", "/health", host=f"127.0.0.1:{n + 1}").code == 200
     assert world.ask("GET", "/health", host="evil.example").code == 421
-    assert len(world.sites[world.id_of("leader")].application.access_control.known_hosts) <= 64
+    assert len(world.servers[world.id_of("leader")].application.access_control.known_hosts) <= 64

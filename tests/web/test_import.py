@@ -115,7 +115,7 @@ def test_the_client_is_paused_while_a_batch_is_written(scripted):
         sent += len(piece)
         assert sent < 2 * MAX_LINES_AHEAD_BYTES
     assert len(scripted.leader.calls) == 1
-    assert scripted.sites["node1"].body_bytes == 0
+    assert scripted.servers["node1"].body_bytes == 0
 
 
 def test_an_import_ends_when_its_client_leaves(scripted):

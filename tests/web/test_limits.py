@@ -82,8 +82,8 @@ def test_a_body_without_a_meaning_is_ignored(scripted):
 
 
 def test_all_bodies_together_have_a_maximum_size(small):
-    site = small.sites["node1"]
-    site.max_body_bytes = 2 * LIMIT
+    server = small.servers["node1"]
+    server.max_body_bytes = 2 * LIMIT
     half = encode_request("PUT", "/kv/a", {"Content-Length": str(LIMIT)}) + b"x" * (LIMIT - 1)
     waiting = [small.connect(), small.connect()]
     for connection in waiting:
@@ -99,7 +99,7 @@ def test_all_bodies_together_have_a_maximum_size(small):
     assert waiting[0].response().code == 200
     waiting[1].disconnect()
     assert small.ask("PUT", "/kv/b", body=b"x" * 10).code == 200
-    assert site.body_bytes == 0
+    assert server.body_bytes == 0
 
 
 def test_a_body_counts_until_the_response_is_sent(small):
@@ -107,10 +107,10 @@ def test_a_body_counts_until_the_response_is_sent(small):
     small.leader.script.append(done)
     connection = small.connect()
     connection.request("PUT", "/kv/a", body=b"x" * 500)
-    assert small.sites["node1"].body_bytes == 500
+    assert small.servers["node1"].body_bytes == 500
     done.callback(PutDone(9, True))
     assert connection.response().code == 200
-    assert small.sites["node1"].body_bytes == 0
+    assert small.servers["node1"].body_bytes == 0
 
 
 # Expect: 100-continue
@@ -205,7 +205,7 @@ def test_a_slow_body_times_out(scripted):
     assert connection.closing
     assert connection.responses[0].problem == "request_timeout"
     connection.disconnect()
-    assert scripted.sites["node1"].body_bytes == 0
+    assert scripted.servers["node1"].body_bytes == 0
 
 
 def test_an_idle_connection_is_closed_without_a_response(scripted):

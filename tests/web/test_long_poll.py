@@ -131,7 +131,7 @@ def test_a_client_that_leaves_no_longer_waits(world, node):
     assert world.node(node).watchers == 1
     poll.connection.disconnect()
     assert world.node(node).watchers == 0
-    assert not world.sites[world.id_of(node)].application.polls
+    assert not world.servers[world.id_of(node)].application.polls
 
 
 def test_waiting_clients_make_room_for_others(make_world):
@@ -144,7 +144,7 @@ def test_waiting_clients_make_room_for_others(make_world):
 
 def test_a_stopping_node_tells_waiting_clients_to_ask_another(world):
     poll = Poll(world)
-    world.sites[world.id_of("leader")].shut_down(10.0)
+    world.servers[world.id_of("leader")].shut_down(10.0)
     assert poll.response().problem == "stopping"
 
 

@@ -22,16 +22,16 @@ MEGABYTE = 1024 * 1024
 
 
 class TcpWorld:
-    """The sites of scripted nodes on free ports."""
+    """The servers of scripted nodes on free ports."""
 
     def __init__(self, tls=None, **settings):
         self.cluster = StandInCluster()
-        self.sites, self.ports, self.scheme = {}, {}, "https" if tls else "http"
+        self.servers, self.ports, self.scheme = {}, {}, "https" if tls else "http"
         for node_id, node in self.cluster.nodes.items():
-            site = make_server(node, WebSettings("127.0.0.1:1", tls=tls is not None, **settings), reactor)
+            server = make_server(node, WebSettings("127.0.0.1:1", tls=tls is not None, **settings), reactor)
             listen, options = (reactor.listenSSL, [tls]) if tls else (reactor.listenTCP, [])
-            self.sites[node_id] = site
-            self.ports[node_id] = listen(0, site, *options, interface="127.0.0.1")
+            self.servers[node_id] = server
+            self.ports[node_id] = listen(0, server, *options, interface="127.0.0.1")
             node.member = evolve(node.member, http_addr=f"127.0.0.1:{self.port(node_id)}")
         self.cluster.members = tuple(node.member for node in self.cluster.nodes.values())
         self.cluster.configuration = Configuration(self.cluster.members)
@@ -46,7 +46,7 @@ class TcpWorld:
     async def stop(self):
         for node_id, listening in self.ports.items():
             await maybeDeferred(listening.stopListening)
-            await self.sites[node_id].shut_down(0.2)
+            await self.servers[node_id].shut_down(0.2)
 
 
 @pytest.fixture
@@ -116,7 +116,7 @@ async def test_a_follower_forwards_large_values(make_tcp_world):
         assert response.headers.getRawHeaders("Minicloud-Forwarded-By") == ["node2"]
         await response.content()
     assert {record.value for record in world.cluster.store.records.values()} == {value}
-    assert len(world.sites["node1"].connections) <= 8
+    assert len(world.servers["node1"].connections) <= 8
 
 
 @pytest_twisted.ensureDeferred
@@ -141,7 +141,7 @@ async def test_if_the_leader_is_killed_after_it_received_the_request_the_outcome
         leader.script.append(Deferred())
         pending = treq.request(method, world.url("/kv/a", "node2"), data=b"x", persistent=False)
         await until(lambda: leader.calls, "the leader has the request")
-        for connection in list(world.sites["node1"].connections):
+        for connection in list(world.servers["node1"].connections):
             connection.abort()
         response = await pending
         assert response.code == 504
@@ -154,15 +154,15 @@ async def test_if_the_leader_closes_the_connection_for_another_client_the_error_
     make_tcp_world, monkeypatch
 ):
     world = make_tcp_world(forward_writes=True)
-    site = world.sites["node1"]
-    accept = site.buildProtocol
+    server = world.servers["node1"]
+    accept = server.buildProtocol
 
     def accept_and_shed(address):
         connection = accept(address)
         reactor.callLater(0, connection.shed)  # before the request is read
         return connection
 
-    monkeypatch.setattr(site, "buildProtocol", accept_and_shed)
+    monkeypatch.setattr(server, "buildProtocol", accept_and_shed)
     response = await treq.put(world.url("/kv/a", "node2"), data=b"x", persistent=False)
     problem = await response.json()
     assert (response.code, problem["code"], problem["retryable"]) == (503, "overloaded", True)
@@ -191,7 +191,7 @@ async def test_a_reset_connection_is_removed_and_its_write_continues(make_tcp_wo
     client.transport.write(encode_request("PUT", "/kv/a", body=b"x"))
     await until(lambda: node.calls, "the node has the request")
     client.transport.abortConnection()
-    await until(lambda: not world.sites["node1"].connections, "the connection is closed")
+    await until(lambda: not world.servers["node1"].connections, "the connection is closed")
     assert not done.called
     done.callback(world.cluster.apply(node.calls[0][1]))
 

@@ -10,7 +10,7 @@ GRACE_S = 10.0
 
 def shut_down(scripted):
     fired = []
-    scripted.sites["node1"].shut_down(GRACE_S).addCallback(fired.append)
+    scripted.servers["node1"].shut_down(GRACE_S).addCallback(fired.append)
     return fired
 
 
@@ -106,7 +106,7 @@ def test_new_connections_are_rejected(scripted):
 
 def test_on_stopped_is_called_when_the_server_has_stopped(scripted):
     calls = []
-    scripted.sites["node1"].on_stopped = lambda: calls.append(True)
+    scripted.servers["node1"].on_stopped = lambda: calls.append(True)
     connection = scripted.connect()
     shut_down(scripted)
     assert calls == []

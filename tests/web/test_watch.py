@@ -200,7 +200,7 @@ def test_one_key_can_be_watched_from_its_current_value_on(world):
 
 def test_clients_that_read_many_current_keys_are_limited_and_others_are_not(world):
     world.fill([f"many/{number}" for number in range(MAX_BLOCK_KEYS + 1)])
-    site = world.sites[world.id_of("leader")].application
+    site = world.servers[world.id_of("leader")].application
     site.exports = MAX_EXPORTS
     assert world.ask("GET", "/watch?initial").problem == "overloaded"
     few = Watcher(world, "?initial&prefix=few/")
@@ -243,7 +243,7 @@ def test_a_client_that_is_too_slow_is_disconnected_and_learns_why(world, node, m
 @pytest.fixture
 def turns(world, monkeypatch):
     """The turns that HTTP takes on the leader from now on."""
-    turns, taken = world.sites[world.id_of("leader")].turns, []
+    turns, taken = world.servers[world.id_of("leader")].turns, []
     take_turn = turns._turn
     monkeypatch.setattr(turns, "_turn", lambda: taken.append(turns) or take_turn())
     return taken
@@ -260,7 +260,7 @@ def test_a_large_catch_up_reads_one_part_of_the_history_in_each_turn(world, turn
 def test_heartbeats_for_many_clients_are_spread_over_several_turns(world, turns, monkeypatch):
     watchers = [Watcher(world) for _ in range(10)]
     clock = itertools.count(step=TURN_BUDGET_S)
-    monkeypatch.setattr(world.sites[world.id_of("leader")].turns, "_now", clock.__next__)  # each takes a whole turn
+    monkeypatch.setattr(world.servers[world.id_of("leader")].turns, "_now", clock.__next__)  # each takes a whole turn
     world.pass_time(1.5 * HEARTBEAT_S)
     assert all(": heartbeat" in "".join(watcher.blocks) for watcher in watchers)
     assert len(turns) >= 9
@@ -278,9 +278,9 @@ def test_watchers_use_at_most_half_of_the_connections(make_world):
 
 def test_watches_end_at_once_when_the_node_stops(world):
     watcher = Watcher(world)
-    site = world.sites[world.id_of("leader")]
+    server = world.servers[world.id_of("leader")]
     connection = world.connect()
-    site.shut_down(10.0)
+    server.shut_down(10.0)
     assert watcher.received.endswith(b"0\r\n\r\n")
     connection.request("GET", "/watch")
     assert connection.response().problem == "stopping"

@@ -33,9 +33,9 @@ APPLY_S = 30.0
 
 @define
 class Counts:
-    """The operations and requests that all sites have counted."""
+    """The operations and requests that all servers have counted."""
 
-    sites: dict
+    servers: dict
     operations: Operations = field(factory=Operations)
     _requests: list = field(factory=list)
 
@@ -44,24 +44,24 @@ class Counts:
 
     @property
     def requests(self):
-        for site in self.sites.values():
-            site.report_requests()
+        for server in self.servers.values():
+            server.report_requests()
         return self._requests
 
 
 class World:
-    """The sites of some nodes. Subclasses define ``id_of`` and how time passes."""
+    """The servers of some nodes. Subclasses define ``id_of`` and how time passes."""
 
     def __init__(self, nodes, http_addrs, clocks, static_folder=None, metrics_page=None, **settings):
         self.nodes = nodes
         self.clock = next(iter(clocks.values()))
         self.network = MemoryNetwork(self.clock)
-        self.sites = {}
+        self.servers = {}
         self.connections = []
-        self.counts = Counts(self.sites)
+        self.counts = Counts(self.servers)
         options = {} if metrics_page is None else {"metrics_page": metrics_page}
         for node_id, node in nodes.items():
-            self.sites[node_id] = self.network.sites[http_addrs[node_id]] = make_server(
+            self.servers[node_id] = self.network.servers[http_addrs[node_id]] = make_server(
                 node,
                 WebSettings(advertise_addr=http_addrs[node_id], **settings),
                 clocks[node_id],
@@ -96,7 +96,7 @@ class World:
         raise AssertionError(f"this did not happen: {what}")
 
     def connect(self, role="leader"):
-        self.connections.append(Connection(self.sites[self.id_of(role)], self.pump))
+        self.connections.append(Connection(self.servers[self.id_of(role)], self.pump))
         return self.connections[-1]
 
     def ask(self, method, target, headers=(), body=None, node="leader", **options):
@@ -140,7 +140,7 @@ def new_cluster():
 
 
 class RealWorld(World):
-    """Sites of the nodes that run in a simulated cluster."""
+    """Servers of the nodes that run in a simulated cluster."""
 
     def __init__(self, cluster, **options):
         self.cluster = cluster
@@ -196,7 +196,7 @@ class RealWorld(World):
 
 
 class ScriptedWorld(World):
-    """Sites of scripted nodes, for errors that a real cluster does not produce on demand."""
+    """Servers of scripted nodes, for errors that a real cluster does not produce on demand."""
 
     def __init__(self, **options):
         self.cluster = StandInCluster()

@@ -125,21 +125,21 @@ def test_57_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retr
     The follower continues when the outcome is forgotten. It may first read its sockets, or first call its timers."""
     world = world_of()
     elect(world, "n1")
-    sites, follower = RealWorld(world, forward_writes=True), world.process("n2")
+    servers, follower = RealWorld(world, forward_writes=True), world.process("n2")
     follower.stop_acting()
-    sites.put("k", b"1", headers={"Idempotency-Key": "one"})
-    sites.put("k", b"2")
+    servers.put("k", b"1", headers={"Idempotency-Key": "one"})
+    servers.put("k", b"2")
     world.until(lambda: not world.store("n1").outcomes, 10.0, "the outcome is forgotten")
-    waiting = sites.connect("n2")
+    waiting = servers.connect("n2")
     if not reads_first:
         follower.act_again()
     waiting.request("PUT", "/kv/k", {"Idempotency-Key": "one"}, b"1")
     follower.act_again()
     response = waiting.response()
-    assert sites.value("k") == b"2"
+    assert servers.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
     world.run(1.1 * node.AFTER_PAUSE_S)
-    sites.put("k", b"3", headers={"Idempotency-Key": "two"}, node="n2")
+    servers.put("k", b"3", headers={"Idempotency-Key": "two"}, node="n2")
 
 
 @pytest.mark.usefixtures("short_memory")
@@ -150,15 +150,15 @@ def test_57_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_af
     world.kill("n2")
     world.machines["n2"].load_s = 6.0
     follower = world.start("n2")
-    sites = RealWorld(world, forward_writes=True)
-    sites.put("k", b"1", headers={"Idempotency-Key": "one"})
-    sites.put("k", b"2")
+    servers = RealWorld(world, forward_writes=True)
+    servers.put("k", b"1", headers={"Idempotency-Key": "one"})
+    servers.put("k", b"2")
     world.until(lambda: not follower.is_held, 10.0, "the data is loaded")
     assert not world.store("n1").outcomes
-    waiting = sites.connect("n2")
+    waiting = servers.connect("n2")
     waiting.request("PUT", "/kv/k", {"Idempotency-Key": "one"}, b"1")
     response = waiting.response()
-    assert sites.value("k") == b"2"
+    assert servers.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
 
 
@@ -171,26 +171,26 @@ def test_57_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_
     after SILENCE_S."""
     world = world_of()
     elect(world, "n1")
-    sites, follower = RealWorld(world, forward_writes=True), world.process("n2")
-    sites.put("k", b"1")
+    servers, follower = RealWorld(world, forward_writes=True), world.process("n2")
+    servers.put("k", b"1")
     body = (
-        Download(sites, "", path="/raft/backup").body() if target == "/raft/restore" else b'{"key":"k","value":"1"}\n'
+        Download(servers, "", path="/raft/backup").body() if target == "/raft/restore" else b'{"key":"k","value":"1"}\n'
     )
     request = encode_request("POST", target, {"Content-Type": NDJSON}, body)
-    waiting = sites.connect("n2")
+    waiting = servers.connect("n2")
     waiting.methods.append("POST")
     early = request[:-10] if has_begun else b""
     waiting.send(early)
     for _ in range(10):
-        sites.pump()
+        servers.pump()
     follower.stop_acting()
-    sites.put("k", b"2")
+    servers.put("k", b"2")
     world.run(pause_s)
     waiting.send(request[len(early) :])
     follower.act_again()
     response = waiting.response()
-    sites.pass_time(1.0)
-    assert sites.value("k") == b"2"
+    servers.pass_time(1.0)
+    assert servers.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
 
 
@@ -208,24 +208,24 @@ def test_57_a_request_that_waited_for_a_leader_in_a_paused_node_is_not_forwarded
     meanwhile, and so has a later write. The first message that the follower reads after the pause names the leader."""
     world = world_of()
     elect(world, "n1")
-    sites, follower = RealWorld(world, forward_writes=True), world.process("n2")
+    servers, follower = RealWorld(world, forward_writes=True), world.process("n2")
     isolate(world, "n2")
     world.until(lambda: follower.node.leader is None, ELECTION_S, "it has lost its leader")
-    waiting = sites.connect("n2")
+    waiting = servers.connect("n2")
     waiting.request(*request_parts)
     world.run(0.01)
     assert follower.node._driver.proposals.pending == 1
     follower.stop_acting()
     rejoin(world, "n2")
-    sites.put("k", b"1", headers={"Idempotency-Key": "one"})
-    sites.put("k", b"2")
+    servers.put("k", b"1", headers={"Idempotency-Key": "one"})
+    servers.put("k", b"2")
     world.until(lambda: not world.store("n1").outcomes, 10.0, "the outcome is forgotten")
     leader = world.process("n1").raft
     heartbeat = Heartbeat(leader.current_term, 0)
     follower._backlog.insert(0, ("sent", follower.node.message_received, ("n1", heartbeat)))
     follower.act_again()
     response = waiting.response()
-    assert sites.value("k") == b"2"
+    assert servers.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
 
 

@@ -450,13 +450,13 @@ def test_a_change_that_waited_in_a_paused_node_does_not_undo_a_later_one(change)
     opposite change. When the follower continues, nobody waits for the old request any longer."""
     world = world_of()
     elect(world, "n1")
-    sites, follower = RealWorld(world), world.process("n2")
+    servers, follower = RealWorld(world), world.process("n2")
     if change == "remove":
         add(world, "n4")
     before = [member.node_id for member in world.configuration.members]
     follower.stop_acting()
     world.run(2 * node.SHORT_PAUSE_S)
-    waiting = sites.connect("n2")
+    waiting = servers.connect("n2")
     body = {"node_id": "n4"} | ({"raft_addr": "n4:9011"} if change == "join" else {})
     waiting.request("POST", f"/raft/{change}", {"Content-Type": "application/json"}, json.dumps(body).encode("ascii"))
     follower.act_again()

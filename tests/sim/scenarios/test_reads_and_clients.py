@@ -274,25 +274,25 @@ def test_15_a_forwarded_write_with_a_lost_response_is_not_repeated(method, is_re
     """
     world = world_of(snapshot_entries=1000)
     elect(world, "n1")
-    sites = RealWorld(world, forward_writes=True)
-    assert sites.ask("PUT", "/kv/web", body=b"first", node="n2").code == 200
-    sites.network.loses_responses = True
-    connection = sites.connect("n2")
+    servers = RealWorld(world, forward_writes=True)
+    assert servers.ask("PUT", "/kv/web", body=b"first", node="n2").code == 200
+    servers.network.loses_responses = True
+    connection = servers.connect("n2")
     connection.request(method, "/kv/web?timeout=1s", body=b"x" if method == "PUT" else None)
     for _ in range(50):
-        sites.pump()
+        servers.pump()
     done = commands_for(world, "web")
     assert len(done) == 2
     assert leader_of(world).raft.last_applied == leader_of(world).raft.log.last_index, "the leader has applied it"
     if is_reset:
-        sites.network.links[0][1].serverIO.loseConnection()
+        servers.network.links[0][1].serverIO.loseConnection()
     response = connection.response(turns=5000)
     assert (response.code, response.problem, response.json["retryable"]) == (504, "outcome_unknown", False)
-    sites.network.loses_responses = False
+    servers.network.loses_responses = False
     for _ in range(500):
-        sites.pump()
+        servers.pump()
     assert commands_for(world, "web") == done
-    assert sites.network.dialled == ["n1:9001"]
+    assert servers.network.dialled == ["n1:9001"]
     check(world)
 
 
@@ -303,8 +303,8 @@ def test_17_a_forwarded_request_is_not_forwarded_again():
     """n1 forwards a request to the leader n2. Then n1 becomes the leader before the request arrives. n2 does not forward it again."""
     world = world_of(snapshot_entries=1000)
     elect(world, "n2")
-    sites = RealWorld(world, forward_writes=True)
-    connection = sites.connect("n1")
+    servers = RealWorld(world, forward_writes=True)
+    connection = servers.connect("n1")
     connection.request("PUT", "/kv/web", body=b"x")
     assert world.process("n1").raft.leader_id == "n2"
     elect(world, "n1")
@@ -313,7 +313,7 @@ def test_17_a_forwarded_request_is_not_forwarded_again():
     response = connection.response()
     assert (response.code, response.problem, response.json["retryable"]) == (503, "not_leader", True)
     assert (response["Minicloud-Node"], response["Minicloud-Forwarded-By"]) == ("n2", "n1")
-    assert sites.network.dialled == ["n2:9001"], "one hop"
+    assert servers.network.dialled == ["n2:9001"], "one hop"
     assert commands_for(world, "web") == []
     check(world)
 
