@@ -4,7 +4,7 @@ import pytest
 
 from tests.web.documented import ROUTES, description
 from tests.web.test_backup import EMPTY
-from tests.web.test_gate import BEARER, TOKEN
+from tests.web.test_tokens_hosts_and_origins import BEARER, TOKEN
 from tests.web.world import RealWorld, new_cluster
 
 KEY, VALUE = "hidden", b"secret"

@@ -52,7 +52,7 @@ def test_a_counter_has_no_conditions(world):
     assert add(world, "n?add=1", headers={"If-Match": '"1"'}).problem == "bad_condition"
 
 
-def test_a_follower_redirects_it(make_world):
+def test_a_follower_redirects_an_add(make_world):
     response = add(make_world(), "n?add=1", "follower")
     assert response.code == 307
     assert response["Location"].endswith("/kv/n?add=1")

@@ -54,6 +54,6 @@ def test_a_repeated_request_returns_the_first_result_and_deletes_nothing(world):
     assert world.value("many/new") == b"value"
 
 
-def test_a_follower_redirects_it(make_world):
+def test_a_follower_redirects_the_deletion_of_a_prefix(make_world):
     response = make_world().ask("DELETE", "/kv?prefix=a", node="follower")
     assert (response.code, response["Location"].endswith("/kv?prefix=a")) == (307, True)

@@ -170,7 +170,7 @@ def test_a_transaction_needs_its_content_type(world, node):
     assert transact(world, {}, node, {}).problem == "unsupported_media_type"
 
 
-def test_a_follower_redirects_it(make_world):
+def test_a_follower_redirects_a_transaction(make_world):
     response = transact(make_world(), {}, "follower")
     assert (response.code, response["Location"].endswith("/txn")) == (307, True)
 

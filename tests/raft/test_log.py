@@ -1,4 +1,4 @@
-"""Unit tests for consensus: log, progress, configuration and settings."""
+"""The log in memory: appending, truncation, compaction and batches."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ import pytest
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Batch, Entry, EntryKind, SnapshotMeta
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, MAX_FREED_ENTRIES, RaftLog, entry_bytes
-from minicloud.raft.progress import Mode, Progress
-from minicloud.raft.settings import RaftSettings
-from tests.raft.network import learner, voters
+from tests.raft.network import voters
 
 
 def entry(index: int, term: int = 1, data: bytes = b"x") -> Entry:
@@ -28,9 +26,6 @@ def log(*terms: int) -> RaftLog:
 
 def meta(index: int, term: int = 1, node_ids: str = "abc", configuration_index: int = 1) -> SnapshotMeta:
     return SnapshotMeta(index, term, voters(node_ids), configuration_index)
-
-
-# Log
 
 
 def test_an_empty_log_ends_at_zero() -> None:
@@ -195,119 +190,6 @@ def test_the_search_for_a_term_stops_at_the_compacted_entries() -> None:
     some = log(1, 1, 2)
     some.compact(2)
     assert some.last_index_at_or_below(1, 1) == 2
-
-
-# Progress
-
-
-def replicating() -> Progress:
-    progress = Progress(next_index=4, match_index=3)
-    progress.become_replicate()
-    return progress
-
-
-def test_replicating_sends_messages_without_waiting() -> None:
-    """Thesis, section 10.2.2."""
-    progress = replicating()
-    progress.sent(5, 100, 7)
-    progress.sent(8, 50, 9)
-    assert (progress.next_index, progress.inflight_bytes, progress.last_ack_tick) == (9, 150, 7)
-    assert progress.acknowledged(6, 10)
-    assert (progress.match_index, progress.inflight_bytes, progress.last_ack_tick) == (6, 50, 10)
-    assert not progress.acknowledged(5, 11)
-    assert progress.match_index == 6
-
-
-def test_a_probe_waits_for_its_reply() -> None:
-    """Paper, section 5.3."""
-    progress = Progress(next_index=4)
-    progress.sent(6, 100, 1)
-    assert progress.paused and progress.next_index == 4 and not progress.inflight
-    assert progress.acknowledged(6, 2) and progress.next_index == 7
-
-
-def test_probing_starts_again_after_the_last_acknowledged_entry() -> None:
-    """Paper, section 5.3: messages in flight may be lost."""
-    progress = replicating()
-    progress.sent(9, 100, 1)
-    progress.become_probe()
-    assert (progress.mode, progress.next_index, progress.inflight_bytes, progress.paused) == (Mode.PROBE, 4, 0, False)
-    idle = replicating()
-    idle.become_probe()
-    assert idle.next_index == 4
-
-
-def test_after_a_failed_snapshot_probing_starts_after_the_last_matching_entry() -> None:
-    """Paper, section 7."""
-    progress = replicating()
-    progress.next_index = 7
-    progress.become_snapshot(20)
-    progress.become_probe()
-    assert (progress.mode, progress.next_index) == (Mode.PROBE, 4)
-    progress.become_snapshot(20)
-    progress.acknowledged(20, 1)
-    progress.become_probe()
-    assert progress.next_index == 21
-
-
-# Configuration
-
-
-def test_members_are_sorted_and_unique() -> None:
-    """Thesis, section 4.1."""
-    some = voters("cab").with_member(learner("b")).with_member(learner("d"))
-    assert [item.node_id for item in some.members] == ["a", "b", "c", "d"]
-    assert some.voters == ("a", "c")
-    assert some.get("b") == learner("b") and some.get("z") is None
-    assert some.without("b").without("z") == voters("ac").with_member(learner("d"))
-
-
-def test_only_voters_vote() -> None:
-    """Thesis, section 4.2.1."""
-    some = voters("ab").with_member(learner("c"))
-    assert some.is_voter("a") and not some.is_voter("c") and not some.is_voter("z")
-    assert some.has_quorum("ab") and not some.has_quorum("ac")
-
-
-@pytest.mark.parametrize(("node_ids", "quorum"), [("a", 1), ("ab", 2), ("abc", 2), ("abcd", 3), ("abcde", 3)])
-def test_a_quorum_is_more_than_half(node_ids: str, quorum: int) -> None:
-    """Paper, section 5.2."""
-    some = voters(node_ids)
-    assert some.quorum == quorum
-    assert some.has_quorum(node_ids[:quorum]) and not some.has_quorum(node_ids[: quorum - 1])
-
-
-def test_without_voters_there_is_no_majority() -> None:
-    """Thesis, section 4.4: a server without a configuration elects no leader and commits nothing."""
-    assert not Configuration().has_quorum("abc") and Configuration().quorum_value(lambda _: 9) == 0
-
-
-@pytest.mark.parametrize(("values", "expected"), [("9", 9), ("19", 1), ("159", 5), ("1259", 2), ("12599", 5)])
-def test_the_quorum_value_is_the_highest_that_a_majority_has_reached(values: str, expected: int) -> None:
-    """Paper, figure 2: "a majority of matchIndex[i] ≥ N"."""
-    reached = {node_id: int(value) for node_id, value in zip("abcde", values, strict=False)}
-    assert voters(reached).quorum_value(reached.__getitem__) == expected
-
-
-# Settings
-
-
-@pytest.mark.parametrize(
-    "wrong",
-    [
-        {"election_timeout_ticks": (0, 5)},
-        {"election_timeout_ticks": (6, 5)},
-        {"link_loss_delay_ticks": (3, 2)},
-        {"heartbeat_ticks": 0},
-        {"max_append_bytes": 0},
-        {"max_inflight_bytes": 0},
-        {"max_inflight_messages": 0},
-        {"max_apply_entries": 0},
-    ],
-)
-def test_settings_out_of_bounds_are_rejected(wrong: dict[str, object]) -> None:
-    with pytest.raises(ValueError):
-        RaftSettings(**wrong)
 
 
 def test_a_log_that_a_snapshot_replaces_frees_its_encoded_batches_step_by_step() -> None:

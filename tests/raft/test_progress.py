@@ -1,0 +1,55 @@
+"""The leader's record of each follower's progress."""
+
+from __future__ import annotations
+
+from minicloud.raft.progress import Mode, Progress
+
+
+def replicating() -> Progress:
+    progress = Progress(next_index=4, match_index=3)
+    progress.become_replicate()
+    return progress
+
+
+def test_replicating_sends_messages_without_waiting() -> None:
+    """Thesis, section 10.2.2."""
+    progress = replicating()
+    progress.sent(5, 100, 7)
+    progress.sent(8, 50, 9)
+    assert (progress.next_index, progress.inflight_bytes, progress.last_ack_tick) == (9, 150, 7)
+    assert progress.acknowledged(6, 10)
+    assert (progress.match_index, progress.inflight_bytes, progress.last_ack_tick) == (6, 50, 10)
+    assert not progress.acknowledged(5, 11)
+    assert progress.match_index == 6
+
+
+def test_a_probe_waits_for_its_reply() -> None:
+    """Paper, section 5.3."""
+    progress = Progress(next_index=4)
+    progress.sent(6, 100, 1)
+    assert progress.paused and progress.next_index == 4 and not progress.inflight
+    assert progress.acknowledged(6, 2) and progress.next_index == 7
+
+
+def test_probing_starts_again_after_the_last_acknowledged_entry() -> None:
+    """Paper, section 5.3: messages in flight may be lost."""
+    progress = replicating()
+    progress.sent(9, 100, 1)
+    progress.become_probe()
+    assert (progress.mode, progress.next_index, progress.inflight_bytes, progress.paused) == (Mode.PROBE, 4, 0, False)
+    idle = replicating()
+    idle.become_probe()
+    assert idle.next_index == 4
+
+
+def test_after_a_failed_snapshot_probing_starts_after_the_last_matching_entry() -> None:
+    """Paper, section 7."""
+    progress = replicating()
+    progress.next_index = 7
+    progress.become_snapshot(20)
+    progress.become_probe()
+    assert (progress.mode, progress.next_index) == (Mode.PROBE, 4)
+    progress.become_snapshot(20)
+    progress.acknowledged(20, 1)
+    progress.become_probe()
+    assert progress.next_index == 21

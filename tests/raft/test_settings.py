@@ -1,0 +1,25 @@
+"""The bounds of the settings for consensus."""
+
+from __future__ import annotations
+
+import pytest
+
+from minicloud.raft.settings import RaftSettings
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"election_timeout_ticks": (0, 5)},
+        {"election_timeout_ticks": (6, 5)},
+        {"link_loss_delay_ticks": (3, 2)},
+        {"heartbeat_ticks": 0},
+        {"max_append_bytes": 0},
+        {"max_inflight_bytes": 0},
+        {"max_inflight_messages": 0},
+        {"max_apply_entries": 0},
+    ],
+)
+def test_settings_out_of_bounds_are_rejected(wrong: dict[str, object]) -> None:
+    with pytest.raises(ValueError):
+        RaftSettings(**wrong)
