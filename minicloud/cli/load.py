@@ -83,7 +83,7 @@ class Benchmark:
     _value: bytes = field(init=False)
     _next_key: int = 0
     _written: int = 0
-    """Keys with a lower number may have been written."""
+    """Number of keys that may have been written. They are numbered from 0, without gaps."""
     _deleted: int = 0
     _queue: deque[int] = field(factory=deque)
     """Numbers of the keys still to write (before the measurement) or to delete (after it)."""

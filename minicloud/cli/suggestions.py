@@ -36,8 +36,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
                 break
             # The only match is a prefix such as "users/". A shell would add a space after it, so suggest the keys below it instead.
             prefix = page.prefixes[0]
-        # A shell inserts the common prefix of all suggestions, which keys on later pages may not share.
-        # So if there are more pages, also suggest ``prefix``: the shell then inserts no more than that.
+        # A shell inserts the text that all suggestions begin with, but keys on later pages may begin differently.
+        # Suggesting ``prefix`` itself keeps the shell from inserting too much.
         return [*found, prefix] if page.next_cursor else found
 
     return _ask(ctx, find)

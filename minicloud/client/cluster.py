@@ -130,7 +130,7 @@ def _suspended_nodes(configured: _ConfiguredServers, members: set[str]) -> list[
 
 
 def _members_or(found: ClusterMembers, response: NodeResponse) -> ClusterMembers:
-    """Return the members in the response, or ``found`` if it is an error."""
+    """Return the members in the response. If the response is an error, return ``found``."""
     try:
         return responses.members(response)
     except ClientError:

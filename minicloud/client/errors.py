@@ -19,7 +19,7 @@ class ProblemDetails:
     title: str
     detail: str
     retryable: bool
-    """Whether nothing was changed, and the same request may succeed later."""
+    """If true, nothing was changed, and the same request may succeed later."""
     leader: str
     """Id of the leader; empty if the response does not contain it."""
     document: Mapping[str, Any] = field(factory=dict)

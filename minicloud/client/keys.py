@@ -206,7 +206,8 @@ class Keys:
     ) -> Page:
         """Return one page of the keys that begin with ``prefix``, in the order of their UTF-8 bytes.
 
-        ``start``: skip the keys before this one. ``limit``: maximum keys per page, 1 to 1000. Large values make pages shorter.
+        ``start``: skip the keys before this one.
+        ``limit``: maximum keys per page, 1 to 1000. A page may end earlier if the stored values are large.
         ``keys_only``: leave out the values. ``cursor``: the ``next_cursor`` of the previous page, with the same prefix.
         ``delimiter``: with ``/``, the keys ``a/b`` and ``a/c`` are listed as ``a/`` in ``prefixes``.
         ``stale`` and ``min_revision`` are as in :meth:`get`. :meth:`pages` returns all pages, and :meth:`list` all keys.
@@ -276,8 +277,8 @@ class Keys:
         waits.
 
         If the nodes no longer have all changes since the last event, the watch raises Compacted. A watch with ``initial`` recovers instead:
-        it lists the keys again, and yields a ``put`` for each key with a new revision and a ``delete`` for each key that is gone. After a
-        restore, every key has a new revision. To recover, the watch keeps each key's revision in memory.
+        it lists the keys again, and yields a ``put`` for each key with a new revision and a ``delete`` for each key that is gone. For this
+        comparison, it keeps each key's revision in memory. A restore changes all revisions, so every key then gets a ``put``.
         """
         watched = {"key": key} if key is not None else {"prefix": prefix}
         return watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after).events()

@@ -23,7 +23,7 @@ STREAM_SILENCE_S = 10.0
 """How long a stream may be silent, in seconds. Nodes send a heartbeat every 2 s, unless they have lost their leader."""
 
 _ID_BYTES = 16
-"""Size of a random Idempotency-Key. As long as a UUID, to avoid collisions."""
+"""Size of a random Idempotency-Key. A UUID has the same size, so collisions are just as unlikely."""
 
 _DOT_SEGMENTS = {".": "%2E", "..": "%2E%2E"}
 """HTTP clients and proxies remove a ``.`` or ``..`` at the end of a path, unless it is encoded."""

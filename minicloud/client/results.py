@@ -140,8 +140,10 @@ class Page:
     prefixes: tuple[str, ...] = ()
     """The common prefixes of keys, up to the delimiter."""
     last_contact_ms: int | None = None
-    """Time since the node last heard from a leader; set only for stale reads. If a stale read has None, the node has heard from no leader
-    since it started. Keys may be missing, because the node does not know yet which log entries are committed."""
+    """Time since the node last heard from a leader. Set only for stale reads.
+
+    If a stale read returns None here, the node has not heard from a leader since it started. Keys may then be missing, because the node
+    does not know yet which log entries are committed."""
 
 
 @frozen

@@ -25,8 +25,8 @@ any other response                    return it          return it              
 The response to a HEAD has no body, so it cannot contain ``retryable``. The client uses the status instead: for reads, 408, 503 and 504
 are always retryable.
 
-After the last server, the client pauses, and starts again with the first. It gives up at once if it could not connect to any server, or if
-a response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
+After the last server, the client pauses, and starts again with the first. It starts no new round if it could not connect to any server, or
+if a response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class _Call:
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. Raise OutcomeUnknown if a retry was rejected, but an earlier attempt may have taken effect."""
-        # With an Idempotency-Key, a retry gets the outcome of the first attempt that was applied. So a 409 or 412 means the write failed.
+        # With an Idempotency-Key, a 409 or 412 proves that the write failed. If an earlier attempt had succeeded, the retry would say so.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)

@@ -171,7 +171,7 @@ class TwistedClient(Keys):
     async def members(self) -> ClusterMembers:
         """Return the members as the leader sees them.
 
-        If the leader is unreachable, use the list of the first server that responds. More fields are then None.
+        If the leader is unreachable, use the list of the first server that responds. Fields that only the leader knows are then None.
         """
         return await self._cluster().members()
 

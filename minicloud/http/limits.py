@@ -50,7 +50,7 @@ class Phase(enum.Enum):
     ENDING = "ending"
     """The server has stopped an open-ended stream, such as a watch, and waits for the client to read the rest."""
     CLOSING = "closing"
-    """The server waits for the client to read the rest of any other response."""
+    """The server waits for the client to read the rest of the response, and then closes the connection."""
     LINGERING = "lingering"
     """The server is stopping, and waits for the client to close the connection."""
 
@@ -129,8 +129,8 @@ TURN_BUDGET_S = 0.004
 interval (10 ms). Short turns also let followers store earlier writes while the leader reads the next requests."""
 
 TURN_MARK_S = 0.001
-"""A timer resets the time budget in the next turn. It is started only after this many seconds of HTTP work, because a timer costs
-more than a short request."""
+"""Seconds of HTTP work after which a timer is set to reset the budget in the next turn. Setting one for every request would cost
+more than serving a short request."""
 
 JOINED_BODY_BYTES = 16 * 1024
 """A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""

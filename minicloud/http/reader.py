@@ -18,7 +18,7 @@ _HEAD_END_BYTES = len(_HEAD_END)
 _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]+) HTTP/1\.([01])\r\n")
 """Method, target and version (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
 _COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
-"""Only requests that match use ``_header_cache``. The target's length is capped because a cache hit skips the MAX_HEAD_BYTES check."""
+"""Request lines that qualify for ``_header_cache``. The target's length is capped because a cache hit skips the MAX_HEAD_BYTES check."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
 """A valid Content-Length. Leading zeros are rejected because some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)

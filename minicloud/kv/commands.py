@@ -471,7 +471,7 @@ def key_problem(key: bytes) -> str | None:
 def prefix_problem(name: str, text: str) -> str | None:
     """Return what is wrong with a key prefix, or with a start position in a listing; None if it is valid.
 
-    The rules are the same as for keys, except that ``text`` may be empty. The message refers to ``text`` as ``name``.
+    The rules are the same as for keys, except that ``text`` may be empty. ``name`` is the label to use in the message.
     """
     length = len(text.encode("utf-8"))
     if length > MAX_KEY_BYTES:

@@ -76,7 +76,8 @@ class Store:
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
     restored_at: int = field(default=0, init=False)
-    """Index of the newest Restore that this object applied, or 0. The node detects a Restore by this index: it is not in ``changes``."""
+    """Index of the newest Restore that this object applied, or 0. A Restore adds nothing to ``changes``, so the node checks
+    this index to detect one."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
     """Iterators that free discarded data in steps, such as the keys that a Restore replaced. The node runs them, and empties this list."""
     _next_number: int = field(default=0, init=False)
@@ -213,7 +214,7 @@ class Store:
         self._report(kind, key, old, new)
 
     def _report(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
-        """Record a change for watchers, and for the node if the key has or had a ttl."""
+        """Record a change for watchers. If the key has or had a ttl, also add the key to ``ttl_changes``."""
         if (old is not None and old.ttl_ms) or (new is not None and new.ttl_ms):
             self.ttl_changes.append(key)
         if self.changes is not None:

@@ -78,11 +78,13 @@ class OperationCounters(Collector):
         """Return one counter for each kind of operation."""
         operations = self.operations
         yield CounterMetricFamily(
-            "kv_put_operations", "Writes to keys; the leader counts forwarded ones.", value=operations.puts
+            "kv_put_operations", "Writes to keys. A forwarded write is counted on the leader.", value=operations.puts
         )
         yield CounterMetricFamily("kv_get_operations", "Reads of single keys through this node.", value=operations.gets)
         yield CounterMetricFamily(
-            "kv_delete_operations", "Deletions of keys; the leader counts forwarded ones.", value=operations.deletes
+            "kv_delete_operations",
+            "Deletions of keys. A forwarded deletion is counted on the leader.",
+            value=operations.deletes,
         )
 
 

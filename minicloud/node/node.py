@@ -44,11 +44,12 @@ LONG_PAUSE_S = 5.0
 """Longest process pause that is safe for requests with an ``Idempotency-Key``. After a longer pause, they are rejected for a while.
 
 While a request waits in a socket, its client may retry through another node. If the cluster then forgets the retry's outcome, the
-original would be applied again. Clients stop retrying 10 s before an outcome is forgotten, so the limit must be below 10 s."""
+original would be applied again. Clients retry for 50 s, and outcomes are remembered for 60 s. This limit must be below the
+difference."""
 
 SHORT_PAUSE_S = 1.5
-"""Longest process pause that is safe for new imports, restores and membership changes. These requests are not deduplicated, and
-clients retry a small import after only 2 s."""
+"""Longest process pause that is safe for new imports, restores and membership changes. These requests are not deduplicated, so a
+delayed one could undo newer changes. Clients retry a small import after 2 s without a response, so this limit must be shorter."""
 
 AFTER_PAUSE_S = 2.0
 """How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""

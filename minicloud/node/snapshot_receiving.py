@@ -108,7 +108,7 @@ class SnapshotReceiver:
         Returns the new store, or None if this node already has that snapshot or a newer one.
         """
         transfer = self._transfer
-        assert transfer is not None and transfer.incoming.meta == meta, "_announce has passed it to consensus"
+        assert transfer is not None and transfer.incoming.meta == meta, "this snapshot was not received"
         is_installed = self._storage.install_snapshot(transfer.incoming)
         self._transfer = None
         _log.info("installed a snapshot from node {sender} at index {index}", sender=transfer.sender, index=meta.index)

@@ -61,7 +61,7 @@ class SnapshotSender:
         self._drop(peer)
         try:
             source = self._storage.open_snapshot()
-        except DiskFull:  # too many files are open
+        except DiskFull:  # also raised when too many files are open
             source = None
         if source is None:
             self._tell(self._raft.snapshot_failed, peer)

@@ -38,11 +38,10 @@ LOG_SHARE = 4
 about eight times slower than loading a key."""
 
 MIN_LOG_BYTES = 8 * 1024 * 1024
-"""Minimum for the LOG_SHARE threshold, in bytes. A restart replays that much in half a second."""
+"""LOG_SHARE applies only once the log has grown by this many bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""How many snapshot intervals of the log are kept at most for a lagging follower. An interval is the number of entries between the
-last two snapshots."""
+"""Limit on the entries kept for a lagging follower, as a multiple of the number of entries between the last two snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""
@@ -144,7 +143,7 @@ class SnapshotTaker:
             return
         index = store.applied_index
         term = self._raft.log.term_at(index)
-        assert term is not None, f"entry {index} was applied, and no snapshot covers it"
+        assert term is not None, f"the last applied entry, {index}, is not in the log"
         configuration_index, configuration = self._raft.log.configuration_at(index)
         meta = SnapshotMeta(index, term, configuration, configuration_index)
         self._view = store.freeze()

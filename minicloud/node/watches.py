@@ -175,7 +175,7 @@ class Watches:
     # Called by the driver
 
     def applied(self, before: int) -> None:
-        """Hand over the changes of the entries after the index ``before``. Call this whenever entries were applied."""
+        """Hand over the new changes. Call this whenever entries were applied. ``before`` is the previous applied index."""
         restored_at = self._store.restored_at
         if restored_at > before:
             self._begin_history(restored_at, Position(before))

@@ -37,7 +37,7 @@ class PeerEvents(Protocol):
         """
 
     def still_arriving(self, node_id: str) -> None:
-        """Record that the peer is still receiving our entries or snapshot chunks, so they are not lost."""
+        """Record that the peer is still receiving our entries or snapshot chunks. There is no need to resend them yet."""
 
     def link_lost(self, node_id: str) -> None:
         """Record that an incoming or outgoing link with the peer has closed. The peer may have crashed.

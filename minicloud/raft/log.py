@@ -227,7 +227,7 @@ class RaftLog:
         return self._configurations[-1][1]
 
     def configurations_from(self, index: int) -> list[Configuration]:
-        """Return the configuration at that index, see ``configuration_at``, and all later ones."""
+        """Return the configuration in force at that index, and all later ones."""
         later = [configuration for at, configuration in self._configurations if at > index]
         return [self.configuration_at(index)[1], *later]
 

@@ -28,8 +28,8 @@ MAX_PROBE_BYTES = 4096
 still in transit."""
 
 LARGE_BATCH_BYTES = 128 * 1024
-"""After an unencoded batch of at least this size, the follower's next batch waits for the next Ready. Encoding this much takes about
-a millisecond. Encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
+"""A batch of this size takes about a millisecond to encode. If a batch is at least this large and not encoded yet, the leader sends
+that follower no more entries in the same Ready. Encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
 
 # The leader
 
@@ -58,7 +58,7 @@ def has_work(raft: State) -> bool:
 
 
 def fill(raft: State) -> None:
-    """Send each follower the next entries, as far as its limits allow, and the commit index.
+    """Send each follower the commit index and as many entries as flow control allows.
 
     Usually, AppendEntries carries the commit index. Without new entries, a heartbeat is sent at once, because reads on the
     follower may be waiting for the commit.
@@ -165,7 +165,7 @@ def _back_up(raft: State, progress: Progress, message: AppendReply) -> None:
     """Go back to where the logs may agree. The follower's hint skips a whole term at a time (paper, end of section 5.3)."""
     rejected = message.match_index
     if progress.may_lack_entries and progress.mode is Mode.PROBE and rejected == progress.match_index:
-        # The follower has lost entries. If the rejection was merely delayed, this reset costs only one extra probe.
+        # Assume that the follower has lost entries. If this is only an old rejection, the cost is one extra probe.
         progress.match_index = 0
     if progress.mode is Mode.SNAPSHOT or rejected <= progress.match_index:
         return  # an outdated response
@@ -268,8 +268,8 @@ def _record_announcement(raft: State, index: int) -> None:
 def announced_commit_index(raft: State) -> int:
     """Return the highest commit index that a leader has announced recently, or 0.
 
-    Announcements expire, so that a false one cannot keep this server waiting for ever. A true one stays valid, because the leader
-    repeats it in every AppendEntries.
+    This server must reach that index to catch up, see ``Raft.catch_up_index``. A false index might never be reached, so announcements
+    expire. The leader renews a true one with every AppendEntries.
     """
     is_recent = (
         raft.tick_count - raft.leader_commit_tick < ANNOUNCEMENT_TIMEOUTS * raft.settings.election_timeout_ticks[1]

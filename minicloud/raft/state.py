@@ -25,7 +25,7 @@ from minicloud.raft.settings import RaftSettings, RandomSource
 
 _PROMISES_NOTHING = (AppendEntries, Heartbeat, PreVoteRequest, ReadIndexRequest, TimeoutNow)
 """Messages that may be sent before this server's state is on disk. They contain no vote or acknowledgement that a crash
-could undo. A leader has already saved its term (thesis, section 10.2.1)."""
+could undo. The term in a leader's messages is already on disk (thesis, section 10.2.1)."""
 
 
 @define

@@ -66,8 +66,8 @@ class OwnState:
     cluster_id: str = ""
     """Empty if the data folder is empty."""
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log. After this node rejoins, that configuration may still name its old data
-    folder. This node is then left out."""
+    """Node ids in the newest configuration in our log. Excludes this node if the configuration still names its old data folder,
+    which can happen after a rejoin."""
     has_stored: bool = False
     """Whether a key may ever have been written."""
 

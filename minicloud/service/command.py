@@ -25,8 +25,8 @@ from minicloud.shipped import find_config
 from minicloud.text import printable
 
 _TWISTD_PIDFILE = "twistd.pid"
-"""twistd's default pid file, in the working folder. We turn it off, because it would keep a second node in the same folder from
-starting. A stale file would also block a restarted container."""
+"""twistd's default pid file, in the working folder. We turn it off, so that several nodes can start in the same folder.
+A stale file would also block a restarted container."""
 
 _TWISTD_LOGFILE = "twistd.log"
 """Where twistd logs by default in the background."""

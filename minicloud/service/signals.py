@@ -32,7 +32,8 @@ def reopen_on_signals(reactor: Any, file: LogFile | None) -> None:
         if file is None:
             return
         try:
-            LogFile.fromFullPath(file.path).close()  # the old file stays in use if this fails
+            # Check first that the path can be opened. If it cannot, we keep logging to the old file.
+            LogFile.fromFullPath(file.path).close()
         except OSError as error:
             _log.error("cannot reopen the log file {path}: {reason}", path=file.path, reason=error.strerror)
         else:

@@ -67,7 +67,7 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """How much of the newest segment is synced according to its own records, see :mod:`minicloud.storage.segment`."""
+        """How much of the newest segment a restart would know to be on disk, see :mod:`minicloud.storage.segment`."""
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None

@@ -75,7 +75,7 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """Index of the first entry that was copied to this segment. If none was copied, the log's next index at creation."""
+    """The log's next index when this segment was created. If entries were copied to it, the index of the first one instead."""
     previous_bytes: int = 0
     """How many bytes of the previous segment are valid. Its later records were torn, or were copied to this segment."""
     carried_bytes: int = 0
@@ -264,9 +264,8 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
         first_later = first_later or position
     if not first_later:
         return True
-    # A record's 4-byte length begins with zero bytes. Skip them: at the end of a sector, they would look like an unwritten sector.
-    # The stored length may be corrupt. The distance to the next valid record is an upper bound for it, so count the leading zero
-    # bytes of that distance.
+    # The record's length field begins with zeros. Skip them, so that they are not mistaken for an unwritten sector.
+    # The field itself may be damaged, so estimate the length: it is at most the distance to the next valid record.
     leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 

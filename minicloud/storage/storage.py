@@ -264,7 +264,7 @@ class Storage:
     def _remove_obsolete_files(self) -> None:
         """Remove a few obsolete files.
 
-        Calling this from :meth:`sync` is not enough: the log is not synced while the disk is full, or while only snapshots arrive.
+        Calling this from :meth:`sync` is not enough: a node does not sync its log if its disk is full, or if it receives only snapshots.
         """
         self._old_segments.step()
         self._old_snapshots.step()

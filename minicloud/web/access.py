@@ -78,7 +78,7 @@ class AccessControl:
             self.known_hosts.add(value)
 
     def check_origin(self, headers: Headers) -> None:
-        """Reject requests that a browser sends for a page of another site (Fetch Metadata; RFC 6454, section 7)."""
+        """Reject a browser's request if it comes from another site (Fetch Metadata; RFC 6454, section 7)."""
         site = headers.get(b"sec-fetch-site")
         if site is not None and site.lower() not in _OWN_SITES:
             raise _foreign_origin(f"Sec-Fetch-Site is {site.decode('latin-1')!r}")

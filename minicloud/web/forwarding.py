@@ -64,7 +64,7 @@ class Forwarder:
         return self._forward(request, leader, timeout_s) if forward else self._redirect(request, leader)
 
     def forward_stream(self, request: KvRequest, timeout_s: float) -> Deferred[Response] | None:
-        """Forward a request to the leader while its body arrives; return None if ``other_leader`` is None.
+        """Forward a request to the leader while its body arrives. Return None if this node leads, or cannot locate the leader.
 
         ``timeout_s`` is the leader's timeout in seconds. Each piece of the body resets it. Raises Problem.
         """

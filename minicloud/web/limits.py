@@ -40,8 +40,8 @@ HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""How many parts of the history a long poll searches for the deletion of a missing key. A part has up to 1,000 changes. The whole search
-takes about a millisecond."""
+"""If its key is missing, a long poll searches the history for a delete. It reads at most this many parts, of up to 1,000 changes each.
+That takes about a millisecond."""
 
 # Transactions
 

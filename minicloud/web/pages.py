@@ -130,7 +130,7 @@ def static(site: HasPages, request: KvRequest) -> Response:
     pages, name = site.pages, unquote_to_bytes(request.rest)
     if not name.startswith(b"@"):
         return _send(pages.files.get(name), request, REVALIDATE)
-    # During an upgrade, the page may come from a node with another version. Our file is then not marked immutable.
+    # During an upgrade, the URL may name another node's version. Browsers must not keep our file under that URL.
     version, _, name = name.partition(b"/")
     return _send(pages.files.get(name), request, _IMMUTABLE if version == pages.version else REVALIDATE)
 

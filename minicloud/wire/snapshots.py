@@ -41,7 +41,7 @@ TtlLine: TypeAlias = tuple[Positive, Positive]
 """``ttl_ms`` and ``ttl_revision``."""
 
 _SHORT_KEY_CHARACTERS = MAX_KEY_BYTES // 4
-"""Key length in characters up to which no size check is needed. A character has at most four bytes in UTF-8."""
+"""Keys with at most this many characters need no size check: a character has at most four bytes in UTF-8."""
 
 
 @frozen

@@ -120,7 +120,7 @@ function lag(member, own, status, members) {
   return missing === 0 ? "none" : `about ${count(missing)}`;
 }
 
-/** Returns the time since the serving node heard from `member`, or from the leader if `isSelf`. */
+/** Returns the time since the last contact with `member`. The serving node's own card shows its contact with the leader. */
 function contact(member, status, isSelf) {
   if (isSelf) return status.is_leader ? "leads" : shortTime(status.last_contact_ms ?? NaN);
   return shortTime(member.last_contact_ms ?? member.response_age_ms ?? NaN);

@@ -25,7 +25,7 @@ const TEXTS = { put: "This key has changed.", delete: "This key was deleted.", e
 const changes = new Map();
 /** The last change of the open key. */
 let last = null;
-/** A timer is 0 while no change is pending. It restarts only after its changes are shown, so updates never overlap. */
+/** Each timer stays nonzero until its update has finished, so updates never overlap. */
 let [treeTimer, panelTimer] = [0, 0];
 
 export function startFollowing() {

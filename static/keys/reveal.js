@@ -3,8 +3,8 @@
 import { openFolder, rowAt, rowOf } from "./pages.js";
 
 /**
- * Opens the loaded folders on the path to `key`. Returns null if `key` is not in its folder's first page.
- * Otherwise returns {row, isFound}. If `isFound` is false, `row` is in a folder that must load before the next call.
+ * Opens the loaded folders on the path to `key`. Returns {row, isFound}, or null if `key` is not in its folder's first page.
+ * If `isFound` is false, a folder at `row` must load first. Call again when it has loaded.
  */
 export function openPath(root, key) {
   const row = rowOf(root, key, false);

@@ -176,7 +176,8 @@ class PromptReactor:
     def connectTCP(self, host: str, *arguments: Any, **named: Any) -> Any:
         """Connect to an IP address."""
         connector = self._reactor.connectTCP(host, *arguments, **named)
-        # The socket connects in the next reactor turn. It is missing if file descriptors ran out.
+        # Twisted connects in the next reactor turn, so there is still time to configure the socket.
+        # There is no socket if file descriptors ran out.
         socket = getattr(connector.transport, "socket", None)
         if socket is not None and ipaddress.ip_address(host).is_loopback:
             _connect_without_retransmission(socket.fileno())

@@ -14,7 +14,7 @@ from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE
 
 _REDIRECTED = 307
 _NO_WORK = frozenset((CLIENT_GONE, _REDIRECTED))
-"""Statuses that are not counted as operations. A disconnected client got no response, and the leader counts a redirected write."""
+"""Statuses that are not counted as operations. A disconnected client got no response. A redirected write is counted on the leader."""
 
 
 class Sample(msgspec.Struct, frozen=True):

@@ -221,5 +221,5 @@ def get_events(site: HasEvents, request: KvRequest) -> Response:
 
 
 def _after(number: int, newest: Newest[T]) -> list[T]:
-    """Return the items after ``number``. A number that is too high dates from before a restart, so return all items for it."""
+    """Return the items after ``number``. If ``number`` is too high, the node has restarted: return all items."""
     return newest.after(number if number <= newest.count else 0)

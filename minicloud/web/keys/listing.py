@@ -109,7 +109,7 @@ class ListOptions(ReadOptions):
             return evolve(keys, after=place.name)
         rest = beyond(keys, place.name)
         if rest is None:
-            raise bad_parameter("cursor: expected the next_cursor of the page before; no key can follow this one")
+            raise bad_parameter("cursor: no key can follow this cursor; expected the next_cursor of the page before")
         return rest
 
 

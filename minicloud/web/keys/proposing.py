@@ -72,9 +72,7 @@ class WriteOptions(ClusterOptions):
 
     forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
     redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)
-    fence: Fence | None = option(
-        _FENCE, "Only if this lock is still held: its key, a colon and its `create_revision`.", None
-    )
+    fence: Fence | None = option(_FENCE, "Only if this lock is still held. The format is `key:create_revision`.", None)
 
     def __attrs_post_init__(self) -> None:
         if self.forward and self.redirect:

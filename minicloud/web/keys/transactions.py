@@ -223,6 +223,6 @@ def _failed(command: Transaction, outcome: TransactionFailed) -> Problem:
     """Return a 409 that names the failed operation."""
     branch, operations = ("then", command.then) if outcome.succeeded else ("else", command.otherwise)
     problem, key = rejected(outcome.reason), operations[outcome.operation].key
-    detail = f"{branch}[{outcome.operation}], on the key {key!r}, failed, so nothing was done. {problem.detail}"
+    detail = f"{branch}[{outcome.operation}] failed on the key {key!r}, so nothing was done. {problem.detail}"
     place = {"branch": branch, "operation": outcome.operation, "key": key}
     return evolve(problem, status=409, detail=detail, extra={**problem.extra, **place})

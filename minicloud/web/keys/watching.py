@@ -96,8 +96,8 @@ def watch_keys(site: Services, request: KvRequest) -> Result:
 def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> ReadOptions:
     """Return the read options for a client that resumes after ``revision``.
 
-    If this node has applied ``revision``, it need not ask the leader. Otherwise, a linearizable read makes the node catch up first. A
-    revision that is still missing afterwards must come from a previous cluster.
+    If this node has applied ``revision``, it need not ask the leader. Otherwise, a linearizable read makes the node catch up first.
+    If the node is still behind ``revision`` after that, the client got the revision from a previous cluster.
     """
     if revision <= node.store.applied_index:
         return options.at_least(revision)
@@ -314,7 +314,8 @@ def _wait_for_change(
 def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:
     """Return whether a key has changed after the revision ``after``. If in doubt, return True.
 
-    A missing key may have been deleted, so the history is searched. For an ``after`` in the future, see ``_options_after``.
+    A missing key may have been deleted, so the history is searched.
+    If ``after`` is ahead of this node, it comes from a previous cluster (see ``_options_after``) and counts as a change.
     """
     if after > node.store.applied_index:
         return True
