@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from itertools import zip_longest
 
 _TERMINAL_CODES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\x1b\]8;;.*?\x1b\\|\x1b\]0;.*?\x07|\x1b=")
 """Colours, links, titles, and the mode of the keypad."""
@@ -10,16 +12,37 @@ _TERMINAL_CODES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\x1b\]8;;.*?\x1b\\|\x1b\]0
 _PROGRESS_BAR = re.compile(r"[^\n]*\n(?:\x1b\[\?25h)?\r\x1b\[1A\x1b\[2K")
 """A progress bar that disappears at the end: its line, cursor up, erase."""
 
-_UPTIME = re.compile(r"\b\d+[dhms](?: \d+[hms])?(?= |$)")
+_UPTIME = re.compile(r"\d+[dhms](?: \d+[hms])?")
 """Such as 5s and 1m 5s."""
 
-_ID = re.compile(r"\b[0-9a-f]{8,}\b")
-"""Of a cluster, a request or a benchmark."""
+_ID = re.compile(r"\b[0-9a-f]{16,}(?:\.[0-9a-f]{8})?\b|(?<=bench/)[0-9a-f]{8}")
+"""Of a cluster, a request or a benchmark, or a checksum."""
 
-_NUMBER = re.compile(
-    r"(?P<kept>^node\d|\"node_id\":\"node\d|127\.0\.0\.1:\d+|HTTP/1.1 \d+|\"status\":\d+|Voters: \d+|^status \d+)|\d+(?:\.\d+)?"
+_NUMBER = re.compile(r"\d+(?:\.\d+)?")
+
+_VARYING = re.compile(
+    r"""
+      (?:revision|index|term)(?:":\ ?|\ )\d+
+    | ^(?:id|ETag|Minicloud-Revision):\ .*
+    # Times
+    | "(?:expires_in|last_contact_ms|uptime_seconds)":"?[\d.]+
+    | ^Minicloud-(?:Expires-In|Last-Contact-Ms):\ .*
+    | \d{4}-\d\d-\d\dT[\d:.]+Z
+    # The size of the whole store, and metrics: they depend on the guides that ran before, and on keys that expire
+    | "(?:keys|restored)":\d+
+    | \d+\ keys\ (?:saved|restored)
+    | (?<=^Keys\ in\ data/node\d):\ \d+
+    | ^(?:kv_keys|\w+_total)\ .*
+    """,
+    re.VERBOSE,
 )
-"""``kept`` must be equal: names, addresses, statuses, and the number of voters."""
+"""The numbers in these texts may differ. All other numbers must be equal, except in ``_VARYING_COLUMNS``."""
+
+_VARYING_COLUMNS = re.compile(
+    r"revision|term|commit|applied|match|lag|leader|last contact|uptime|requests|per second|p\d+ ms|max ms"
+)
+_GAP = re.compile(r" {2,}|\t")
+"""Between the cells of a table."""
 
 _ROLE = re.compile(r"\b(?:Leader|Follower)\b")
 """Any node may lead, but only one."""
@@ -50,11 +73,17 @@ def _leaders(text: str) -> int:
     return sum(role == "Leader" for role in _ROLE.findall(text))
 
 
-def _lines(text: str) -> list[str]:
-    return [_line(line) for line in plain(text).splitlines()]
+def _lines(text: str) -> Iterator[str]:
+    """Yield the lines of a text, with 0 for each number that may differ."""
+    heading: list[str] = []
+    for line in plain(text).splitlines():
+        cells = _GAP.split(_VARYING.sub(lambda found: _NUMBER.sub("0", found[0]), _ID.sub("0", line)).strip())
+        if len(cells) == 1 or any(map(_VARYING_COLUMNS.fullmatch, cells)):
+            heading = cells
+        else:
+            cells = [_cell(cell, column) for cell, column in zip_longest(cells, heading, fillvalue="")]
+        yield _ROLE.sub("voter", " ".join(cells).strip())
 
 
-def _line(line: str) -> str:
-    line = _ROLE.sub("voter", _UPTIME.sub("0s", _ID.sub("0", line)))
-    line = _NUMBER.sub(lambda found: found["kept"] or "0", line)
-    return re.sub(r"\s+", " ", line).strip()
+def _cell(text: str, column: str) -> str:
+    return _NUMBER.sub("0", _UPTIME.sub("0s", text)) if _VARYING_COLUMNS.fullmatch(column) else text
