@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from itertools import zip_longest
+from itertools import accumulate, zip_longest
 
 _TERMINAL_CODES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\x1b\]8;;.*?\x1b\\|\x1b\]0;.*?\x07|\x1b=")
 """Colours, links, titles, and the mode of the keypad."""
 
 _PROGRESS_BAR = re.compile(r"[^\n]*\n(?:\x1b\[\?25h)?\r\x1b\[1A\x1b\[2K")
 """A progress bar that disappears at the end: its line, cursor up, erase."""
+
+_HEARTBEAT = re.compile(r"^: heartbeat\nid: .*\n\n", re.MULTILINE)
+"""In the stream of a watch, every 2 s."""
 
 _UPTIME = re.compile(r"\d+[dhms](?: \d+[hms])?")
 """Such as 5s and 1m 5s."""
@@ -60,9 +63,15 @@ def matches(expected: str, output: str) -> bool:
     return re.fullmatch(pattern, seen) is not None and (not complete or _leaders(expected) == _leaders(plain(output)))
 
 
+def beginning(expected: str, output: str) -> str | None:
+    """Return the first lines of an output if they are as expected. For commands that never end."""
+    return next((lines for lines in accumulate(output.splitlines(keepends=True)) if matches(expected, lines)), None)
+
+
 def plain(output: str) -> str:
-    """Return an output without colours and finished progress bars."""
+    """Return an output without colours, finished progress bars and heartbeats."""
     text = re.sub(r"\r+\n", "\n", _TERMINAL_CODES.sub("", _PROGRESS_BAR.sub("", output)))
+    text = _HEARTBEAT.sub("", text)
     lines = (
         line.rpartition("\r")[2].rstrip() for line in text.strip().split("\n")
     )  # \r: a progress bar is overwritten

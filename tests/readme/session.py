@@ -5,6 +5,9 @@ All guides share one session, and so one cluster. The mark after the language of
 =================  ==========================================================================
 ``stop=node1``     first stop node1 with Ctrl+C (``all``: the three nodes)
 ``start=node1``    first start node1 again
+``token``          the three nodes have the token ``my-secret-token`` during this example
+``endless``        runs until Ctrl+C; the output is what it prints first
+``meanwhile``      run this in a second terminal; the output is what the endless command prints next
 ``yaml NAME``      save the block as this file
 ``install`` …      another file tests the block: see ``ELSEWHERE``
 =================  ==========================================================================
@@ -21,6 +24,7 @@ from typing import Any
 import yaml
 
 from tests.readme.document import Example
+from tests.readme.output import beginning
 from tests.readme.terminal import Terminal
 
 ELSEWHERE = {
@@ -46,6 +50,7 @@ FOREGROUND = re.compile(r"^(?:\w+=\S+ )*twistd -n minicloud --config (?P<config>
 """A command that runs until Ctrl+C."""
 
 SHIPPED = ("node1", "node2", "node3")
+TOKEN = "my-secret-token"
 WINDOWS_ONLY = """\
 function Get-NetTCPConnection($State, $LocalPort) {
   $LocalPort | ForEach-Object { [pscustomobject]@{ OwningProcess = lsof -t -s tcp:listen -i "tcp:$_" } }
@@ -54,7 +59,7 @@ function Get-NetTCPConnection($State, $LocalPort) {
 """Defines for PowerShell on Linux the one command in the guides that only Windows has."""
 
 SETTLE_LIMIT_S = 60
-"""Until a started node is a healthy voter, on a busy machine."""
+"""Until a started node is a healthy voter, or an endless command has printed its output, on a busy machine."""
 
 
 class Session:
@@ -64,6 +69,8 @@ class Session:
         """``powershell``: the program; empty for bash."""
         self._terminal = terminal
         self._powershell = powershell
+        self._unread: str | None = None
+        """Output of the endless command that no example has shown yet. None if no such command runs."""
 
     def prepare(self) -> None:
         """Start the cluster that the guides assume: three nodes, of which node1 leads."""
@@ -77,26 +84,74 @@ class Session:
     def follow(self, example: Example) -> str:
         """Do what an example says, and return its output."""
         block = example.block
+        if block.mark == "meanwhile":
+            printed = self._terminal.paste(f"{{ {self._script(example)}\n}} > meanwhile.log 2>&1")
+            assert self._terminal.status == 0, (self._terminal.folder / "meanwhile.log").read_text(encoding="utf-8")
+            return self._wait_for(example, printed)
+        self.stop_endless_command()
         if block.language == "yaml":
             (self._terminal.folder / block.mark).write_text(block.text, encoding="utf-8")
             return ""
-        if block.language == "python":
-            (self._terminal.folder / "example.py").write_text(block.text, encoding="utf-8")
-            return self._run("python example.py", example)
+        if block.mark == "endless":
+            return self._start_endless_command(example)
+        if block.mark == "token":
+            return self._run_with_token(example)
         self._stop_or_start(block.mark)
         lines = block.text.splitlines()
         if all(FOREGROUND.match(line) for line in lines):
             return self._start(lines)
-        if self._powershell:
-            commands = (example.powershell or block).text
-            (self._terminal.folder / "example.ps1").write_text(WINDOWS_ONLY + commands, encoding="utf-8")
-            return self._run(f"{self._powershell} -NoProfile -File example.ps1", example)
-        return self._run(block.text, example)
+        return self._run(example)
 
-    def _run(self, commands: str, example: Example) -> str:
+    def _script(self, example: Example) -> str:
+        """Return the commands for bash that run an example."""
+        if example.block.language == "python":
+            (self._terminal.folder / "example.py").write_text(example.block.text, encoding="utf-8")
+            return "python example.py"
+        if self._powershell:
+            commands = (example.powershell or example.block).text
+            (self._terminal.folder / "example.ps1").write_text(WINDOWS_ONLY + commands, encoding="utf-8")
+            return f"{self._powershell} -NoProfile -File example.ps1"
+        return example.block.text
+
+    def _run(self, example: Example) -> str:
+        commands = self._script(example)
         output = self._terminal.paste(commands)
         assert example.output or self._terminal.status == 0, f"{example.place}: {commands}\n{output}"
         return output
+
+    def _run_with_token(self, example: Example) -> str:
+        self._stop_or_start("stop=all")
+        self._start([f"AUTH_TOKEN={TOKEN} {command}" for command in _commands(SHIPPED)])
+        output = self._run(example)
+        self._stop_or_start("stop=all")
+        self.prepare()
+        return output
+
+    def _start_endless_command(self, example: Example) -> str:
+        self._unread = ""
+        # set -m gives it a process group, so that all its processes can be stopped together.
+        job = f"(set -m; ({self._script(example)}\n) < /dev/null & echo $! > endless.pid)"
+        return self._wait_for(example, self._terminal.paste(job))
+
+    def _wait_for(self, example: Example, printed: str) -> str:
+        """Wait until the endless command has printed the output of an example. After a timeout, return what it has printed."""
+        assert example.output is not None, f"{example.place}: the output is missing"
+        assert self._unread is not None, f"{example.place}: no endless command runs"
+        printed = self._unread + printed
+        deadline = time.monotonic() + SETTLE_LIMIT_S
+        while (shown := beginning(example.output.text, printed)) is None:
+            if time.monotonic() > deadline:
+                return printed
+            printed += self._terminal.paste("sleep 0.1")
+        self._unread = printed.removeprefix(shown)
+        return shown
+
+    def stop_endless_command(self) -> None:
+        """Stop the endless command if one runs, and discard the rest of its output."""
+        if self._unread is not None:
+            self._terminal.paste("while kill -KILL -- -$(cat endless.pid) 2> /dev/null; do sleep 0.05; done")
+            self._terminal.paste("")
+            self._unread = None
 
     def _stop_or_start(self, mark: str) -> None:
         action, _, name = mark.partition("=")

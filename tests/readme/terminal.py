@@ -141,6 +141,8 @@ class Terminal:
 
         self.folder = folder
         self._namespaces = namespaces
+        self._unread = b""
+        """What a command in the background has printed after the end of the last block."""
         self._screen, theirs = pty.openpty()
         termios.tcsetwinsize(theirs, (TERMINAL_ROWS, TERMINAL_COLUMNS))
         programs = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
@@ -160,16 +162,17 @@ class Terminal:
         assert self._process.stdin is not None
         self._process.stdin.write(f"{commands}\nprintf '\\{_STATUS[0]:o}%d\\{_END[0]:o}' $?\n".encode())
         self._process.stdin.flush()
-        output = b""
+        output = self._unread
         deadline = time.monotonic() + COMMAND_LIMIT_S
-        while not output.endswith(_END):
+        while _END not in output:
             ready, _, _ = select.select([self._screen], [], [], max(0.0, deadline - time.monotonic()))
             assert ready, f"no end after {COMMAND_LIMIT_S} s:\n{commands}\n{output.decode()}"
             try:
                 output += os.read(self._screen, 65536)
             except OSError:  # Every process has closed the terminal.
                 raise AssertionError(f"the shell has ended:\n{commands}\n{output.decode()}") from None
-        printed, _, status = output.removesuffix(_END).rpartition(_STATUS)
+        output, _, self._unread = output.partition(_END)
+        printed, _, status = output.rpartition(_STATUS)
         self.status = int(status)
         return printed.decode("utf-8")
 

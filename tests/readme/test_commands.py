@@ -34,6 +34,12 @@ def session(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
         yield Session(terminal, powershell or "")
 
 
+@pytest.fixture(autouse=True)
+def _stop_endless_command(session: Session) -> Iterator[None]:
+    yield
+    session.stop_endless_command()
+
+
 @pytest.mark.parametrize("guide", document.GUIDES)
 def test_every_command_has_the_output_in_the_guide(guide: str, session: Session) -> None:
     if guide in WITH_A_CLUSTER:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.readme.output import matches, plain
+from tests.readme.output import beginning, matches, plain
 
 STATUS = """\
 node   state     term  commit  last contact  uptime  http
@@ -93,6 +93,16 @@ def test_an_ellipsis_stands_for_the_rest_of_a_line_or_for_whole_lines() -> None:
     assert matches("first\n…\nlast", "first\nsecond\nthird\nlast")
     assert not matches('{"id":"…"}', '{"id":"0ab1"}\nmore')
     assert not matches("first\n…\nlast", "first\nsecond\n")
+
+
+def test_only_the_beginning_of_an_endless_output_counts() -> None:
+    assert beginning("one\ntwo\n", "one\ntwo\nthree\n") == "one\ntwo\n"
+    assert beginning("one\ntwo\n", "one\n") is None
+    assert beginning("one\ntwo\n", "one\nthree\ntwo\n") is None
+
+
+def test_heartbeats_are_ignored() -> None:
+    assert matches("id: 7\n\nevent: put\n", "id: 7\r\n\r\n: heartbeat\r\nid: 7\r\n\r\nevent: put\r\n")
 
 
 def test_finished_progress_bars_are_ignored() -> None:
