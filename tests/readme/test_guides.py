@@ -73,6 +73,8 @@ def test_every_guide_is_one_click_from_the_readme() -> None:
 
 _PROGRAM = re.compile(r"(?<!Alias:)\b(?:curl|cloudctl|twistd) [^;|)]*")
 _KILL = re.compile(r"kill|Stop-Process")
+_QUOTE = re.compile(r'[\\`]?"')
+"""With the escape character of either shell."""
 _JSON_ARGUMENT = re.compile(r"-d (?:'\{.*\}'|\"@-\")")
 
 
@@ -80,7 +82,7 @@ def commands(text: str) -> list[str]:
     """Return our programs with their arguments, and kills, in order. JSON is left out: PowerShell needs it in a pipe."""
     found = []
     for line in text.splitlines():
-        found += [_JSON_ARGUMENT.sub("-d JSON", command).replace('"', "").strip() for command in _PROGRAM.findall(line)]
+        found += [_QUOTE.sub("", _JSON_ARGUMENT.sub("-d JSON", command)).strip() for command in _PROGRAM.findall(line)]
         found += ["kill"] * (_KILL.search(line) is not None)
     return found
 
