@@ -36,9 +36,13 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
                 break
             # The only match is a prefix such as "users/". A shell would add a space after it, so suggest the keys below it instead.
             prefix = page.prefixes[0]
-        # A shell inserts the text that all suggestions begin with, but keys on later pages may begin differently.
-        # Suggesting ``prefix`` itself keeps the shell from inserting too much.
-        return [*found, prefix] if page.next_cursor else found
+        if not page.next_cursor:
+            return found
+        # There are more keys. The shell would insert the common prefix of this page, which later keys may not share.
+        if prefix:
+            return [*found, prefix]  # now the suggestions share only ``prefix``
+        first_letters = {word[0] for word in found}
+        return found if len(first_letters) > 1 else []  # an empty word cannot be suggested
 
     return _ask(ctx, find)
 
