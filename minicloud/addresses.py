@@ -1,4 +1,4 @@
-"""TCP addresses, ``host:port`` as users write it, and the default ports."""
+"""TCP addresses in the form ``host:port``, and the default ports."""
 
 from __future__ import annotations
 

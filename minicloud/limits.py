@@ -14,7 +14,8 @@ CONNECT_TIMEOUT_S = 2.0
 """Timeout for opening a connection. Without it, connecting to a machine that is switched off would hang."""
 
 IDLE_CONNECTION_S = 4.0
-"""How long a client keeps an idle connection. Nodes wait at least a second longer, so that a close never races with a write."""
+"""How long a client keeps an idle connection. Nodes wait at least a second longer, so a client never reuses a connection
+that the node is closing."""
 
 MAX_TOKEN_BYTES = 4096
 """Longest bearer token. It is sent in a header, and many servers limit a header line to 8 KiB."""

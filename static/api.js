@@ -57,7 +57,7 @@ export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/** The first `countKeys` request. Other reads wait for it, so that their data is no older than the start of the watch. */
+/** The first `countKeys` request. The watch starts at its revision. Other reads wait for it, so no change is missed. */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */
@@ -105,7 +105,7 @@ export async function deleteKey(key, revision) {
   return write("DELETE", key, ifMatch(revision), undefined);
 }
 
-/** Builds the ETag from the revision, because `If-Match` needs a strong ETag and a proxy may weaken the node's. */
+/** `If-Match` needs a strong ETag. A proxy may weaken ETags, so this builds one from the revision. */
 function ifMatch(revision) {
   return { "If-Match": `"${revision}"` };
 }

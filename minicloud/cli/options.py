@@ -68,7 +68,7 @@ def duration(shortest: str, longest: str) -> Callable[[object], float]:
     """Return an option type for durations in this range. It converts them to seconds."""
     shortest_s, longest_s = parse_seconds(shortest) or 0.0, parse_seconds(longest) or 0.0
 
-    def convert(text: object) -> float:  # A default is a number, in seconds.
+    def convert(text: object) -> float:  # click also passes the option's default, a float in seconds.
         seconds = parse_seconds(str(text))
         if seconds is None or not shortest_s <= seconds <= longest_s:
             expected = f"expected a duration from {shortest} to {longest}, such as 500ms, 30s or 5m"

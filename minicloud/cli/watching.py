@@ -33,8 +33,8 @@ def watch(
 
     If a node fails, the watch continues on another one, without gaps.
 
-    If CMD is given, it runs for each change, and nothing is printed. It gets the new value on stdin, and CLOUDCTL_EVENT
-    (put, delete or expire), CLOUDCTL_KEY and CLOUDCTL_REVISION as environment variables. The next change waits until CMD ends.
+    If CMD is given, it runs for each change, and nothing is printed. It gets the new value on stdin. The environment variables
+    CLOUDCTL_EVENT (put, delete or expire), CLOUDCTL_KEY and CLOUDCTL_REVISION describe the change. The next change waits until CMD ends.
 
     \b
     cloudctl watch config/

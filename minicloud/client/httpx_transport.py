@@ -280,8 +280,8 @@ def _build(
 def _check_age(until: float, event: str, _info: object) -> None:
     """Raise ConnectTimeout if a request is about to be sent after ``until``. httpx calls this at each step of a request.
 
-    httpx does not notice if the process is paused while it connects. A retried write could then arrive after the nodes have forgotten its
-    Idempotency-Key, and be applied twice.
+    If the process is paused while it connects, httpx still sends the request afterwards, however late. A retried write could then arrive
+    after the nodes have forgotten its Idempotency-Key, and be applied twice.
     """
     if event == "http11.send_request_headers.started" and monotonic() > until:
         raise httpx.ConnectTimeout("")

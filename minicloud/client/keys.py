@@ -188,7 +188,7 @@ class Keys:
     async def count(
         self, prefix: str = "", *, start: str = "", stale: bool = False, min_revision: int | None = None
     ) -> int:
-        """Count the keys that begin with ``prefix``, from the key ``start`` on. The other arguments are as in :meth:`get`."""
+        """Count the keys that begin with ``prefix``. ``start``: skip the keys before this one. Other arguments are as in :meth:`get`."""
         target = "/kv" + _read_query({"prefix": prefix, "start": start}, ["count"], stale, min_revision)
         return responses.count(await self._send(ClientRequest("GET", target, waits=True)))
 

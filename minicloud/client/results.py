@@ -148,7 +148,7 @@ class Page:
 
 @frozen
 class ClusterMember:
-    """A member as the responding node sees it. Unknown fields are None."""
+    """A member as the responding node sees it. A field is None if that node does not know its value."""
 
     node_id: str
     raft_addr: str

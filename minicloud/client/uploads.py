@@ -15,7 +15,8 @@ PIECE_BYTES = 64 * 1024
 class FileUpload:
     """Reads a file from its beginning, as fast as the server receives it. Pass ``body`` as the body of the request.
 
-    Each upload keeps its own position in the file, because a retry may start while the rejected upload is still being sent.
+    Each upload keeps its own position in the file, because two uploads can overlap: if a server rejects one midway, the retry may start
+    before the first has stopped.
     """
 
     def __init__(self, file: BinaryIO, reactor: IReactorTime) -> None:

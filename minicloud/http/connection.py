@@ -44,7 +44,9 @@ _OUTCOMES = (Response, Failure)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
-    A reserved connection is accepted beyond the connection limit. It serves only a cluster member, or one request such as a health check.
+    A reserved connection is accepted beyond the connection limit. It serves a single request, such as a health check.
+    Only a cluster member may send more.
+
     Connections are numbered from 1 in the order they are accepted.
     """
 

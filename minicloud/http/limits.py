@@ -113,8 +113,8 @@ MEMBER_CONNECTIONS = 16
 The remaining reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0
-"""A client that got a response within this many seconds keeps its connection: it may be sending its next request. A full server
-refuses new clients instead. Followers drop idle connections sooner than this, so they never forward a write on a closing one."""
+"""How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.
+Our own clients drop an idle connection sooner, after IDLE_CONNECTION_S."""
 
 MAX_HANDSHAKES = 200
 """Limit on concurrent TLS handshakes, which need 50 kB each. Beyond it, the oldest is aborted: its client has probably stalled."""
@@ -126,11 +126,7 @@ SHED_SAMPLE = 64
 
 TURN_BUDGET_S = 0.004
 """Time for HTTP in one reactor turn, in seconds. Raft messages and timers wait meanwhile, so it must be well below the shortest heartbeat
-interval (10 ms). Short turns also let followers store earlier writes while the leader reads the next requests."""
-
-TURN_MARK_S = 0.001
-"""Seconds of HTTP work after which a timer is set to reset the budget in the next turn. Setting one for every request would cost
-more than serving a short request."""
+interval (10 ms). Short turns also send writes to the followers sooner, so leader and followers work in parallel."""
 
 JOINED_BODY_BYTES = 16 * 1024
 """A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""

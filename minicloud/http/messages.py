@@ -158,7 +158,7 @@ class StreamedResponse(Response):
 class LazyResponse(Response):
     """A response whose body takes milliseconds to build.
 
-    Building waits for a reactor turn with time to spare. At most one body is built per client per turn. HEAD builds none.
+    The server builds the body when a reactor turn has time left. It builds at most one per client per turn, and none for HEAD.
     """
 
     build: Callable[[], bytes] = field(kw_only=True)
@@ -201,7 +201,7 @@ class Problem(Exception):
     detail: str
     """Describes this occurrence, and how to solve it."""
     retryable: bool = False
-    """Whether the request was not carried out, and may succeed later."""
+    """True if the request was not executed and a retry may succeed."""
     header_lines: bytes = b""
     extra: Mapping[str, Any] = field(factory=dict)
     """Extra fields for the JSON body."""

@@ -99,7 +99,7 @@ class Server(SharedState, protocol.Factory):
         return connection
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close the idlest of these connections, sparing the newest. Prefer connections that have had no response yet.
+        """Close the idlest of these connections. Those that have had no response yet are closed first. The newest are spared.
 
         Returns False if a regular slot was freed, and True if the new connection must use a reserved slot.
         """
@@ -189,7 +189,7 @@ class Server(SharedState, protocol.Factory):
         self.on_start()
 
     def shut_down(self, grace_s: float) -> Deferred[None]:
-        """Let requests in flight finish for ``grace_s`` seconds, then abort them. Close idle connections after ``STOP_LINGER_S``.
+        """Give requests in flight ``grace_s`` seconds to finish, then abort them. Close idle connections after ``STOP_LINGER_S``.
 
         Endless streams end at once. The Deferred fires when no connection is left. The caller must close the listening port first.
         """

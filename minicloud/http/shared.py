@@ -44,7 +44,7 @@ class Application(Protocol):
         """
 
     def respond(self, request: Any) -> Result:
-        """Execute the request. If the client disconnects, reads and incomplete requests are cancelled."""
+        """Execute the request. A read or an incomplete request is cancelled if the client disconnects."""
 
     def identity_lines(self) -> bytes:
         """Return the header lines that identify the node."""

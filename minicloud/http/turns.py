@@ -8,7 +8,11 @@ from typing import Any
 
 from twisted.internet.interfaces import IDelayedCall
 
-from minicloud.http.limits import TURN_BUDGET_S, TURN_MARK_S
+from minicloud.http.limits import TURN_BUDGET_S
+
+NEGLIGIBLE_S = 0.001
+"""``Turns.run`` schedules a reset of the time budget only after this many seconds of work, so short requests need no timer each.
+Until the reset, the time used carries over from turn to turn."""
 
 
 class Turns:
@@ -20,7 +24,7 @@ class Turns:
         self._begun_at: float | None = None
         """When the current work began."""
         self._spent_s = 0.0
-        """Time used in this turn. An amount below ``TURN_MARK_S`` may carry over into the next turn."""
+        """Time used in this turn. A timer resets it."""
         self._next_turn: dict[Callable[[], object], None] = {}
         self._costly: deque[Callable[[], object]] = deque()
         self._call: IDelayedCall | None = None
@@ -39,7 +43,7 @@ class Turns:
         finally:
             self._begun_at = None
             self._spent_s += self._now() - begun_at
-            if self._spent_s >= TURN_MARK_S:
+            if self._spent_s >= NEGLIGIBLE_S:
                 self._schedule_turn()
 
     def has_time(self) -> bool:

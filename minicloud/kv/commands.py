@@ -416,7 +416,7 @@ class RestoreDone(_Outcome, frozen=True, tag="restore"):
 
 
 class RestoreLost(_Outcome, frozen=True, tag="restore_lost"):
-    """A Stage or Restore does not match the staged keys. Its restore was abandoned, or replaced by a newer one."""
+    """A Stage or Restore was rejected because it does not match the staged keys. For example, a newer restore has replaced them."""
 
 
 WriteOutcome: TypeAlias = (

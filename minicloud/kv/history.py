@@ -36,7 +36,7 @@ class Position(NamedTuple):
 
     @property
     def ends_revision(self) -> bool:
-        """Whether this position is known to follow all changes of its revision. If False, the revision may have more changes."""
+        """True if the revision has no more changes after this position; False if it may have more."""
         return self.number in (0, _ALL)
 
 

@@ -31,9 +31,9 @@ class FrozenView:
     bytes_used: int
     """Total size of keys and values at that moment, in bytes."""
     _blocks: list[Block]
-    """Blocks that were not read yet. The next one is last."""
+    """The unread blocks, in reverse order."""
     _outcomes: list[RememberedOutcome] = field(factory=list)
-    """Remembered outcomes that were not read yet. The next one is last."""
+    """The unread outcomes, in reverse order."""
     _restored_at: int = 0
     """See ``Store.restored_at``."""
     restore_id: str = ""

@@ -46,6 +46,6 @@ class LeaderContact:
         if not raft.has_heard_leader:
             return None
         age_ms = int((self._now() - self._contact_s) * 1000)
-        # After a pause, a leader may have been replaced.
+        # The role alone is not enough: another leader may have been elected while this process was paused.
         is_leading = raft.role is Role.LEADER and age_ms < raft.settings.election_timeout_ticks[0] * TICK_MS
         return 0 if is_leading else age_ms

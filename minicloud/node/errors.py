@@ -119,7 +119,7 @@ class NodeStarting(NodeError):
 class Suspended(NodeError):
     """The node serves only stale reads, because its disk is full or it is unsure which cluster it belongs to.
 
-    Also raised just after a pause of this process, for requests that may be too old by now.
+    Also raised just after a pause of this process, for requests that are unsafe to apply late.
     """
 
     detail: str

@@ -26,13 +26,13 @@ from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
 OUTCOME_S = 60.0
-"""How long an outcome is remembered at least, in seconds. Clients retry for a shorter time."""
+"""Outcomes are remembered for at least this many seconds. Clients retry for a shorter time."""
 
 SAMPLE_S = 1.0
 """Shortest time between two samples of the applied index, see ``Expiry._samples``."""
 
 MAX_KEYS_PER_TICK = 1000
-"""How many changed keys, and how many due keys, one tick handles at most. The limit keeps a tick within a few milliseconds."""
+"""A tick handles at most this many changed keys and this many due keys. The limit keeps a tick within a few milliseconds."""
 
 RETRY_S = 1.0
 """Pause after an Expire that was rejected, for example because this node is overloaded."""
@@ -71,7 +71,7 @@ class Expiry:
         """When to propose the next Expire. Infinite while an Expire is pending."""
 
     def left_s(self, key: str, record: Record) -> float | None:
-        """Return how long a key has left by this node's measurement, in seconds; None if it is permanent."""
+        """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
         if not record.ttl_ms:
             return None
         now = self._now()

@@ -127,8 +127,7 @@ class Membership:
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's configured instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
 
-        An instance that responds must not be replaced, because the join request may be stale. For example, the request may have been
-        delayed until after its sender rejoined with a newer data folder.
+        The join request may be outdated, so it must not replace an instance that is still running.
 
         A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
         """
@@ -310,7 +309,7 @@ class Membership:
         if member.node_id == self._node_id:
             return FORMAT
         if member.instance_id not in ("", self._instances.get(member.node_id)):
-            return FIRST_FORMAT  # ``_formats`` describes a different instance of this node
+            return FIRST_FORMAT  # the recorded format came from another instance of this member
         return self._formats.get(member.node_id, FIRST_FORMAT)
 
     # Leadership transfers

@@ -41,15 +41,17 @@ HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. Waiting longer would be slower than an election."""
 
 LONG_PAUSE_S = 5.0
-"""Longest process pause that is safe for requests with an ``Idempotency-Key``. After a longer pause, they are rejected for a while.
+"""If this process was paused for longer than this, it briefly rejects requests with an ``Idempotency-Key``.
 
-While a request waits in a socket, its client may retry through another node. If the cluster then forgets the retry's outcome, the
-original would be applied again. Clients retry for 50 s, and outcomes are remembered for 60 s. This limit must be below the
-difference."""
+Such a request may have waited in a socket while its client retried through another node. Once the cluster has forgotten the outcome,
+the old request would be applied again.
+
+Clients retry for 50 s, and outcomes are remembered for 60 s. This limit must be below the 10 s difference."""
 
 SHORT_PAUSE_S = 1.5
-"""Longest process pause that is safe for new imports, restores and membership changes. These requests are not deduplicated, so a
-delayed one could undo newer changes. Clients retry a small import after 2 s without a response, so this limit must be shorter."""
+"""If this process was paused for longer than this, it briefly rejects new imports, restores and membership changes.
+
+They have no ``Idempotency-Key``, so a delayed one could undo newer changes. Clients retry after 2 s, so this limit must be lower."""
 
 AFTER_PAUSE_S = 2.0
 """How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""
@@ -229,7 +231,7 @@ class Node:
         return self._driver.store
 
     def expires_in(self, key: str, record: Record) -> float | None:
-        """Return how long a key of the store has left by this node's measurement, in seconds; None if it is permanent."""
+        """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
         return self._expiry.left_s(key, record)
 
     @property

@@ -208,7 +208,7 @@ class Reads:
             return ReadTimeout(f"Revision {read.revision} was not reached before the timeout.")
         if self._raft.leader_id is None:
             return NotLeader(None)
-        return ReadTimeout("The leader did not confirm the read, or this node did not catch up, before the timeout.")
+        return ReadTimeout("The read timed out: the leader did not confirm it, or this node did not catch up.")
 
     def stop(self, why: Callable[[], NodeError] = NodeStopping) -> None:
         """Fail all reads."""

@@ -28,7 +28,7 @@ class NodeSettings:
     """A snapshot is due after this many applied entries, or sooner if the log is large (see ``snapshots.LOG_SHARE``). If None, only
     the log's size matters."""
     snapshot_trailing_entries: int
-    """How many entries before a snapshot stay in the log, for followers that lag a little."""
+    """Compaction keeps this many old entries in the log, for followers that lag a little."""
 
     def raft_settings(self) -> RaftSettings:
         """Return the Raft settings, with milliseconds converted to ticks."""

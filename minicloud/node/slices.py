@@ -26,7 +26,7 @@ class SlicedWork:
 
         Args:
             reactor: provides time and timers.
-            steps: an iterator that does a small step for each item.
+            steps: the work. Each call of ``next(steps)`` does one small step.
             guard: runs each slice, and handles a disk failure.
         """
         self._reactor = reactor

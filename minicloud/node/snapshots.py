@@ -41,7 +41,7 @@ MIN_LOG_BYTES = 8 * 1024 * 1024
 """LOG_SHARE applies only once the log has grown by this many bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""Limit on the entries kept for a lagging follower, as a multiple of the number of entries between the last two snapshots."""
+"""Entries are kept for a follower that lags by up to this many intervals. An interval is the distance between the last two snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""

@@ -1,4 +1,4 @@
-"""The status of a node and of its members."""
+"""The status of a node, and of the members of its cluster."""
 
 from __future__ import annotations
 

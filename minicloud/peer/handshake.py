@@ -169,7 +169,7 @@ class DiallerHandshake:
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
         # Send the proof even if the acceptor reports another cluster. The acceptor may be a member of ours that lost its disk, or
-        # crashed while joining. It will reject us, but it learns of its membership (see PeerEvents.claimed).
+        # crashed while joining. It will reject us, but first it learns that we list it as a member (see PeerEvents.claimed).
         self._remote = remote
         return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
 

@@ -81,7 +81,7 @@ class Network(Protocol):
         configuration_index: int | None,
         possible_members: Collection[PeerIdentity] = (),
     ) -> None:
-        """Keep links to exactly these peers, and accept links only from them.
+        """Keep links to exactly these peers. Reject all others, except for guests.
 
         ``configuration_index`` is the log index of the newest *committed* configuration, or 0 if none is known yet. We send this
         index to the peers that we reject. Pass None if this node is not a member. It then accepts every peer that knows the secret,

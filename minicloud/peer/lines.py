@@ -46,8 +46,8 @@ class LineProtocol(Protocol):
 
     While the transport's buffer is full, lines are queued, up to MAX_UNSENT_BYTES.
 
-    While the buffer of a TCP transport is empty, we write directly to its socket. The transport would hold the line until the reactor's
-    next turn, so an fsync of the Raft log in this turn would delay it.
+    While the buffer of a TCP transport is empty, we write directly to its socket. The transport would not send until the reactor's
+    next turn, so the data would have to wait for any fsync of the Raft log in this turn.
     """
 
     def __init__(self, limit_bytes: int, on_line: Callable[[bytes], None], on_oversize: Callable[[int], None]) -> None:

@@ -123,7 +123,7 @@ class Link(LineProtocol):
         self.deliver: Deliver = _ignore
         """Called with the sender's id and each message."""
         self.session: IProtocol | None = None
-        """Tells ClientService when a dialled link closes. Its ``connectionLost`` is called after the owner's ``closed``."""
+        """Tells ClientService when a dialled link closes. We notify the owner first, then this protocol."""
         self._owner = owner
         self._clock = clock
         self._begin = begin

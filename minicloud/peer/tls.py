@@ -52,7 +52,7 @@ class PeerTls:
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_COMPRESSION)
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         _load("certificate", self.certificate_file, context.use_certificate_chain_file)
-        key = f"key of {self.certificate_file}, without a passphrase,"
+        key = f"unencrypted private key of {self.certificate_file}"
         _load(key, self.key_file, lambda path: context.use_privatekey(_read_key(path)))
         _load(key, self.key_file, lambda _: context.check_privatekey())
         _load("CA certificate", self.ca_file, context.load_verify_locations)

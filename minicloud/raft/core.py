@@ -63,8 +63,8 @@ class Raft(State):
     ) -> tuple[int, int]:
         """Append one or more commands; return the index of the first entry, and the term of all of them.
 
-        If an entry of another term commits at one of these indexes, that command is lost. ``encode`` encodes the new
-        entries. Raises LeaderOnly or TransferPending.
+        A command is lost if an entry of another term commits at its index. ``encode`` encodes the new entries.
+        Raises LeaderOnly or TransferPending.
         """
         self._check_leads()
         first, term = self.log.last_index + 1, self.current_term

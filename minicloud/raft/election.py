@@ -34,8 +34,8 @@ def may_campaign(raft: State) -> bool:
     The ``instance_id`` must match, too. A server that lost its disk receives the log again from the start. Without this check, it
     could elect itself under an old configuration in which it was the only voter.
 
-    A leader that removes itself may campaign until the removal is committed. It may be the only server with the newest entry, and
-    then no other server can win (thesis, section 4.2.2).
+    A leader may remove itself and then lose its leadership before the removal is committed. It must still campaign, because the
+    others may lack the newest entry and be unable to win (thesis, section 4.2.2).
     """
     return not raft.is_removal_claimed and any(
         configuration.is_voter(raft.node_id) and configuration.names_instance(raft.node_id, raft.instance_id)

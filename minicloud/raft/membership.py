@@ -66,8 +66,8 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     A round ends when the learner has the log as it was when the round began. If the round took less than an election timeout,
     the learner has caught up, and promoting it will not stall commits.
 
-    A learner that has the whole log has also caught up. Without this rule, every round in an idle cluster would look slow,
-    because it would not end until the next write.
+    A learner that has the whole log has also caught up. This rule is for idle clusters. There, a round lasts until the next write,
+    so even a fast learner would look slow.
     """
     if progress.match_index < progress.catch_up_target:
         return

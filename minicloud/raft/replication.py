@@ -28,8 +28,7 @@ MAX_PROBE_BYTES = 4096
 still in transit."""
 
 LARGE_BATCH_BYTES = 128 * 1024
-"""A batch of this size takes about a millisecond to encode. If a batch is at least this large and not encoded yet, the leader sends
-that follower no more entries in the same Ready. Encoding ``max_inflight_bytes`` at once would block the leader for 50 ms."""
+"""Encoding a batch of this size takes about a millisecond."""
 
 # The leader
 
@@ -104,6 +103,7 @@ def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
     last_index = prev_index + len(batch.entries)
     progress.sent(last_index, batch.size_bytes, raft.tick_count)
     progress.commit_sent = max(progress.commit_sent, min(raft.commit_index, last_index))
+    # Stop after a large batch that must be encoded. Encoding many in a row could block the leader for 50 ms.
     return progress.mode is Mode.REPLICATE and (bool(batch.encoded) or batch.size_bytes < LARGE_BATCH_BYTES)
 
 
@@ -268,8 +268,8 @@ def _record_announcement(raft: State, index: int) -> None:
 def announced_commit_index(raft: State) -> int:
     """Return the highest commit index that a leader has announced recently, or 0.
 
-    This server must reach that index to catch up, see ``Raft.catch_up_index``. A false index might never be reached, so announcements
-    expire. The leader renews a true one with every AppendEntries.
+    This server must reach that index to catch up, see ``Raft.catch_up_index``. A faulty peer could announce an index that the
+    log never reaches, so announcements expire. The leader repeats its commit index in every AppendEntries.
     """
     is_recent = (
         raft.tick_count - raft.leader_commit_tick < ANNOUNCEMENT_TIMEOUTS * raft.settings.election_timeout_ticks[1]

@@ -91,7 +91,7 @@ def makeService(options: Options) -> IService:
 
 
 def clear_pidfile(path: Path) -> None:
-    """Remove the pid file of a node that was killed; end this process if that node still runs.
+    """Remove a stale pid file. If the process in the file still runs, exit with an error instead.
 
     twistd itself would log a critical error for a stale pid file, and print four lines for a running node.
     """

@@ -32,7 +32,7 @@ REVISIONS_PER_S = 10**5
 """Converts Unix time to a revision, see ``first_revision``. No cluster can write this fast."""
 
 REVISION_GAP = 10**12
-"""How many revisions a cluster skips if the clock is wrong. At 30,000 writes a second, the old cluster needs a year to use them up."""
+"""Added to the last old revision if the clock is wrong, see ``first_revision``. It covers a year of 30,000 writes a second."""
 
 
 def first_revision(last: int, now_s: float) -> int:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from minicloud.addresses import DEFAULT_SERVER
 
 DEFAULT_URL = f"{DEFAULT_SERVER}/livez"
-"""The node's URL inside its container, with any of the container configs in ``configs/``."""
+"""The node's URL inside its container. All container configs in ``configs/`` use this port."""
 
 TIMEOUT_S = 2.0
 """Request timeout. A healthy node responds within milliseconds."""

@@ -48,7 +48,7 @@ GC_THRESHOLDS = (10_000, 10, 10)
 
 LARGE_BLOCK_BYTES = 256 * 1024
 """Memory blocks of this size or more are returned to the system as soon as they are free. By default, glibc raises this limit over
-time, and would keep tens of megabytes after many listings."""
+time, and would keep tens of megabytes after many requests that list keys."""
 _M_MMAP_THRESHOLD = -3
 """A constant of ``malloc.h``."""
 

@@ -186,8 +186,8 @@ class Participation:
     def _is_new(self) -> bool:
         """Whether this node is in no cluster, or has founded one but has not become its leader yet.
 
-        The first log entry names the founder. We compare the instance id as well as the node id, because a founder that rejoins
-        with an empty data folder may receive that entry from the leader.
+        A new founder has only the first log entry, which names it. A founder that lost its disk and rejoined may have the same
+        log, but it is not new. The instance id tells them apart.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)
@@ -315,10 +315,11 @@ class Participation:
         return self._node.status().configuration.voters == (self._settings.node_id,)
 
     def _is_settled(self, has_asked: bool) -> bool:
-        """Return whether this node can stop asking to join, normally because it is a member with its current addresses.
+        """Return whether this node can stop asking to join: it is a member with its current addresses, or it is suspended or removed.
 
-        Suspended and removed nodes do not ask either; only an operator can add a removed node again. After a join request, we check
-        the committed configuration, because an uncommitted one may be lost if the leader fails.
+        Only an operator can add a removed node again.
+
+        After a join request, we check the committed configuration, because an uncommitted one may be lost if the leader fails.
         """
         status = self._node.status()
         if self._suspension or status.state == "Removed":

@@ -225,7 +225,8 @@ def _ips(addr: Address) -> list[str]:
     # By default, Debian and Ubuntu give a machine's own name the address 127.0.1.1.
     if not addr.is_loopback and all(Address(ip, addr.port).is_loopback for ip in ips):
         _log.warn(
-            "other machines cannot connect to {addr}: here, {host} is {ip}. Use this machine's IP address, or correct /etc/hosts",
+            "other machines cannot connect to {addr}: {host} resolves to the loopback address {ip}. "
+            "Use this machine's IP address, or correct /etc/hosts",
             addr=str(addr),
             host=addr.host,
             ip=ips[0],

@@ -67,11 +67,11 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """How much of the newest segment a restart would know to be on disk, see :mod:`minicloud.storage.segment`."""
+        """The last value of ``_synced`` that is recorded in the segment itself. A restart can rely only on this value."""
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None
-        """The content of the newest segment, set only if that segment is read-only. The next append starts a new segment."""
+        """Set if :meth:`resume` did not open the newest segment for writing. The next append then starts a new segment."""
 
     # At the start
 

@@ -75,7 +75,7 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """The log's next index when this segment was created. If entries were copied to it, the index of the first one instead."""
+    """The index at which this segment begins. Entries copied from the previous segment count as part of this one."""
     previous_bytes: int = 0
     """How many bytes of the previous segment are valid. Its later records were torn, or were copied to this segment."""
     carried_bytes: int = 0
@@ -94,7 +94,7 @@ class Segment:
     size: int
     """How many of its bytes are valid."""
     first_index: int
-    """The index at which the log will begin when all older segments have been removed."""
+    """The index at which the segment begins. It is lowered if a record replaces entries before that index."""
     last_index: int
     """Index of the entry written last. Earlier records of this segment may have higher indexes, but those entries were replaced."""
 
@@ -264,8 +264,8 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
         first_later = first_later or position
     if not first_later:
         return True
-    # The record's length field begins with zeros. Skip them, so that they are not mistaken for an unwritten sector.
-    # The field itself may be damaged, so estimate the length: it is at most the distance to the next valid record.
+    # Skip the high bytes of the length field: they are zero even in an intact record, and could look like an unwritten sector.
+    # The field may be damaged, so estimate the length from the distance to the next valid record.
     leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 

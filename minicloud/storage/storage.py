@@ -169,8 +169,8 @@ class Storage:
     def recover(self, cluster_id: str, meta: SnapshotMeta, payloads: Iterable[bytes]) -> None:
         """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster, atomically. On disk on return.
 
-        The new content takes effect when the identity is written, which is the last step. Close the folder after this call,
-        because the old content is removed only at the next start.
+        The new content takes effect when the identity is written, which is the last step. Close the folder after this call:
+        this object still uses the old identity and log. The next start removes the old content.
 
         Args:
             cluster_id: the new id, see recovered_id.
@@ -250,7 +250,7 @@ class Storage:
             self._remove_obsolete_files()
 
     def compact(self, through_index: int) -> None:
-        """Remove the segments that hold no entries after ``through_index``, if the newest snapshot covers them.
+        """Remove the segments that end at or before ``through_index``. Entries after the newest snapshot are always kept.
 
         The files are removed one by one, now and in later syncs. Raises StorageFailed.
         """

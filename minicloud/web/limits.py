@@ -95,8 +95,8 @@ SAMPLE_INTERVAL_S = 1.0
 """Time between two samples of the rates."""
 
 SHORTEST_SAMPLE_S = SAMPLE_INTERVAL_S / 2
-"""Shortest time that a sample may cover. If a timer fires late, the next sample may cover only milliseconds. Its rates would be inflated,
-and distort the plots."""
+"""Minimum duration of a sample. After a late tick, the next tick can follow within milliseconds. Such a short sample would inflate the
+rates."""
 
 KEPT_SAMPLES = 300
 """How many samples are kept: five minutes, so that a newly opened page has plots to show. They take some 100 kB."""

@@ -103,7 +103,7 @@ class Rejection(HandshakeLine, frozen=True, tag="refused"):
     detail: Annotated[str, Meta(pattern=rf"\A[ -~]{{0,{MAX_DETAIL_CHARACTERS}}}\Z")] = ""
     """An explanation for the other side's log. It is printable ASCII, so that it stays one harmless line."""
     configuration_index: Count = 0
-    """Log index of a committed configuration without the dialler. Set only if the dialler is rejected as a non-member."""
+    """Log index of a committed configuration that does not list the dialler. Set only if the dialler is rejected as a non-member."""
 
 
 class MemberList(Struct, frozen=True, gc=False):

@@ -18,7 +18,7 @@ NO_ENTRIES = Raw(b"[]")
 
 
 def _check_log_position(index: int, term: int, sender_term: int) -> None:
-    """Reject an impossible log position: only index 0 has term 0, and no entry has a higher term than the sender."""
+    """Check a log position. Its term must be 0 if and only if its index is 0, and must not exceed the sender's term."""
     if (index == 0) != (term == 0):
         raise ValueError(f"a log position at index {index} with term {term}")
     if term > sender_term:

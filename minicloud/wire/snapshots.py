@@ -3,8 +3,10 @@
 The content is the keys in order, the remembered outcomes of idempotent requests, and the staged keys of a restore in progress.
 Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
-An item is ``[key, value in base64, revision, create_revision, version]``. Keys that expire are also in ``ttls``. Older versions
-cannot read ttls, outcomes or staged keys. A cluster uses these features only after all its members support them.
+Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. If the key expires, its ttl is
+in the payload's ``ttls`` field.
+
+Older versions cannot read ttls, outcomes or staged keys. A cluster uses these features only after all its members support them.
 
 A snapshot can have millions of keys, so the work for each key is done in C where possible.
 """

@@ -222,8 +222,8 @@ async function loadPage(page) {
     const result = await load(page, (options) => listKeys(options, started.controller.signal));
     if (started === requests) keepPosition(root, () => update(page, result));
   } catch (error) {
-    page.failed = page.refreshes === refreshes;
-    if (started === requests && page.failed) onFailure(error); // A page refreshed during the load is retried.
+    page.failed = page.refreshes === refreshes; // If a refresh was requested meanwhile, retry.
+    if (started === requests && page.failed) onFailure(error);
   }
   countRequest(started, page, -1);
   if (started === requests) onLoaded();

@@ -13,7 +13,7 @@ const MAX_CHARACTERS = 2_000_000;
 
 /** The id of the last event, or null to receive only new changes. Undefined until `watchFrom` is called. */
 let position;
-/** Whether the last stream failed. The next stream then reloads the keys, in case reads failed too. */
+/** Whether the last stream failed. Reads may have failed too, so reconnecting reloads the keys. */
 let hasFailed = false;
 /** The latest stream's AbortController, or null while the Keys view is hidden. */
 let stream = null;

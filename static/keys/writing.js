@@ -53,7 +53,7 @@ function rememberUnknown(key, bytes) {
   if (unknownWrites.size > MAX_UNKNOWN) unknownWrites.delete(unknownWrites.keys().next().value);
 }
 
-/** Whether our own write, with an unknown outcome, may have produced `stored` (null if the key does not exist). */
+/** Whether `stored` matches our entry in `unknownWrites`. `stored` is null if the key does not exist. */
 function mayBeOwn(key, stored) {
   const bytes = unknownWrites.get(key);
   if (bytes === undefined) return false;
@@ -83,7 +83,7 @@ async function withEdited(act) {
 async function put(mine, base) {
   const repeat = () => {
     if (isUnchanged(mine)) put(mine, base);
-    else showAtValue("warn", "The token is set. You have edited the text meanwhile, so it is not saved yet.");
+    else showAtValue("warn", "The token is set. Your text has changed and is not saved yet. Save it again.");
   };
   await write({ ...mine, advice: "It is safe to save again. Nothing is written twice.", repeat }, async () => {
     showAtValue("none", "Saving…");

@@ -161,7 +161,7 @@ async def test_the_token_does_not_save_text_that_was_typed_after_save(
     await keys.edit("whole", "This needs")
     await keys.page.fill("value", "whole, and half of")
     await enter_token(keys)
-    assert "it is not saved yet" in await keys.message("The token is set")
+    assert "is not saved yet" in await keys.message("The token is set")
     assert write_protected.record("a").value == b"a"
     await keys.click("save", "Saved")
     assert write_protected.record("a").value == b"whole, and half of"

@@ -101,7 +101,7 @@ def test_a_host_name_that_others_cannot_reach_is_logged(monkeypatch: pytest.Monk
     monkeypatch.setattr(ports.socket, "getaddrinfo", lambda *_, **__: found)
     with capturedLogs() as logged:
         next(bind(Address(host, 9), lambda ip: f"port on {ip}"))
-    expected = "other machines cannot connect to node1:9: here, node1 is 127.0.1.1."
+    expected = "other machines cannot connect to node1:9: node1 resolves to the loopback address 127.0.1.1."
     assert [formatEvent(event).partition(" Use")[0] for event in logged] == count * [expected]
 
 

@@ -87,8 +87,8 @@ class HttpEndpoints:
 class _PunctualEndpoint:
     """Closes a connection that was established after its timeout, so that no request is sent on it.
 
-    When a suspended process resumes, the reactor often reports the connection before it fires the overdue timeout. A retried write
-    could then arrive too late for the nodes to detect the duplicate, and be applied twice.
+    When a suspended process resumes, the reactor often reports the connection before it fires the overdue timeout. The nodes
+    detect duplicate writes only for a limited time, so a retry that is sent this late could be applied twice.
     """
 
     reactor: Any

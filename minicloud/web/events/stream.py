@@ -1,6 +1,6 @@
 """``GET /events``: live information about the cluster, as server-sent events (the HTML standard, section 9.2) or as a single JSON document.
 
-There is no queue per client. Each stream remembers the last sample and change it sent, and continues from there when the client reads.
+There is no queue per client. Each stream remembers its position in the samples and the changes, and continues when the client reads.
 While the client does not read, ``cluster`` events are skipped, because only the newest one matters.
 """
 
@@ -146,7 +146,7 @@ class Events:
     def _due_cluster_event(self) -> bytes:
         """Return a ``cluster`` event if the cluster has changed or the last event is old; otherwise nothing."""
         signature, now = self._overview.signature(), self._now()
-        # An event is due half a check interval early. Otherwise, timer jitter could delay it until the next check.
+        # Allow for timer jitter: a check that runs slightly too early must still send the event.
         if (
             signature == self._last_signature
             and now < self._last_cluster_event_at + CLUSTER_INTERVAL_S - CHECK_INTERVAL_S / 2

@@ -117,7 +117,7 @@ def _finish(
 def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> OnceCommand | Keyed:
     """If the request has an ``Idempotency-Key``, wrap the command so that it is applied only once.
 
-    A request may propose several commands; ``number`` is this command's index. A retry repeats the commands and numbers.
+    A request may propose several commands; ``number`` is this command's index. A retry numbers its commands the same way.
     """
     if b"idempotency-key" not in request.headers:
         return command

@@ -53,7 +53,7 @@ class WatchOptions(ReadOptions):
     prefix: str | None = option(PART_OF_KEY, "Only keys with this prefix.", None)
     key: str | None = option(KEY, "Only this key.", None)
     position: Position | None = option(_POSITION, "Begin after this revision or event.", None, name="from")
-    initial: bool = option(FLAG, "Begin with the current keys, then `synced`.", False)
+    initial: bool = option(FLAG, "First send the current keys, then a `synced` event.", False)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
@@ -241,7 +241,7 @@ class _CurrentKeys:
         self._prefix = keys.name
         records = _few_records(store, keys)
         self._is_export = records is None
-        """Whether this stream has enough keys to count against MAX_EXPORTS."""
+        """Whether this stream counts against MAX_EXPORTS. Streams with few keys do not."""
         self._view = (
             store.freeze_range(KeyRange(keys.name))
             if records is None
@@ -276,7 +276,10 @@ def read_change(
     after: int | None,
     respond: Callable[[bytes], Response],
 ) -> Result:
-    """Respond once the key has changed after the revision ``after`` (None means now), or with a 304 if ``wait_s`` runs out."""
+    """Wait up to ``wait_s`` for the key to change, then respond. Return a 304 if it does not change.
+
+    Any change after the revision ``after`` counts. If ``after`` is None, wait for the next change.
+    """
     # By default, the read is linearizable, so that a partitioned node cannot report that nothing has changed.
     # ``stale`` and ``min_revision`` skip the leader, so this node may be behind ``after``. If so, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
