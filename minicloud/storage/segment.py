@@ -264,9 +264,9 @@ def _is_torn(data: memoryview, number: int, bad: int) -> bool:
         first_later = first_later or position
     if not first_later:
         return True
-    # Skip the high bytes of the length field: they are zero even in an intact record, and could look like an unwritten sector.
-    # The field may be damaged, so estimate the length from the distance to the next valid record.
-    leading_zeros = 4 - ((first_later - bad).bit_length() + 7) // 8
+    length = max(1, first_later - bad - HEADER_BYTES)  # the record's own length field may be damaged
+    # Even an intact record begins with zeros: the high bytes of its length. Skip them when looking for an unwritten sector.
+    leading_zeros = 4 - (length.bit_length() + 7) // 8
     return _misses_a_sector(data, bad + leading_zeros, first_later)
 
 

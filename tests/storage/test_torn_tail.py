@@ -117,7 +117,7 @@ def test_a_flipped_byte_in_the_middle_of_the_newest_batch_is_rejected():
     assert caught.value.offset == start
 
 
-@pytest.mark.parametrize("bytes_in_sector", [1, 2])
+@pytest.mark.parametrize("bytes_in_sector", [1, 2, 3])
 def test_a_flipped_byte_is_rejected_even_if_its_record_begins_at_the_end_of_a_sector(bytes_in_sector):
     """The length of a record begins with zeros. They must not look like a sector that the disk has not written."""
     files, path, _ = with_batch([Entry(1, 4, Put("k", b""))])
@@ -125,11 +125,12 @@ def test_a_flipped_byte_is_rejected_even_if_its_record_begins_at_the_end_of_a_se
     first = Entry(1, 4, Put(key, b""))
     offset = with_batch([first])[0].size(path)
     assert offset % SECTOR_BYTES == SECTOR_BYTES - bytes_in_sector
-    files, path, _ = with_batch([first, *entries(5, 6)])
-    files.flip(path, offset + 30)
-    with pytest.raises(Damaged) as caught:
-        open_storage(files)
-    assert caught.value.offset == offset
+    for key_bytes in range(150, 200):  # the record's length passes 256, where it needs a second byte
+        files, path, _ = with_batch([first, Entry(1, 5, Put("k" * key_bytes, b"")), entry(6)])
+        files.flip(path, offset + 30)
+        with pytest.raises(Damaged) as caught:
+            open_storage(files)
+        assert caught.value.offset == offset
 
 
 def test_a_hole_before_a_later_synced_record_is_rejected():
