@@ -57,7 +57,7 @@ export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/** The first `countKeys` request. The watch starts at its revision. Other reads wait for it, so no change is missed. */
+/** Reads wait for the first `countKeys` request, so none is older than the revision where the watch starts. */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */

@@ -25,7 +25,7 @@ _PLAIN_WORD = re.compile(r"[\w./][\w./%+@-]*")
 
 
 def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Return the keys that begin with ``incomplete``, up to the next slash."""
+    """Return the keys that begin with ``incomplete``. As with file names, a suggestion ends at the next slash."""
 
     async def find(client: TwistedClient) -> list[str]:
         prefix = incomplete

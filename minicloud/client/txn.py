@@ -10,7 +10,7 @@ from minicloud.durations import format_ttl
 
 
 class TxnCondition(TypedDict, total=False):
-    """A condition on ``key``. Every field that is set must match the key."""
+    """A condition on ``key``. It is true if all other given fields match the key's current state."""
 
     key: Required[str]
     exists: bool

@@ -107,7 +107,7 @@ class ResumingWatch:
         if watched.get("key") == "":
             raise ValueError("a key must not be empty; to watch all keys, give no key")
         if after == "":
-            raise ValueError("after must not be empty; to begin again, use initial")
+            raise ValueError("'after' must not be empty; to begin again, use initial=True")
         self._router = router
         self._transport = transport
         self._timeout_s = timeout_s
@@ -184,7 +184,7 @@ class ResumingWatch:
             await self._pause()
 
     async def _ask_other_servers(self, compacted: NodeResponse) -> NodeResponse:
-        """Return a stream from a server that still has the changes, or else ``compacted``.
+        """After a 410, return a stream from another server that still has the changes. If there is none, return the 410.
 
         Servers differ: a restarted node has only the changes since its last snapshot.
         """

@@ -114,7 +114,7 @@ The remaining reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0
 """How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.
-Our own clients drop an idle connection sooner, after IDLE_CONNECTION_S."""
+This is longer than IDLE_CONNECTION_S, so our own clients close an idle connection before the server does."""
 
 MAX_HANDSHAKES = 200
 """Limit on concurrent TLS handshakes, which need 50 kB each. Beyond it, the oldest is aborted: its client has probably stalled."""

@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""``Turns.run`` schedules a reset of the time budget only after this many seconds of work, so short requests need no timer each.
-Until the reset, the time used carries over from turn to turn."""
+"""Resetting the time budget takes a timer, and a timer for every short request would be wasteful. So ``Turns.run`` lets the time used
+add up across turns, and schedules the reset once the total reaches this many seconds."""
 
 
 class Turns:

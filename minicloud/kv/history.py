@@ -125,8 +125,8 @@ class History:
     def after(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
         """Return the next changes of ``keys`` after ``position``, and the position for the next call.
 
-        The returned position is None at the end of the history. Each call searches only one part, so the list may be empty
-        before the end.
+        The returned position is None at the end of the history. Each call searches only one part, so an empty list does not
+        mean that the history has ended.
         """
         assert self.covers(position), f"{position} is before {self.start}"
         parts = self._parts

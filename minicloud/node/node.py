@@ -324,7 +324,7 @@ class Node:
 
         Args:
             keys: the keys.
-            on_changes: called when changes are available, and when the watch has failed. The changes can be fetched later.
+            on_changes: called when changes are available, and when the watch has failed. It need not call Watch.take at once.
             after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`).
                 If None, the watch begins at the current position.
         """

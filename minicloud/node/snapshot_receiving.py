@@ -123,7 +123,7 @@ class SnapshotReceiver:
         )
 
     def review(self, applied_index: int) -> None:
-        """Give up an incomplete snapshot if its sender has stopped, or if this node has already applied its index."""
+        """Give up the transfer if this node no longer needs the snapshot, or if the sender has stopped sending."""
         transfer = self._transfer
         if transfer is None:
             return

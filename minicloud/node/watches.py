@@ -208,7 +208,7 @@ class Watches:
                 yield self._by_prefix[prefix]
 
     def replaced(self, store: Store) -> None:
-        """Begin a new history after a snapshot has replaced the store. The skipped changes are unknown to this node."""
+        """Begin a new history after a snapshot has replaced the store. A snapshot does not contain the changes that led to it."""
         position = self.position
         self._read_from(store)
         self._begin_history(store.applied_index, position)

@@ -197,7 +197,7 @@ class PeerLinks:
     def _tell_members(self, link: Link) -> None:
         """Send our newest configuration to a member. If that member lags behind, it may need this to accept the leader.
 
-        A removed node sends it, too, because it may be the only node that a lagging peer still knows.
+        We do this even after our own removal, because a lagging peer may know no node but us.
         """
         admission, local = self._admission, self._local
         configuration_index = local.configuration_index()

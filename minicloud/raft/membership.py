@@ -63,8 +63,8 @@ def caught_up_learner(raft: State) -> Member | None:
 def check_catch_up(raft: State, progress: Progress) -> None:
     """Find out whether a learner has caught up, in rounds (thesis, section 4.2.1).
 
-    A round ends when the learner has the log as it was when the round began. If the round took less than an election timeout,
-    the learner has caught up, and promoting it will not stall commits.
+    Each round begins with the leader's last index as its target. It ends when the learner reaches that index. If the round took less
+    than an election timeout, the learner has caught up, and promoting it will not stall commits.
 
     A learner that has the whole log has also caught up. This rule is for idle clusters. There, a round lasts until the next write,
     so even a fast learner would look slow.

@@ -104,7 +104,10 @@ def record_leader_contact(raft: State, sender: str) -> None:
 
 
 def leader_may_be_dead(raft: State) -> None:
-    """Shorten the election timeout, because a link to the leader has closed. If the leader is alive, others reject the pre-vote."""
+    """Shorten the election timeout, because a link to the leader has closed.
+
+    A false alarm is harmless: voters that still hear from the leader reject this server's pre-vote.
+    """
     raft.leader_link_lost = True
     delay = raft.random.randint(*raft.settings.link_loss_delay_ticks)
     raft.election_timeout = min(raft.election_timeout, raft.election_elapsed + delay)

@@ -16,8 +16,8 @@ except ImportError:  # Windows
     resource = None
 
 WANTED_FILES = 1024 if sys.platform == "darwin" else 10_240
-"""The limit of open files that we ask for. With many more connections, memory would run out first. On macOS, Twisted uses ``select``,
-which can watch only 1024 files."""
+"""The limit of open files that we ask for. A much higher limit would let connections use up the memory. On macOS, Twisted uses
+``select``, which can watch only 1024 files."""
 
 FILES_WITHOUT_LIMIT = 512
 """The limit on Windows, which does not report one. Its ``select`` can handle this many sockets."""

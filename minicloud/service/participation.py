@@ -186,8 +186,8 @@ class Participation:
     def _is_new(self) -> bool:
         """Whether this node is in no cluster, or has founded one but has not become its leader yet.
 
-        A new founder has only the first log entry, which names it. A founder that lost its disk and rejoined may have the same
-        log, but it is not new. The instance id tells them apart.
+        Until the founder becomes leader, its log has only one entry. A founder that lost its disk and rejoined may also have only
+        that entry. So we check that the entry has our current instance id.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)

@@ -56,9 +56,7 @@ class FoundFolder:
         newest = self.log.newest
         if newest.torn:
             path = self.log.segments[-1].path
-            notes.append(
-                f"{path} ends at byte {newest.end}: {newest.torn}; the rest looks like a torn write, and is ignored"
-            )
+            notes.append(f"{path} is ignored from byte {newest.end} on: {newest.torn}, which looks like a torn write")
         if self.snapshot is not None and self.is_log_superseded:
             notes.append(f"the log starts again after the snapshot at index {self.snapshot.meta.index}")
         return tuple(notes)

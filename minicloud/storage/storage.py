@@ -264,7 +264,7 @@ class Storage:
     def _remove_obsolete_files(self) -> None:
         """Remove a few obsolete files.
 
-        Calling this from :meth:`sync` is not enough: a node does not sync its log if its disk is full, or if it receives only snapshots.
+        Called in several places, because :meth:`sync` does not run while the disk is full or the node receives only snapshots.
         """
         self._old_segments.step()
         self._old_snapshots.step()

@@ -48,8 +48,8 @@ _FRAME_BYTES = 1024
 MAX_COMMAND_BYTES = (
     base64_bytes(MAX_VALUE_BYTES_LIMIT) + 4 * MAX_KEY_BYTES + MAX_REVISIONS * REVISION_BYTES + _FRAME_BYTES
 )
-"""Longest encoded single-key command. It has room for the key and for the key of a fence. JSON escaping at most doubles the size
-of a key, because keys cannot contain control characters."""
+"""Longest encoded single-key command. The factor 4 allows for two keys (the command's and its fence's), each doubled by JSON
+escaping. A key cannot grow more than that, because it contains no control characters."""
 
 MAX_MANY_BYTES = MAX_LINE_BYTES - 16 * 1024
 """Longest encoded multi-key command. The other 16 KiB of a line are for the fields of the entry and the request id."""

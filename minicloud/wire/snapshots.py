@@ -3,7 +3,7 @@
 The content is the keys in order, the remembered outcomes of idempotent requests, and the staged keys of a restore in progress.
 Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
-Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. If the key expires, its ttl is
+Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. Ttls are stored separately,
 in the payload's ``ttls`` field.
 
 Older versions cannot read ttls, outcomes or staged keys. A cluster uses these features only after all its members support them.

@@ -14,7 +14,7 @@ const LOADING_AFTER_MS = 200;
 
 /** The last read. `isWaiting()` says whether the panel still waits for its response. */
 let last = { key: null, byUser: false, isWaiting: () => false };
-/** The message of the last read. The next read clears only this text, so that a write's message stays. */
+/** The last message that `read` showed. `clearMessage` leaves other messages, such as "Saved", alone. */
 let lastMessage = "";
 
 /** Returns the key that is being read or shown, or null. */

@@ -32,7 +32,8 @@ so its default of 0.3 s would make commands noticeably slow. The minimum is 10 m
 
 _SIO_TCP_INITIAL_RTO = 0x98000011
 _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
-"""For Windows: ``TCP_INITIAL_RTO_PARAMETERS`` with the system's round-trip time and ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``."""
+"""Tells Windows not to resend a SYN. This is a ``TCP_INITIAL_RTO_PARAMETERS`` struct: 0xFFFF keeps the default round-trip time,
+and 0xFE is ``TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS``."""
 
 
 @implementer(IAgentEndpointFactory)

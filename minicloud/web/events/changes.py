@@ -47,7 +47,7 @@ class _Reachability:
     def update(self, healthy: bool | None, responds: bool | None) -> str | None:
         """Record the current state. Return "unreachable" or "reachable" if the member went down or came back, else None.
 
-        A change of ``healthy`` makes the stored ``responds`` outdated, so it is cleared or replaced.
+        When ``healthy`` changes, the previous HTTP poll is outdated and no longer counts.
         """
         was_down = self.is_down
         if responds is None and healthy is not None and healthy is not self.healthy:

@@ -198,7 +198,7 @@ class EventsOptions(QueryOptions):
     def __attrs_post_init__(self) -> None:
         if not self.as_json and (self.samples_after, self.changes_after) != (None, None):
             raise bad_parameter(
-                "samples_after and changes_after need format=json: a stream begins with everything that is kept"
+                "samples_after and changes_after need format=json: a stream always starts with all stored samples and changes"
             )
 
 

@@ -97,7 +97,7 @@ def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> 
     """Return the read options for a client that resumes after ``revision``.
 
     If this node has applied ``revision``, it need not ask the leader. Otherwise, a linearizable read makes the node catch up first.
-    If the node is still behind ``revision`` after that, the client got the revision from a previous cluster.
+    If the node is still behind after that, this cluster has never reached ``revision``: the client got it from another cluster.
     """
     if revision <= node.store.applied_index:
         return options.at_least(revision)
@@ -318,7 +318,7 @@ def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:
     """Return whether a key has changed after the revision ``after``. If in doubt, return True.
 
     A missing key may have been deleted, so the history is searched.
-    If ``after`` is ahead of this node, it comes from a previous cluster (see ``_options_after``) and counts as a change.
+    Return True if ``after`` is ahead of this node: such a revision comes from another cluster (see ``_options_after``).
     """
     if after > node.store.applied_index:
         return True
