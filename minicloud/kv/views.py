@@ -39,7 +39,7 @@ class FrozenView:
     restore_id: str = ""
     """Id of the restore in progress at that moment; empty if there is none."""
     staged: FrozenView | None = None
-    """The keys staged by that restore."""
+    """The keys staged by that restore. They keep revision 0, see Staged."""
 
     def next_records(self) -> Block:
         """Return the next records in key order; an empty dict at the end.

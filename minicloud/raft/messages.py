@@ -1,6 +1,6 @@
 """The messages between peers, one frozen class each. The frequent ones are Structs, which are faster to create.
 
-Messages have no sender field: the link identifies the sender. ``term`` is the sender's ``current_term``, except in the two
+Messages have no sender field: the authenticated link identifies it. ``term`` is the sender's ``current_term``, except in the two
 pre-vote messages.
 """
 
@@ -90,7 +90,7 @@ class Heartbeat(Struct, frozen=True, gc=False):
 
     term: int
     commit_index: int
-    """The leader's commit index, capped at this follower's ``match_index``."""
+    """The leader's commit index, capped at this follower's ``match_index``; 0 while the follower may have lost entries."""
     round: int = 0
     """The leader's newest ReadIndex round (thesis, section 6.4). If a majority echoes it, there was no newer leader when the
     round began."""
