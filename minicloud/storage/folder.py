@@ -134,8 +134,8 @@ def make_folder(files: Files, node_id: str, instance_id: str, cluster_id: str = 
 def replace_folder(files: Files, new: Identity) -> str:
     """Move the damaged data aside and create a new data folder; return the path of the damaged data.
 
-    The term and vote are moved first, and the identity last. So if a crash interrupts the move, the next start still finds the
-    folder damaged, and does not use the remaining data.
+    The term and vote are moved first, and the identity last. So if a crash interrupts the move, the next start finds the
+    folder damaged or empty, and does not use the remaining data.
 
     Raises:
         FolderInUse, DiskFull, StorageFailed: see Storage.open.

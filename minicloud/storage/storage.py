@@ -173,7 +173,7 @@ class Storage:
         this object still uses the old identity and log. The next start removes the old content.
 
         Args:
-            cluster_id: the new id, see recovered_id.
+            cluster_id: the new id, from recovered_id. With any other id, a crash before the last step would leave a damaged folder.
             meta: the snapshot's metadata. Its index must be higher than the log's last index.
             payloads: see SnapshotWriter.write.
 

@@ -46,7 +46,7 @@ _LINES = msgspec.json.Decoder(list[EntryLine])
 
 
 def encode_entries(entries: Sequence[Entry]) -> bytes:
-    """Return entries as a JSON array without a newline. Commands are not checked again here."""
+    """Return entries as a JSON array without a newline. Their commands must have passed check_command, or members cannot decode them."""
     others = [entry for entry in entries if entry.kind is not _COMMAND]
     encoded = ENCODER.encode([_line(entry) for entry in entries] if others else entries)
     assert len(encoded) <= MAX_LINE_BYTES, (
