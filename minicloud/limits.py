@@ -11,7 +11,9 @@ MAX_PAGE_ITEMS = 1000
 """Largest page of a listing. A node builds it in a few milliseconds."""
 
 CONNECT_TIMEOUT_S = 2.0
-"""Timeout for opening a connection. Without it, connecting to a machine that is switched off would hang."""
+"""Timeout for opening a connection. Without it, connecting to a machine that is switched off would hang.
+
+Peer links use it too, so it also determines how soon a node reconnects after a network failure."""
 
 IDLE_CONNECTION_S = 4.0
 """How long a client keeps an idle connection. Nodes wait at least a second longer, so a client never reuses a connection

@@ -51,7 +51,8 @@ Clients retry for 50 s, and outcomes are remembered for 60 s. This limit must be
 SHORT_PAUSE_S = 1.5
 """If this process was paused for longer than this, it briefly rejects new imports, restores and membership changes.
 
-They have no ``Idempotency-Key``, so a delayed one could undo newer changes. Clients retry after 2 s, so this limit must be lower."""
+They have no ``Idempotency-Key``, so a delayed one could undo newer changes. Clients may retry after 2 s without a response, so
+this limit must be lower."""
 
 AFTER_PAUSE_S = 2.0
 """How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""

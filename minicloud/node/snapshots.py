@@ -41,7 +41,8 @@ MIN_LOG_BYTES = 8 * 1024 * 1024
 """LOG_SHARE applies only once the log has grown by this many bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""Entries are kept for a follower that lags by up to this many intervals. An interval is the distance between the last two snapshots."""
+"""The log keeps at most this many intervals for a lagging follower. An interval is the number of entries between the last two
+snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""
