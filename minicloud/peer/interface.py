@@ -46,9 +46,9 @@ class PeerEvents(Protocol):
         """
 
     def removal_claimed(self, node_id: str, configuration_index: int) -> None:
-        """Record that a peer rejects us because we are not in its committed configuration.
+        """Record that a peer rejects us because we are not in its committed configuration, at ``configuration_index``.
 
-        If our log has a configuration after ``configuration_index``, the peer lags behind and its claim means nothing. Called at
+        If our log has a configuration with a higher index, the peer lags behind and its claim means nothing. Called at
         each attempt to dial the peer, about every two seconds.
         """
 

@@ -44,7 +44,7 @@ CONFIRMATION = b"!"
 class LineProtocol(Protocol):
     """Splits received data into lines, and sends lines as fast as the other side reads them, with a bounded buffer.
 
-    While the transport's buffer is full, lines are queued, up to MAX_UNSENT_BYTES.
+    While the transport's buffer is full, lines are queued. The caller must check ``has_room``, or the queue has no limit.
 
     While the buffer of a TCP transport is empty, we write directly to its socket. The transport would not send until the reactor's
     next turn, so the data would have to wait for any fsync of the Raft log in this turn.

@@ -36,7 +36,8 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link. Updated by any shorter sample, and by any sample with nothing else in flight."""
         self._is_draining = False
-        """Whether we have paused sending to measure ``_idle_s`` again. The pause ends when all expected confirmations have arrived."""
+        """Whether we have paused sending to measure ``_idle_s`` again, because it may have grown. The pause ends when all expected
+        confirmations have arrived."""
 
     @property
     def has_room(self) -> bool:

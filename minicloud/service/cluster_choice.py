@@ -11,7 +11,7 @@ has a cluster id   they are in our cluster             take part
 has a cluster id   their cluster replaces ours (*)     suspend
 has a cluster id   our cluster replaces theirs (*)     ignore them
 has a cluster id   another cluster lists this node     leave ours if it has no data and no other member, else suspend
-has a cluster id   they are in an unrelated cluster    reject the data folder: it is the wrong one
+has a cluster id   unknown nodes of another cluster    reject the data folder: it is the wrong one
 =================  ==================================  ======================================================
 
 (*) ``cloudctl recover`` created the new cluster from the old cluster's data.
