@@ -44,8 +44,8 @@ _OUTCOMES = (Response, Failure)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
-    A reserved connection is accepted beyond the connection limit. It serves a single request, such as a health check.
-    Only a cluster member may send more.
+    A reserved connection is accepted beyond the connection limit. It serves a single vital request, such as a health check.
+    Only a cluster member may send other requests, or more than one.
 
     Connections are numbered from 1 in the order they are accepted.
     """

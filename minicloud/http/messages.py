@@ -70,7 +70,7 @@ class Request:
     """Pauses (True) or resumes (False) the stream of the body."""
     resume: Callable[..., None] = do_nothing
     """Continues a request for which the application has returned a ``Pending``. ``resume(step, *args)`` calls ``step(*args)``, which
-    returns a ``Result``. If ``step`` raises, the client gets an error response."""
+    returns a ``Result``. ``resume`` never raises: if ``step`` does, the client gets an error response."""
     progress: Mapping[str, int] = _NO_PROGRESS
     """The application's progress counters, such as ``written``. If the server rejects the request partway through its body, the error
     response includes them."""

@@ -148,6 +148,7 @@ class Sender:
         - ``silence_s`` is an idle timeout. Every piece sent or received restarts it.
         - ``needs_length`` rejects responses of unknown length, including compressed ones.
         - ``stream_silence_s`` turns on streaming: a 200 is returned as a ResponseStream with this idle timeout.
+          Its body is not limited by ``timeout_s`` or ``max_bytes``.
 
         Raises NotSent or NoResponse on failure, and CancelledError if the caller cancels.
         """
