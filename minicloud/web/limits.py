@@ -111,7 +111,8 @@ FAILURE_LOG_INTERVAL_S = 60.0
 """Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
 
 WATCH_S = 5.0
-"""How long the other members are still polled after the last ``/events`` client has left. This bridges a page reload."""
+"""How long the other members are still polled after the last ``/events`` client has left. This must bridge a page reload, and the time
+between two ``format=json`` requests of the dashboard."""
 
 POLL_INTERVAL_S = 0.5
 """Time between two status requests to another member, while a client is watching."""

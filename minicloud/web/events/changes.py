@@ -47,7 +47,7 @@ class _Reachability:
     def update(self, healthy: bool | None, responds: bool | None) -> str | None:
         """Record the current state. Return "unreachable" or "reachable" if the member went down or came back, else None.
 
-        When ``healthy`` changes, the previous HTTP poll is outdated and no longer counts.
+        None means unknown. If ``healthy`` changes while ``responds`` is None, the stored HTTP result is outdated and no longer counts.
         """
         was_down = self.is_down
         if responds is None and healthy is not None and healthy is not self.healthy:
