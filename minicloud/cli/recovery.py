@@ -10,7 +10,7 @@ import click
 from minicloud.cli.group import cli
 
 
-@cli.command(short_help="Continue with one node after losing the quorum.")
+@cli.command(short_help="Continue with one node after losing the quorum for good.")
 @click.option("--config", required=True, type=click.Path(), metavar="FILE", help="Config file of the node.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation.")
 def recover(config: str, yes: bool) -> int:

@@ -78,7 +78,7 @@ class Item:
     create_revision: int
     """Revision at which the key was last created."""
     version: int
-    """Number of writes; 1 for a new key."""
+    """Number of writes since the key was last created; 1 for a new key."""
     size_bytes: int
     """Length of the value, even if the value is not included."""
     expires_in_s: float | None = None
