@@ -116,7 +116,7 @@ export function startFeed(listener) {
 
 /**
  * Returns where the next poll continues.
- * Returns null if the node restarted or was replaced, because the old sample and change numbers are invalid.
+ * Returns null if the node restarted or another node responded, because the old sample and change numbers are invalid.
  */
 function positionAfter(position, { cluster: { status }, rates, changes }) {
   const { node_id: node, uptime_seconds: uptime } = status;

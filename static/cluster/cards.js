@@ -109,7 +109,7 @@ function textsOf(member, { status, members }) {
   };
 }
 
-/** Returns a member's lag as text. If the leader reports no lag, estimates it from the last log indexes. */
+/** Returns a member's lag as text. If `lag_entries` is unknown, estimates it from the last log indexes. */
 function lag(member, own, status, members) {
   if (member.node_id === status.leader_id) return "none";
   if (Number.isInteger(member.lag_entries)) return member.lag_entries === 0 ? "none" : count(member.lag_entries);

@@ -3,7 +3,7 @@
 import { openFolder, rowAt, rowOf } from "./pages.js";
 
 /**
- * Opens the loaded folders on the path to `key`. Returns {row, isFound}, or null if it cannot reach `key`.
+ * Opens the loaded folders on the path to `key`. Returns {row, isFound}, or null if `key` is not in a loaded page.
  * If `isFound` is false, a folder at `row` must load first. Call again when it has loaded.
  */
 export function openPath(root, key) {
