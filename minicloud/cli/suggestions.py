@@ -38,14 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # A shell inserts the text that all suggestions begin with. Keys on later pages may begin differently.
-        # Suggesting ``prefix`` itself keeps the shell from inserting more than ``prefix``.
-        if prefix:
-            return [*found, prefix]
-        # That does not work with an empty prefix. If all matches share their first letter, the shell would insert it.
-        # In that case, suggest nothing.
-        first_letters = {word[0] for word in found}
-        return found if len(first_letters) > 1 else []
+        # There are more keys, so the shell must not complete the word from this page alone.
+        return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)
 

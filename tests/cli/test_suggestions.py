@@ -49,8 +49,8 @@ def test_if_there_are_more_keys_no_letters_are_added_by_mistake(network: Network
     """Shells insert what all suggestions have in common."""
     network.serve(SERVER, page("key1", "key11", more=True))
     assert suggested("get k") == ["key1", "key11", "k"]
-    network.serve(SERVER, page("key1", "key11", more=True), page("a", "b", more=True))
-    assert (suggested("get "), suggested("get ")) == ([], ["a", "b"])
+    network.serve(SERVER, page("key1", "key11", more=True))
+    assert suggested("get ") == []
 
 
 @pytest.mark.parametrize("key", ["$(reboot)", "a b", "a;b", "`a`", "*", "~", "-o", "@a", "a'", 'a"', "a|b", "a\\b"])
