@@ -61,7 +61,10 @@ def _report_usage_error(error: click.ClickException) -> int:
 
 
 def _report_write_error(error: OSError) -> int:
-    """Report that the result could not be written. Network errors and errors in opening an input file have other types."""
+    """Report that the result could not be written.
+
+    Network errors do not get here: they become ClientError. An input file that cannot be opened raises UsageError.
+    """
     if error.errno in exits.TOO_MANY_FILES:
         raise error
     if error.errno != errno.EINVAL:  # On Windows, EINVAL means that the reader has closed the pipe, which is normal.

@@ -33,7 +33,7 @@ _LASTING: Final = frozenset({"bench", "lock", "shell", "watch", "--watch"})
 @shared_options
 @click.pass_context
 def shell(ctx: click.Context) -> int:
-    """Enter commands at a prompt, without "cloudctl". Tab completes commands, keys and members, and the arrow keys find earlier lines.
+    """Enter commands at a prompt, without "cloudctl". Tab completes commands, keys and members. Up and Down recall earlier lines.
 
     "exit" or Ctrl+D ends the shell. Its exit status is that of the last command. On Windows, Tab and Ctrl+D do not work.
 

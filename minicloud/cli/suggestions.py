@@ -38,7 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # There are more keys, so the shell must not complete the word from this page alone.
+        # A shell inserts the text that all suggestions begin with, but keys on later pages may begin differently.
+        # Suggesting the prefix, too, stops the shell from inserting more than that.
         return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)

@@ -77,7 +77,7 @@ class PreconditionFailed(Conflict):
 
     @property
     def current_revision(self) -> int | None:
-        """Current revision of the key. None if the key does not exist, or if the response does not contain it."""
+        """Current revision of the key. None if the key does not exist, or if the response has no revision."""
         revision = self.problem.document.get("current_revision")
         return revision if isinstance(revision, int) else None
 

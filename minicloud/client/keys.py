@@ -127,7 +127,7 @@ class Keys:
     async def delete(
         self, key: str, *, if_revision: int | None = None, fence: Fenced | str | None = None
     ) -> DeleteResult:
-        """Delete ``key``. Succeeds even if the key does not exist; the result says so.
+        """Delete ``key``. If the key does not exist, the call succeeds, and the result's ``deleted`` is False.
 
         Raises PreconditionFailed if the key is not at ``if_revision``. ``fence``: a lock that must still be held.
         """

@@ -37,7 +37,8 @@ class Kind:
     """Describes valid values. Error messages put it after "expected"."""
     is_valid: Callable[[Any], bool]
     convert: Callable[[Any], Any] = _unchanged
-    """Converts a valid value. May raise ``ValueError(description)``, or ``ValueError(description, item)`` for a wrong item of a list."""
+    """Converts a value that passed ``is_valid``. It can still reject the value by raising ``ValueError(expected)``.
+    To reject one item of a list, it raises ``ValueError(expected, item)``."""
     form: Form = Form.YAML
     """How to parse the value from an environment variable."""
 

@@ -65,7 +65,7 @@ class Request:
     """Whether a cluster member sent the request. Members may keep reserved connections open."""
     on_body: Callable[[bytes], object] | None = None
     """Set this callback to stream the body. It receives each piece, and ``b""`` at the end. It is not called if there is no body.
-    The server calls ``Application.respond`` as soon as the head has arrived, and cancels the result if the client disconnects."""
+    If it is set, the server calls ``Application.respond`` without waiting for the body. A disconnect then cancels the request."""
     pause_body: Callable[[bool], object] = do_nothing
     """Pauses (True) or resumes (False) the stream of the body."""
     resume: Callable[..., None] = do_nothing

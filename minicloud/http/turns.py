@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Resetting the time budget takes a timer, and a timer for every short request would be wasteful. So ``Turns.run`` lets the time used
-add up across turns, and schedules the reset once the total reaches this many seconds."""
+"""``Turns.run`` starts the timer that resets the budget only after this many seconds of work, which may span several turns.
+A timer for every short request would be wasteful."""
 
 
 class Turns:

@@ -21,14 +21,15 @@ MAX_PART_CHANGES = 1000
 """Limit on the changes in one part of the history. Reading or dropping a part takes under 0.1 ms."""
 
 MAX_PART_BYTES = 256 * 1024
-"""Limit on the keys and values in one part, in bytes. Encoding a part takes a few milliseconds. A larger value gets its own part."""
+"""Limit on the keys and values in one part, in bytes. A value above the limit gets its own part. Encoding a part takes a few
+milliseconds."""
 
 _ALL = 2**31
 """Higher than any ``Change.number``."""
 
 
 class Position(NamedTuple):
-    """The place in the history right after the change with that revision and number, see Change."""
+    """A place in the history, right after one Change. ``revision`` and ``number`` identify that change."""
 
     revision: int
     number: int = _ALL

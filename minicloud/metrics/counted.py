@@ -38,7 +38,7 @@ FSYNC_BUCKETS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0
 """Buckets for fsync durations, from a battery-backed write cache to a stall that triggers an election."""
 
 SNAPSHOT_BUCKETS_S = (0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0, 300.0)
-"""Buckets for snapshot durations. A large snapshot can take minutes, because other work runs in between."""
+"""Buckets for snapshot durations. A large snapshot can take minutes, because the node pauses it to serve requests."""
 
 LAG_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 """Buckets for reactor lag. Most are below 100 ms, because nothing should block the reactor for longer."""
@@ -78,7 +78,7 @@ class Metrics:
         )
         self.snapshot_duration = self._histogram(
             "raft_snapshot_duration_seconds",
-            "Time to take a snapshot, including other work in between.",
+            "Time to take a snapshot, including pauses to serve requests.",
             SNAPSHOT_BUCKETS_S,
         )
         self.fsync_duration = self._histogram(

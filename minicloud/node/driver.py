@@ -56,7 +56,7 @@ ROOM_CHECK_S = 1.0
 """How often the node tries to write again while its disk is full."""
 
 MAX_FIRST_READ = 2**62
-"""Upper limit of the first read request id, which is random. Later ids count up, and must fit into 63 bits."""
+"""The ids of ReadIndex requests count up from a random number. This limit on that number keeps them within 63 bits."""
 
 _log = Logger()
 

@@ -1,8 +1,8 @@
 """Expires keys that have a ttl, and the outcomes that the store remembers for ``Idempotency-Key``.
 
 Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes an Expire. A timer starts
-after the node has applied the write, so no key expires early. A new leader restarts all timers. Otherwise a key could expire sooner
-than the previous leader promised, because that leader's timer may have started later.
+after the node has applied the write, so no key expires early. A new leader restarts all timers, because they may be ahead of the
+previous leader's. A key must not expire sooner than that leader promised.
 """
 
 from __future__ import annotations

@@ -41,8 +41,7 @@ MIN_LOG_BYTES = 8 * 1024 * 1024
 """LOG_SHARE applies only once the log has grown by this many bytes. A restart replays that much in half a second."""
 
 KEPT_INTERVALS = 4
-"""The log keeps at most this many intervals for a lagging follower. An interval is the number of entries between the last two
-snapshots."""
+"""Limit on the entries kept for a lagging follower, as a multiple of the entries between the last two snapshots."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""

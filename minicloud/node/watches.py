@@ -101,7 +101,7 @@ class Watches:
         self._by_key: dict[str, _WatchGroup] = {}
         self._by_prefix: dict[str, _WatchGroup] = {}
         self._prefix_lengths: Counter[int] = Counter()
-        """How many of the watched prefixes have each length."""
+        """The number of watched prefixes, by length."""
         self._woken: dict[Watch, None] = {}
         """Watches to notify at the end of the drain."""
         self._is_stopped = False

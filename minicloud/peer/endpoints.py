@@ -69,7 +69,6 @@ class TcpEndpoints:
         return listening
 
     def _plain_client(self, address: Address) -> IStreamClientEndpoint:
-        # After a network failure, reconnecting can take CONNECT_TIMEOUT_S plus one backoff pause.
         # Name resolution uses a thread, so skip it for IP addresses.
         if not address.is_ip:
             return host_endpoint(self._reactor, address.host, address.port, CONNECT_TIMEOUT_S)

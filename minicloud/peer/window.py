@@ -36,8 +36,8 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link. Updated by any shorter sample, and by any sample with nothing else in flight."""
         self._is_draining = False
-        """Whether we have paused sending to measure ``_idle_s`` again, because it may have grown. The pause ends when all expected
-        confirmations have arrived."""
+        """Whether sending is paused until all expected confirmations have arrived. The next sample then updates ``_idle_s``, in case
+        the link has become slower."""
 
     @property
     def has_room(self) -> bool:

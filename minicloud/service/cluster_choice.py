@@ -11,7 +11,7 @@ has a cluster id   they are in our cluster             take part
 has a cluster id   their cluster replaces ours (*)     suspend
 has a cluster id   our cluster replaces theirs (*)     ignore them
 has a cluster id   another cluster lists this node     leave ours if it has no data and no other member, else suspend
-has a cluster id   unknown nodes of another cluster    reject the data folder: it is the wrong one
+has a cluster id   they are in an unrelated cluster    reject the data folder: it is the wrong one
 =================  ==================================  ======================================================
 
 (*) ``cloudctl recover`` created the new cluster from the old cluster's data.
@@ -136,7 +136,7 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
         claims.append(claim)
     if claims:
         # Leave only if we are the sole member, because other members may need our vote.
-        # Empty `members` does not mean that we are alone: we have just joined, and have no log yet.
+        # A node that has just joined must not leave either. It has no log yet, so its `members` is empty.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
     # Do not reject our data folder while a member has not responded, because that member may be in our cluster.

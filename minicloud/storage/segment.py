@@ -77,7 +77,7 @@ class SegmentHeader:
     next_index: int
     """The index at which this segment begins. Entries copied from the previous segment count as part of this one."""
     previous_bytes: int = 0
-    """How many bytes of the previous segment are valid. Its later records were torn, or were copied to this segment."""
+    """How many bytes of the previous segment are valid. Any records after those bytes were torn, or were copied to this segment."""
     carried_bytes: int = 0
     """Size of the records that were copied to this segment. They were synced when it was created."""
     starts_log: bool = False

@@ -173,7 +173,8 @@ class Storage:
         this object still uses the old identity and log. The next start removes the old content.
 
         Args:
-            cluster_id: the new id, from recovered_id. With any other id, a crash before the last step would leave a damaged folder.
+            cluster_id: must come from recovered_id. If a crash interrupts this call, the next start recognizes the
+                snapshot by this id and skips it.
             meta: the snapshot's metadata. Its index must be higher than the log's last index.
             payloads: see SnapshotWriter.write.
 
@@ -264,7 +265,8 @@ class Storage:
     def _remove_obsolete_files(self) -> None:
         """Remove a few obsolete files.
 
-        Called in several places, because :meth:`sync` does not run while the disk is full or the node receives only snapshots.
+        Calling this only from :meth:`sync` is not enough. A node does not sync while its disk is full, or while it receives
+        only snapshots.
         """
         self._old_segments.step()
         self._old_snapshots.step()

@@ -90,7 +90,7 @@ class NodeInterface(Protocol):
         """The newest changes of the store."""
 
     def watch(self, keys: WatchedKeys, on_changes: Callable[[], object], after: Position | None = None) -> Watch:
-        """Watch some keys. This node must have applied the position ``after``."""
+        """Watch some keys. ``after`` must be a position that this node has applied."""
 
     def status(self) -> NodeStatus:
         """Return the status of this node."""

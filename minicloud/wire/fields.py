@@ -37,7 +37,7 @@ _MAX_REASON_CHARACTERS = 200
 
 
 class Line(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
-    """Base of the mirror structs outside the handshake. They never form reference cycles, so ``gc=False`` is safe."""
+    """Base of the structs for messages, entries and snapshots. They never form reference cycles, so ``gc=False`` is safe."""
 
 
 class TaggedLine(Line, frozen=True, tag_field="type"):

@@ -47,13 +47,13 @@ class _Reachability:
     def update(self, healthy: bool | None, responds: bool | None) -> str | None:
         """Record the current state. Return "unreachable" or "reachable" if the member went down or came back, else None.
 
-        None means unknown. If ``healthy`` changes while ``responds`` is None, the stored HTTP result is outdated and no longer counts.
+        An argument is None if it is unknown.
         """
         was_down = self.is_down
         if responds is None and healthy is not None and healthy is not self.healthy:
             if self.healthy:
                 was_down = False  # The leader was in contact until now, so this is a new outage.
-            self.responds = None
+            self.responds = None  # The last HTTP poll is older than this change, so it no longer counts.
         self._store(healthy, responds)
         if self.is_down == was_down:
             return None

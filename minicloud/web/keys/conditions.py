@@ -12,8 +12,8 @@ from minicloud.wire.limits import MAX_INT
 
 _REVISION_TAG = re.compile(rb'"(0|[1-9][0-9]{0,18})"')
 _ENTITY_TAG = re.compile(rb'[ \t]*(?:(W/)?"([!#-~\x80-\xff]*)"[ \t]*)?(?:,|$)')
-"""One element of a list of tags, possibly an empty one (RFC 9110, sections 5.6.1 and 8.8.3). Keep the second run of spaces inside the
-optional group: two adjacent runs would backtrack for seconds on a header full of spaces."""
+"""One element of a list of tags, possibly an empty one (RFC 9110, sections 5.6.1 and 8.8.3). The trailing whitespace must stay inside
+the optional group. Otherwise, the regex would backtrack for seconds on a header full of spaces."""
 
 _HEADER = rf"\*|{_REVISION_TAG.pattern.decode('ascii')}", ("400 bad_condition", "412 precondition_failed")
 

@@ -47,8 +47,8 @@ class ReadOptions(ClusterOptions):
 def read(node: NodeInterface, request: Request, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
     """Respond from the node's store as soon as it is consistent enough.
 
-    ``respond`` builds the response, and may read the store at once or later. Its argument contains extra header lines:
-    ``Minicloud-Last-Contact-Ms`` for a stale read if the value is known, otherwise nothing.
+    ``respond`` builds the response, and may read the store at once or later. It is passed extra header lines for the response.
+    They are empty, except that a stale read gets ``Minicloud-Last-Contact-Ms`` if that time is known.
 
     Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
     """
