@@ -13,7 +13,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from minicloud.kv.commands import Command, Outcome, Put
+from minicloud.kv.commands import Command, Expire, Outcome, Put
 from minicloud.node.errors import (
     NodeError,
     NodeStopping,
@@ -224,7 +224,9 @@ class Proposals:
         timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None else float("inf")
         new, self._new = self._new, []
         for proposal in new:
-            if now < min(proposal.deadline_s, proposal.started_s + timeout_s):
+            # An Expire must not wait for a later term, because each new leader restarts all ttls.
+            is_outdated = type(proposal.command) is Expire and self._raft.role is not Role.LEADER
+            if not is_outdated and now < min(proposal.deadline_s, proposal.started_s + timeout_s):
                 self._new.append(proposal)
             else:
                 self._fail([proposal], NotLeader(self._leader()))

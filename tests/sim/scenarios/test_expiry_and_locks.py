@@ -24,12 +24,13 @@ from minicloud.kv.commands import (
     PutDone,
 )
 from minicloud.node import expiry, node
-from minicloud.raft.messages import Heartbeat
+from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
 from tests.http.memory import encode_request
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
     Traffic,
+    ask,
     check,
     elect,
     fall_behind,
@@ -265,6 +266,25 @@ def test_56_a_key_has_its_full_ttl_again_after_a_change_of_leader_and_a_restart(
     event(world)
     assert lives(world, 1.5)
     world.until(lambda: not any(process.node.store.get("k") for process in world.up), 1.0, "it expires")
+    check(world)
+
+
+def test_56_a_leader_that_is_elected_again_does_not_expire_keys_by_its_old_timers():
+    """A ttl runs out during a leadership transfer, so the Expire waits. The target loses its election, and the old leader wins the next."""
+    world = cluster(election_timeout_ms=(250, 500), heartbeat_ms=50)
+    traffic, leader = Traffic(world), world.process("n1")
+    propose(world, Put("k", b"v", ttl_ms=100))
+    timeout_now = traffic.hold(TimeoutNow)
+    ask(leader, lambda: leader.node.transfer("n2", 5.0))
+    world.until(lambda: leader.node._driver.proposals.pending, ELECTION_S, "an Expire waits")
+    traffic.hold(VoteReply, target="n2")
+    traffic.only_candidate("n1")
+    term = leader.raft.current_term
+    traffic.deliver(timeout_now.held[0])
+    world.until(lambda: leader.raft.current_term > term and leader.raft.lead, ELECTION_S, "n1 leads again")
+    world.run(0.09)
+    assert leader.node.store.get("k") is not None
+    world.until(lambda: leader.node.store.get("k") is None, 2 * expiry.RETRY_S, "the key expires")
     check(world)
 
 
