@@ -20,7 +20,12 @@ def open_input(file: str) -> AbstractContextManager[BinaryIO]:
     try:
         return open(file, "rb")
     except OSError as error:
-        raise click.UsageError(f"cannot read {file!r}: {error.strerror or error}") from None
+        raise unreadable(file, error) from None
+
+
+def unreadable(file: str, error: OSError) -> click.UsageError:
+    """Return the error for an input file that cannot be read."""
+    return click.UsageError(f"cannot read {file!r}: {error.strerror or error}")
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from minicloud.cli import exits, output
-from minicloud.cli.files import open_input
+from minicloud.cli.files import open_input, unreadable
 from minicloud.cli.group import call_client, cli, write_result
 from minicloud.cli.options import WholeNumber, collect, duration, shared_options
 from minicloud.cli.suggestions import suggest_keys
@@ -112,7 +112,10 @@ def _read_value(text: str) -> bytes:
 
 def _read(file: str, what: str) -> bytes:
     with open_input(file) as stream:
-        data = stream.read(MAX_VALUE_BYTES_LIMIT + 1)
+        try:
+            data = stream.read(MAX_VALUE_BYTES_LIMIT + 1)
+        except OSError as error:
+            raise unreadable(file, error) from None
     if len(data) > MAX_VALUE_BYTES_LIMIT:
         raise click.UsageError(f"{file!r} is too long: a {what} has at most {MAX_VALUE_BYTES_LIMIT} bytes")
     return data

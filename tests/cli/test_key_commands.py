@@ -2,6 +2,7 @@
 
 import io
 import json
+import sys
 from pathlib import Path
 
 import pytest
@@ -39,6 +40,12 @@ def test_put_reads_the_value_from_stdin(network: Network, cloudctl: Cloudctl, mo
     monkeypatch.setattr("sys.stdin", Stdin(b"piped\n"))
     assert cloudctl("put", "foo", "-").status == 0
     assert network.seen[0].body == b"piped\n"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a file that can be opened, but not read")
+def test_put_reports_a_file_that_fails_while_it_is_read(cloudctl: Cloudctl) -> None:
+    done = cloudctl("put", "foo", "@/proc/self/mem")
+    assert (done.status, "cannot read '/proc/self/mem'" in done.err) == (2, True)
 
 
 def test_put_rejects_a_value_that_is_missing_or_too_long(
