@@ -105,7 +105,7 @@ def test_a_file_without_a_token_is_rejected(cloudctl: Cloudctl, tmp_path: Path, 
     assert "must contain a token" in done.err
 
 
-@pytest.mark.parametrize("token", ["\udcff", "\u4e2d", "two\nlines", "x" * 5000])
+@pytest.mark.parametrize("token", ["\udcff", "\u4e2d", "two\nlines", "two words", "x" * 5000])
 def test_an_invalid_token_in_the_environment_is_rejected(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, token: str
 ) -> None:
