@@ -117,7 +117,7 @@ class Run:
         self.watchers: list[Watcher] = []
         self.restores: list[RestoreClient] = []
         self._undo: dict[int, Undo] = {}
-        self._has_ended = False
+        self._requests_left = len(plan.requests)
 
     # The run
 
@@ -154,6 +154,7 @@ class Run:
             undo()
 
     def _ask(self, request: Request) -> None:
+        self._requests_left -= 1
         clients = self.world.clients
         names = sorted(self.world.machines)
         via = names[int(request.pick * 1000) % len(names)]
@@ -229,6 +230,8 @@ class Run:
         )
         if world.lost_members:
             raise Violation("granted changes take effect", f"granted, but not members: {world.lost_members}")
+        # A plan may have requests after the end of its faults.
+        world.until(lambda: not self._requests_left, CONVERGENCE_S, "all planned requests have begun")
         if self.plan.settings.all_operations:
             self._repeat_and_expire()
             self._end_watches()

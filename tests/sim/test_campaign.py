@@ -13,7 +13,7 @@ from tests.sim.campaign import Campaign, parse_kinds, parse_nodes, run_campaign,
 from tests.sim.faults import FAULTS
 from tests.sim.invariants.log_matching import LogMatching
 from tests.sim.kept import all_kept, load, to_json
-from tests.sim.plan import draw_plan
+from tests.sim.plan import Request, draw_plan
 from tests.sim.run import run_plan
 from tests.sim.shrink import _fewer
 
@@ -55,6 +55,15 @@ def test_stored_plans_no_longer_fail(path):
     assert kept.story
     result = run_plan(kept.plan)
     assert result.violation == "", f"{kept.story}: {result.detail}"
+
+
+def test_a_run_waits_for_a_restore_that_begins_after_the_faults_have_ended():
+    """Seed 981052412 ended while a request of such a restore was under way, and reported it as a repeated write."""
+    plan = draw_plan(7, all_operations=True)
+    late_restore = Request(plan.length_s + 5, "restore", "", pick=0.0, amount=0.5)
+    result = run_plan(plan.only([], [late_restore]), keeps_timeline=True)
+    assert result.violation == ""
+    assert any("RestoreDone" in line for line in result.timeline)
 
 
 def test_a_stored_plan_is_loaded_unchanged(tmp_path):
