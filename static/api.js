@@ -57,7 +57,10 @@ export function setStaleReads(isStale) {
   readsStale = isStale;
 }
 
-/** Reads wait for the first `countKeys` request, so none is older than the revision where the watch starts. */
+/**
+ * The first `countKeys` request. The watch starts at the revision that it returns.
+ * Other reads wait for it. Otherwise, the page could miss a change between a read and the start of the watch.
+ */
 let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */

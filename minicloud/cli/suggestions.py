@@ -38,8 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # A shell inserts the text that all suggestions begin with, but keys on later pages may begin differently.
-        # Suggesting the prefix, too, stops the shell from inserting more than that.
+        # Tab inserts the common start of all suggestions. Keys on later pages may not share that start.
+        # So add ``prefix`` as a suggestion: Tab then inserts only ``prefix``.
         return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)

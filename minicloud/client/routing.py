@@ -323,7 +323,7 @@ def _without(servers: tuple[str, ...], excluded: str | None) -> tuple[str, ...]:
 
 def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | FailedAttempt:
     """Return the response if it is final, or a FailedAttempt if the next server must be tried. Raises OutcomeUnknown."""
-    # A stopping node closes idle connections with a 408, and does not read a request that is already on its way.
+    # A stopping node sends a 408 on its idle connections. If we get it, the node has not read our request.
     was_not_read = response.status == 408
     if response.status < 500 and not was_not_read:
         return response

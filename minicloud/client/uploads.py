@@ -39,6 +39,6 @@ class FileUpload:
         self._file.seek(self._position)
         piece = self._file.read(PIECE_BYTES)
         self._position += len(piece)
-        self.body.add(piece)
+        self.body.add(piece)  # An empty piece ends the body.
         if piece:
-            self._pause(self._is_paused)  # Schedules the next read. An empty piece is the end.
+            self._pause(self._is_paused)  # Schedule the next read, unless the upload is paused.

@@ -56,7 +56,10 @@ def setting(kind: Kind | type, default: Any = NOTHING, *, alias: str = "", is_se
 
 
 def variables_of(declared: type) -> dict[str, Variable]:
-    """Return the environment variables for a class's keys, by variable name. Aliases come later, so they take precedence."""
+    """Return the environment variables for a class's keys, by variable name.
+
+    The order matters: an alias follows its ``MINICLOUD_<KEY>``, and ``read_environment`` lets the later one win.
+    """
     found: dict[str, Variable] = {}
     for each in fields(declared):
         kind = each.metadata["kind"]

@@ -116,7 +116,7 @@ def describe(value: Any) -> str:
 
 
 _LONGEST_QUOTE = 60
-"""How many characters of an invalid value a message quotes."""
+"""Error messages truncate an invalid value to this many characters."""
 
 
 def _read(path: Path) -> bytes:

@@ -44,8 +44,8 @@ _OUTCOMES = (Response, Failure)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
-    A reserved connection is accepted beyond the connection limit. It serves a single vital request, such as a health check.
-    Only a cluster member may send other requests, or more than one.
+    A reserved connection is accepted beyond the connection limit. It serves one vital request, such as a health check, then closes.
+    Cluster members are an exception: they may use it like a regular connection.
 
     Connections are numbered from 1 in the order they are accepted.
     """
@@ -267,7 +267,8 @@ class Connection(Protocol):
         elif isinstance(result, Deferred):
             self._pending = result
             result.addBoth(self._finish)
-        elif self._request is request and self._pending is pending:  # false if ``step`` itself resumed the request
+        elif self._request is request and self._pending is pending:
+            # The check skips a stale result: ``step`` may already have called ``request.resume``.
             self._pending = result
 
     def _finish(self, outcome: Response | Failure) -> None:

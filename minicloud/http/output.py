@@ -64,7 +64,7 @@ class Output:
             return
         if sent < len(data):
             self._wait(memoryview(data)[sent:])
-            self._transport.registerProducer(self, False)  # asks for the first piece at once
+            self._transport.registerProducer(self, False)  # the transport calls resumeProducing at once
 
     def _wait(self, data: memoryview) -> None:
         self.is_blocked = True

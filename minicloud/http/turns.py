@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""``Turns.run`` starts the timer that resets the budget only after this many seconds of work, which may span several turns.
-A timer for every short request would be wasteful."""
+"""Seconds of work after which ``Turns.run`` schedules a reset of the time budget. Smaller amounts add up across turns, because a timer
+for every short request would be wasteful."""
 
 
 class Turns:

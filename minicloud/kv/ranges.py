@@ -24,7 +24,7 @@ def end_of_prefix(prefix: str) -> str | None:
 
 @frozen
 class KeyRange:
-    """The keys with a prefix, optionally from a start key on."""
+    """The keys that begin with ``prefix``, with an optional lower bound."""
 
     prefix: str = ""
     start: str = ""

@@ -56,7 +56,7 @@ ROOM_CHECK_S = 1.0
 """How often the node tries to write again while its disk is full."""
 
 MAX_FIRST_READ = 2**62
-"""The ids of ReadIndex requests count up from a random number. This limit on that number keeps them within 63 bits."""
+"""Limit on the random id of the first ReadIndex request. Later ids count up from there and must fit into 63 bits."""
 
 _log = Logger()
 

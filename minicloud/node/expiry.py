@@ -1,8 +1,9 @@
 """Expires keys that have a ttl, and the outcomes that the store remembers for ``Idempotency-Key``.
 
 Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes an Expire. A timer starts
-after the node has applied the write, so no key expires early. A new leader restarts all timers, because they may be ahead of the
-previous leader's. A key must not expire sooner than that leader promised.
+after the node has applied the write, so no key expires early.
+
+A new leader restarts all timers. Otherwise, a key could expire sooner than the previous leader told its clients.
 """
 
 from __future__ import annotations
@@ -149,7 +150,7 @@ class Expiry:
     # Outcomes
 
     def _outcomes_through(self, store: Store, now: float) -> int:
-        """Return the index up to which outcomes are older than OUTCOME_S; 0 if there are none."""
+        """Return the log index up to which outcomes can be forgotten, or 0 if no outcome is OUTCOME_S old yet."""
         if not store.outcomes:
             return 0
         samples = self._samples

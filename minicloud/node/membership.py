@@ -81,7 +81,7 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # Never take over another cluster's member: our cluster may have been founded by mistake while the other was down.
+            # The node's cluster may be the real one: ours may have been founded by mistake during an outage.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."

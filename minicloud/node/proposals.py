@@ -224,7 +224,7 @@ class Proposals:
         timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None else float("inf")
         new, self._new = self._new, []
         for proposal in new:
-            # An Expire must not wait for a later term, because each new leader restarts all ttls.
+            # Drop an Expire once this node stops leading: the next leader restarts all ttls, so the keys are no longer due.
             is_outdated = type(proposal.command) is Expire and self._raft.role is not Role.LEADER
             if not is_outdated and now < min(proposal.deadline_s, proposal.started_s + timeout_s):
                 self._new.append(proposal)

@@ -235,8 +235,8 @@ class SnapshotTaker:
     def _compact_through(self, index: int) -> int:
         """Return the index up to which the log can be compacted after a snapshot at ``index``.
 
-        Entries that a responsive follower still needs are kept, up to KEPT_INTERVALS. Otherwise, under constant load, the follower
-        could need one snapshot after another.
+        The log keeps the entries that a responsive follower still needs. Without them, the follower could need one snapshot after
+        another under constant load. KEPT_INTERVALS limits how many are kept.
         """
         raft, settings = self._raft, self._settings
         kept = min(settings.snapshot_trailing_entries, int(MAX_TRAILING_BYTES / max(1.0, self._entry_bytes())))

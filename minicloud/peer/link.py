@@ -123,7 +123,7 @@ class Link(LineProtocol):
         self.deliver: Deliver = _ignore
         """Called with the sender's id and each message."""
         self.session: IProtocol | None = None
-        """ClientService's placeholder protocol for a dialled link. When the link closes, we notify it after the owner."""
+        """ClientService's placeholder protocol for a dialled link. When the link closes, we notify the owner first, then this protocol."""
         self._owner = owner
         self._clock = clock
         self._begin = begin

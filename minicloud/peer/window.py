@@ -36,8 +36,8 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link. Updated by any shorter sample, and by any sample with nothing else in flight."""
         self._is_draining = False
-        """Whether sending is paused until all expected confirmations have arrived. The next sample then updates ``_idle_s``, in case
-        the link has become slower."""
+        """Whether sending is paused until all expected confirmations have arrived. The link may have become slower, so we let it
+        drain and measure ``_idle_s`` again."""
 
     @property
     def has_room(self) -> bool:

@@ -40,7 +40,7 @@ def _in_order(members: Iterable[Member]) -> tuple[Member, ...]:
 
 @frozen
 class Configuration:
-    """The members of the cluster from one log entry on, ordered by node id. Each id occurs once."""
+    """The members of the cluster, ordered by node id. Each id occurs once."""
 
     members: tuple[Member, ...] = field(default=(), converter=_in_order)
     format: int = 1

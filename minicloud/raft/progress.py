@@ -48,8 +48,7 @@ class Progress:
     round_acked: int = 0
     """Newest ReadIndex round that the follower has echoed."""
     commit_sent: int = 0
-    """Highest index that the follower was told to commit. The commit index of an AppendEntries is capped at the message's last
-    entry, because the follower commits no further."""
+    """Highest index that the follower was told to commit. An AppendEntries raises it at most to the message's last entry."""
     snapshot_index: int = 0
     """In SNAPSHOT: index of the snapshot that is being sent."""
     catch_up_target: int = 0

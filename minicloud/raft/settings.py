@@ -29,8 +29,8 @@ class RaftSettings:
     heartbeat_ticks: int = field(default=10, validator=validators.ge(1))
     """Interval between heartbeats. Well below the election timeout, so that one lost heartbeat causes no election."""
     link_loss_delay_ticks: tuple[int, int] = field(default=(1, 12), validator=_is_range)
-    """Delay between the loss of a link to the leader and a pre-vote. All followers may lose the leader at the same moment,
-    so the delay is random to avoid split votes."""
+    """Delay before a pre-vote when a link to the leader closes. It is random to avoid split votes: all followers may lose the
+    leader at the same moment."""
     max_append_bytes: int = field(default=1 << 20, validator=validators.ge(1))
     """Limit on the entries in one AppendEntries, in bytes, so that no message takes long. A larger entry is sent alone."""
     max_inflight_bytes: int = field(default=8 << 20, validator=validators.ge(1))

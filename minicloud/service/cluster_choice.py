@@ -4,7 +4,7 @@
 data folder        members in join_url                 decision
 =================  ==================================  ======================================================
 empty              one is in a cluster                 take part: join that cluster
-empty, bootstrap   one does not respond                wait: that member may be in a cluster
+empty, bootstrap   one times out or returns an error   wait: that member may be in a cluster
 empty, bootstrap   one is also creating a cluster      the node with the smallest id creates it
 empty, bootstrap   none runs, or none is in a cluster  create a cluster
 has a cluster id   they are in our cluster             take part

@@ -41,7 +41,7 @@ def first_revision(last: int, now_s: float) -> int:
     The result must be above every revision of the old cluster, and of any earlier cluster that was created from the same data. If
     revisions were reused, a client's lock or ETag from a lost write could match a different write, and watchers would miss changes.
 
-    So we derive the revision from ``now_s``, the Unix time. It should be greater than ``last``. If it is not, the clock is or was
+    So we derive the revision from ``now_s``, the Unix time. If that revision is not greater than ``last``, the clock is or was
     wrong, and we return ``last + REVISION_GAP``.
     """
     revision = int(now_s * REVISIONS_PER_S)

@@ -327,8 +327,8 @@ class Participation:
         configuration = status.committed_configuration if has_asked else status.configuration
         member = configuration.get(self._settings.node_id)
         if member is None:
-            # This node may have removed itself as leader and then restarted. Its state is not "Removed", because it no longer
-            # knows that the removal is committed. It still must not ask to join.
+            # A leader may remove itself from the cluster and then restart. It no longer knows that the removal is
+            # committed, so its state is not "Removed". It still must not ask to join.
             return not has_asked and self._node.may_be_member
         addresses = str(self._settings.raft_addr), str(self._settings.advertise_addr)
         return (member.raft_addr, member.http_addr) == addresses

@@ -51,7 +51,7 @@ _log = Logger()
 
 
 class CannotBind(Exception):
-    """We cannot listen on an address. The caller prefixes the message with "expected"."""
+    """We cannot listen on an address. The message continues the sentence "expected …", for example with "a free port"."""
 
 
 class LateFactory(Factory):

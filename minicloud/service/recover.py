@@ -106,7 +106,7 @@ def recover(settings: Settings, storage: Storage, survivor: Survivor) -> str:
 
 
 def _payloads(store: Store, revision: int) -> Iterator[bytes]:
-    """Encode the store for a snapshot. An unfinished restore is dropped, because its client is gone.
+    """Encode the store for a snapshot. An unfinished ``cloudctl restore`` is dropped, because it cannot continue.
 
     If a write was lost, its key falls back to an older value. Clients must notice that, so all keys get a new revision.
     """

@@ -53,7 +53,8 @@ class Garbage:
             if self._in_slices:
                 self._paths.rotate(-1)
             return
-        self._files.sync_dir(parent_of(path))  # so that an older segment never outlives a newer one
+        # Without this sync, a crash could undo this removal but keep the next one, leaving a gap in the log.
+        self._files.sync_dir(parent_of(path))
         self._paths.popleft()
 
     def _cut(self, path: str) -> bool:

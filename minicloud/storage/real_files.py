@@ -68,7 +68,7 @@ class _Descriptors:
     def open_or_wait(self, path: Path, flags: int) -> int:
         """Like :meth:`open`, but block while the whole system is out of descriptors. Use it during a change that cannot be undone.
 
-        To the cluster, the wait looks like a hung disk. The per-process limit causes no wait: the reserve covers that case.
+        To the cluster, the wait looks like a hung disk. If only this process is out of descriptors, the reserve is used instead.
         """
         while True:
             try:

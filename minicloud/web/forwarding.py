@@ -66,7 +66,7 @@ class Forwarder:
     def forward_stream(self, request: KvRequest, timeout_s: float) -> Deferred[Response] | None:
         """Forward a request to the leader while its body arrives. Return None if this node leads, or cannot locate the leader.
 
-        ``timeout_s`` is the leader's timeout in seconds. Each piece of the body resets it. Raises Problem.
+        ``timeout_s`` is how long the leader may take, counted from the latest piece of the body. Raises Problem.
         """
         leader = self.other_leader()
         if leader is None:

@@ -26,7 +26,7 @@ class OptionKind:
     """The type of a parameter."""
 
     expected: str
-    """Describes valid values in error messages, after the word "expected"."""
+    """What follows "expected" in an error message, such as ``a number from 1 to 100``."""
     parse: Callable[[str], Any]
     """Returns the value, or None if the text is invalid. May raise ``ValueError`` with a reason."""
     schema: Mapping[str, Any]

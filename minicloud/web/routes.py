@@ -63,7 +63,7 @@ class Declaration:
     """A template that ends in ``/{name}`` matches the rest of the path, including slashes."""
     access: Access = Access.CLOSED
     options: type[QueryOptions] | None = None
-    """Declares the parameters of the query string. Without it, the route ignores them."""
+    """The class that declares the query parameters. If None, the route ignores the query string."""
     headers: tuple[Header, ...] = ()
     body: Any = None
     """The request body: a Python type for JSON, otherwise a content type. ``X | None`` means that the body is optional."""

@@ -54,25 +54,25 @@ class SnapshotMetaLine(Line, frozen=True):
 
 
 def configuration_line(configuration: Configuration) -> ConfigurationLine:
-    """Return the line for a configuration. Asserts that other members can decode it."""
+    """Convert a Configuration to its mirror. Asserts that other members can decode it."""
     assert len(configuration.members) <= MAX_MEMBERS, f"a configuration of {len(configuration.members)} members"
     return ConfigurationLine(tuple(_member_line(member) for member in configuration.members), configuration.format)
 
 
 def read_configuration(line: ConfigurationLine) -> Configuration:
-    """Return the configuration of a line. Raises WireError if this version does not understand the format of the cluster."""
+    """Convert the mirror to a Configuration. Raises WireError if the cluster's format is too new for this version."""
     if line.format > FORMAT:
         raise WireError(f"the cluster uses format {line.format}, this version understands formats up to {FORMAT}")
     return Configuration(tuple(_read_member(member) for member in line.members), line.format)
 
 
 def meta_line(meta: SnapshotMeta) -> SnapshotMetaLine:
-    """Return the line for the metadata of a snapshot."""
+    """Convert a SnapshotMeta to its mirror."""
     return SnapshotMetaLine(meta.index, meta.term, configuration_line(meta.configuration), meta.configuration_index)
 
 
 def read_meta(line: SnapshotMetaLine) -> SnapshotMeta:
-    """Return the metadata of a snapshot from its line."""
+    """Convert the mirror to a SnapshotMeta."""
     return SnapshotMeta(line.index, line.term, read_configuration(line.configuration), line.configuration_index)
 
 

@@ -22,7 +22,7 @@ const SENTENCES = {
   reachable: ({ node_id: node }) => ["ok", `${node} is reachable again`],
 };
 
-/** Returns `add(items, isAll)`, `clear()`, and `leaderlessSince()`: a time of day, or empty. */
+/** Returns {add, clear, leaderlessSince}. `leaderlessSince()` returns a time of day, or an empty string. */
 export function startChanges() {
   let items = [];
   let shownOn = "";

@@ -14,14 +14,16 @@ let isBusy = false;
 
 export function startConfirm() {
   $("confirm-dialog").addEventListener("cancel", (event) => {
-    if (isBusy) event.preventDefault(); // Waits for the response. Repeated Escape still closes the dialog.
+    // Keeps the dialog open until the response arrives. The browser still closes it if Escape is pressed again.
+    if (isBusy) event.preventDefault();
   });
   $("confirm-dialog").addEventListener("close", onClose);
   onClick("confirm-cancel", () => {
     if (!isBusy) $("confirm-dialog").close();
   });
   onClick("confirm-apply", ({ detail: clickCount }) => {
-    if (clickCount <= 1) apply(); // A double click must not also hit "Force it".
+    // Ignores the second click of a double click: the button may have changed to "Force it" by then.
+    if (clickCount <= 1) apply();
   });
 }
 

@@ -22,7 +22,7 @@ export function startPanel() {
   $("key-panel").addEventListener("click", stop, { capture: true });
 }
 
-/** Begins a new step, and returns `currentStep()`. */
+/** Begins a new step. Returns a function that tells whether this step is still current. */
 export function nextStep() {
   step += 1;
   return currentStep();

@@ -235,7 +235,8 @@ function countRequest(started, page, change) {
 }
 
 function onFailure(error) {
-  if (root.pages[0].readAt !== null) pendingKey = null; // A folder of the linked key could not be loaded.
+  // Gives up scrolling to the key from the URL, because the failed page may be on the path to it.
+  if (root.pages[0].readAt !== null) pendingKey = null;
   handlers.onError(error);
 }
 

@@ -6,7 +6,7 @@ import { linkedKey } from "./link.js";
 /** A stream is closed after this much silence. A node with a leader sends a heartbeat every two seconds. */
 const SILENCE_MS = 10_000;
 const REOPEN_MS = 1000;
-/** Retry delay if a stream was rejected, silent or too fast. Each such failure also reloads the keys. */
+/** Retry delay after a stream was rejected, went silent or sent too many changes. The keys are reloaded in each case. */
 const RETRY_MS = 10_000;
 /** Limit on characters per second (about 10,000 small changes). A faster stream is closed, to limit the CPU load. */
 const MAX_CHARACTERS = 2_000_000;

@@ -55,8 +55,8 @@ class HttpEndpoints:
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         """Return the endpoint for a URI.
 
-        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError for a non-ASCII host, or for an HTTPS host
-        that a certificate cannot name.
+        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError if the host is not ASCII, or if HTTPS is
+        used with a host name that is not allowed in certificates.
         """
         # The % before an IPv6 zone id (fe80::1%eth0) may be escaped in a URL (RFC 6874).
         plain = self._plain(uri.host.decode("ascii").replace("%25", "%"), uri.port)

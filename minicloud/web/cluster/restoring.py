@@ -49,7 +49,7 @@ class _RestoreRequest:
     async def run(self) -> Response:
         """Read the whole backup, then replace the store. Raises Problem or NodeError.
 
-        After ProposalUnresolved, the store may have been replaced.
+        If this raises ProposalUnresolved, the store may or may not have been replaced.
         """
         self._site.imports += 1
         try:

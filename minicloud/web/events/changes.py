@@ -53,7 +53,7 @@ class _Reachability:
         if responds is None and healthy is not None and healthy is not self.healthy:
             if self.healthy:
                 was_down = False  # The leader was in contact until now, so this is a new outage.
-            self.responds = None  # The last HTTP poll is older than this change, so it no longer counts.
+            self.responds = None  # Forget the last HTTP poll: ``healthy`` has changed since then.
         self._store(healthy, responds)
         if self.is_down == was_down:
             return None

@@ -169,7 +169,7 @@ class MemberPoller:
 
 
 def _decode_status(received: ClientResponse, member: Member) -> PolledStatus:
-    """Return the status from a response. Raises ValueError if it came from another node, or not from a node at all."""
+    """Return the status from a response. Raises ValueError unless it is a valid status of ``member``."""
     if received.status != 200 or msgspec.json.decode(received.body, type=_StatusSender).node_id != member.node_id:
         raise ValueError("this response is from another node")
     return msgspec.json.decode(received.body, type=PolledStatus)

@@ -48,7 +48,7 @@ def read(node: NodeInterface, request: Request, options: ReadOptions, respond: C
     """Respond from the node's store as soon as it is consistent enough.
 
     ``respond`` builds the response, and may read the store at once or later. It is passed extra header lines for the response.
-    They are empty, except that a stale read gets ``Minicloud-Last-Contact-Ms`` if that time is known.
+    Only a stale read has one: ``Minicloud-Last-Contact-Ms``, if the node knows when it last heard from the leader.
 
     Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
     """

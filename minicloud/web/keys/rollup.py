@@ -43,7 +43,7 @@ def _rolled_up(key: str, prefix: str, delimiter: str) -> str | None:
 
 
 def beyond(keys: KeyRange, rolled_up: str) -> KeyRange | None:
-    """Return the part of a range after all keys that begin with ``rolled_up``; None if no key can follow them."""
+    """Skip all keys that begin with ``rolled_up``, and return the rest of the range. Return None if no key can follow them."""
     end = end_of_prefix(rolled_up)
     return None if end is None else evolve(keys, start=max(keys.start, end))
 
