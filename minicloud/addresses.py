@@ -11,7 +11,7 @@ MAX_PORT = 65535
 """Highest TCP port. Port 0 (any free port) is not allowed, because other nodes could not know the address."""
 
 DEFAULT_SERVER = "http://127.0.0.1:9001"
-"""The server that clients use by default: node1 of the configs in ``configs/``."""
+"""The server that clients use by default: the node that ``configs/node1.yaml`` describes."""
 
 RAFT_PORT_OFFSET = 10
 """Added to a node's HTTP port to get its default Raft port: 9001 gives 9011."""
@@ -66,7 +66,7 @@ class Address:
 def parse_address(text: str) -> Address:
     """Parse ``host:port``; IPv6 hosts are in brackets.
 
-    Raises ValueError. Its message describes the valid form, so that callers can write "expected <message>".
+    Raises ValueError. Its message continues the sentence "expected …", for example with "a valid IP address before the port".
     """
     host, colon, port = text.rpartition(":")
     if not colon or not host:

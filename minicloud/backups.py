@@ -27,7 +27,7 @@ MAX_BACKUP_REVISION = 2**62
 """Limit on a backup's revision. Revisions have 63 bits, and a restored cluster needs room to keep counting."""
 
 FIRST_KEY_LINE = 2
-"""Number of the first line with a key, counted from 1."""
+"""Line number of the first key. Line 1 is the header."""
 
 
 @frozen
@@ -36,7 +36,7 @@ class BackupStart:
 
     cluster_id: str
     revision: int
-    """All keys are as they were at this revision."""
+    """The revision of the store that the backup captures."""
     keys: int
     time: str
     """When the backup was made. Only informational."""
@@ -81,7 +81,10 @@ class BackupReader:
         self._checksum = sha256()
 
     def add(self, lines: Iterable[bytes]) -> list[bytes]:
-        """Add the next lines, without their newlines, and return the key lines. The newest line is kept back. Raises BadBackup."""
+        """Add the next lines, without their newlines. Return the lines that hold keys. Raises BadBackup.
+
+        The newest line is kept back until the next call, because it may be the checksum line.
+        """
         complete = [*self._last, *lines]
         self._last = complete[-1:]
         del complete[-1:]

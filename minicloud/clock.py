@@ -27,7 +27,7 @@ monotonic = _find_clock()
 
 
 def make_monotonic(reactor: Any, monotonic: Callable[[], float] = monotonic) -> None:
-    """Make ``reactor.seconds`` return the time of ``monotonic``, in seconds, and adjust pending delayed calls.
+    """Replace the reactor's clock with ``monotonic``. Calls that are already scheduled keep their remaining delay.
 
     Twisted's reactors use ``time.time`` for delayed calls (``twisted.internet.base.ReactorBase.seconds``). If the wall clock
     were set back, all timers would be late. If it were set forward, they would all fire at once and start needless elections.
@@ -35,7 +35,7 @@ def make_monotonic(reactor: Any, monotonic: Callable[[], float] = monotonic) -> 
     """
     now = reactor.seconds()
     waiting = [(call, call.getTime() - now) for call in reactor.getDelayedCalls()]
-    # The type checker does not allow an assignment to a method.
+    # Assign through vars(), because the type checker does not allow an assignment to a method.
     vars(reactor)["seconds"] = monotonic
     for call, remaining_s in waiting:
         call.seconds = monotonic

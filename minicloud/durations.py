@@ -8,7 +8,7 @@ DEFAULT_TIMEOUT_S = 10.0
 """How long a request waits for the cluster, unless the client sets another timeout."""
 
 MAX_TIMEOUT_S = 300.0
-"""Longest timeout that a client may set, because a waiting request occupies a connection."""
+"""Longest timeout that a client may set. It is limited because a waiting request occupies a connection."""
 
 MAX_TTL_S = 1_000_000_000 * 3600.0
 """Longest ttl. Converted to milliseconds, it must fit into the ttl field of a log entry."""

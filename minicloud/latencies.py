@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 
 def percentile(ordered: Sequence[float], rank: float) -> float:
-    """Return a percentile of one or more sorted values. The rank is above 0 and at most 1: 0.99 gives the 99th percentile."""
+    """Return a percentile of a sorted, non-empty sequence. ``rank`` is in (0, 1]: 0.99 gives the 99th percentile."""
     return ordered[math.ceil(rank * len(ordered)) - 1]
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 
 MAX_VALUE_BYTES_LIMIT = 8 * 1024 * 1024
-"""Upper limit of the setting ``max_value_bytes``. On a fast link, a value of this size delays heartbeats by much less than a second."""
+"""Upper limit of the setting ``max_value_bytes``. A large value delays the heartbeats that are sent after it.
+At this size and on a fast link, the delay is well below a second."""
 
 MAX_PAGE_ITEMS = 1000
-"""Largest page of a listing. A node builds it in a few milliseconds."""
+"""Limit on the items in one page of a key listing. A node builds such a page in a few milliseconds."""
 
 CONNECT_TIMEOUT_S = 2.0
 """Timeout for opening a connection. Without it, connecting to a machine that is switched off would hang.

@@ -28,7 +28,8 @@ MAX_FRAMES = 12
 """How many of a traceback's innermost frames are logged. The outer frames belong to the reactor."""
 
 MIN_REDACTED_CHARACTERS = 6
-"""Shortest secret that is redacted. A shorter secret may occur inside an ordinary word, and the gap in that word would reveal it."""
+"""Length of the shortest secret that is redacted. Redacting a shorter one could reveal it: with the secret "lead", the log would
+show "[secret]er" for "leader"."""
 
 _OWN_NAMESPACE = "minicloud"
 _REDACTED = "[secret]"
@@ -56,7 +57,7 @@ class LineObserver:
     node_id: str
     as_json: bool = False
     secrets: tuple[str, ...] = field(default=(), repr=False)
-    """Texts to redact, see MIN_REDACTED_CHARACTERS."""
+    """Texts to redact. Those shorter than MIN_REDACTED_CHARACTERS are not redacted."""
 
     def __call__(self, event: LogEvent) -> None:
         """Write one event and flush it at once, because the process may end at any moment."""

@@ -23,7 +23,7 @@ def static_folder() -> Path:
 
 
 def find_config(path: Path) -> Path:
-    """Return the path of a config file. If a path that begins with ``configs`` does not exist, use the shipped file instead.
+    """Return the path of a config file. A missing file under ``configs/`` is looked up among the shipped examples.
 
     So ``configs/node1.yaml`` works from any folder.
     """
@@ -47,7 +47,7 @@ def _shipped(name: str) -> Path:
 
 def _candidates(name: str) -> Iterator[Path]:
     checkout = _PACKAGE_FOLDER.parent
-    if (checkout / "setup.cfg").is_file():  # not present next to an installed package
+    if (checkout / "setup.cfg").is_file():  # only a checkout has this file
         yield checkout / name
     yield from _installed(name)
     for scheme in (sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user")):

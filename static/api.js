@@ -2,9 +2,9 @@
 
 import { keyPath } from "./text.js";
 
-/** A little longer than the node's timeout (10 s), so that the node's error response arrives in time. */
+/** Exceeds the node's own timeout (10 s), so that we still receive its error response. */
 const READ_TIMEOUT_MS = 12_000;
-/** A little longer than the timeout of a follower that forwards a write (12 s). */
+/** Exceeds the 12 s that a follower waits for the leader. */
 const WRITE_TIMEOUT_MS = 15_000;
 const TOKEN_ITEM = "minicloud.token";
 
@@ -108,13 +108,13 @@ export async function deleteKey(key, revision) {
   return write("DELETE", key, ifMatch(revision), undefined);
 }
 
-/** `If-Match` needs a strong ETag. A proxy may weaken ETags, so this builds one from the revision. */
+/** Builds the ETag from the revision. A proxy may weaken the node's ETag, and `If-Match` needs a strong one. */
 function ifMatch(revision) {
   return { "If-Match": `"${revision}"` };
 }
 
 async function write(method, key, headers, body, ttl = "") {
-  // The node forwards the write to the leader: a page cannot follow a redirect to another origin.
+  // Asks the node to forward the write. We could not follow a redirect: the leader is another origin.
   const options = { method, headers, body, signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) };
   return jsonOf(await request(`${keyPath(key)}?forward${ttl}`, options));
 }
@@ -127,7 +127,6 @@ export async function getJson(path, signal) {
   return jsonOf(await request(path, { signal }));
 }
 
-/** Sends a POST request, without retries. */
 export async function postJson(path, body) {
   const headers = { "Content-Type": "application/json" };
   await request(path, { method: "POST", headers, body: JSON.stringify(body), signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) });

@@ -40,7 +40,7 @@ function startViews() {
   addEventListener("hashchange", show);
   show();
   document.querySelector("a.skip").addEventListener("click", (event) => {
-    event.preventDefault(); // The link must not replace the hash.
+    event.preventDefault(); // Keeps the hash, which selects the view.
     $("main").focus({ preventScroll: true });
   });
 }

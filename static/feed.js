@@ -7,7 +7,7 @@ import { openStream } from "./stream.js";
 const PATH = "events";
 /** Shortest time between two attempts to open a stream. */
 const REOPEN_MS = 1000;
-/** If a new stream is silent for this long, polling starts. The stream may still succeed later. */
+/** How long to wait for a new stream's first event before polling starts. The stream stays open. */
 const POLL_AFTER_MS = 700;
 /** While polling, a stream is tried again this often. */
 const RETRY_STREAM_MS = 30_000;
@@ -15,8 +15,8 @@ const RETRY_STREAM_MS = 30_000;
 /**
  * Calls `listener` while the tab is visible. A hidden tab disconnects, because browsers allow only six connections per host.
  *
- * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data arrived. `isAll` is true for the whole history.
- * - `onResponse(pollingReason)`: called after data arrives. `pollingReason` is "refused" or "delayed" if no stream works, else null.
+ * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data arrived. `isAll`: it is the whole history.
+ * - `onResponse(pollingReason)`: follows those calls. The argument says why no stream works: "refused", "delayed" or null.
  * - `onFailure()`: a stream could not be opened, or a poll failed. Not called when an open stream ends.
  * - `onPause()`, `onResume()`: the tab was hidden, or is visible again.
  */

@@ -33,7 +33,7 @@ export function startLive(onChange) {
   /** Time of the last response. Uses Date.now(), because performance.now() may stop while the machine sleeps. */
   let heardAt = null;
   let heardAtText = "";
-  /** Start of the current silence; null in a hidden tab. */
+  /** When we began to wait for the next response; null in a hidden tab. */
   let silentSince = performance.now();
 
   function setState(next, text) {

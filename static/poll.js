@@ -4,7 +4,7 @@ const PERIOD_MS = 1000;
 const TIMEOUT_MS = 2500;
 
 /**
- * Calls `request(signal)` now and every second, and then `onResponse(response)` or `onFailure(error)`.
+ * Calls `request(signal)` now and every second. Passes each result to `onResponse` or `onFailure`.
  *
  * Returns a function that stops polling and aborts the current request. No callback runs afterwards.
  */

@@ -7,7 +7,8 @@ const SILENCE_MS = 5000;
 const NAMES = ["cluster", "rates", "changes"];
 
 /**
- * Opens a stream, and calls `onEvent(name, data, isFirst)` for each event. The first event of each name has the node's whole history.
+ * Opens a stream, and calls `onEvent(name, data, isFirst)` for each event. `isFirst` marks the first event with that name,
+ * which contains the whole history.
  *
  * Calls `onEnd(reason)` once. The reason is "refused" (by the node or a proxy), "delayed" (no first event), "failed" (no connection)
  * or "ended" (after at least one event). Returns a function that closes the stream without calling `onEnd`.
@@ -34,7 +35,7 @@ export function openStream(path, onEvent, onEnd) {
       onEvent(name, JSON.parse(data), isFirst);
     });
   }
-  // EventSource reconnects after only some errors. To treat all errors alike, close it and let the caller reopen the stream.
+  // EventSource reconnects after some errors, but not all. So we always close it, and the caller reopens it.
   source.addEventListener("error", () => {
     if (received.size > 0) end("ended");
     else end(source.readyState === EventSource.CLOSED ? "refused" : "failed");

@@ -1,7 +1,7 @@
 """``cloudctl``, the command line.
 
 ``main`` is the entry point. ``command`` runs one command line, and lists the modules that define commands. ``options`` and ``group`` hold
-their shared code. ``session`` runs the client on a reactor.
+the code that commands share. ``session`` runs the client on a reactor.
 
 ``output`` writes results to stdout, ``screen`` draws tables and progress bars, ``listing`` writes listings page by page, and ``reports``
 shows the status of members. ``load`` runs benchmarks, and ``failures`` explains errors.

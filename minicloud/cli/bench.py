@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from minicloud.cli.load import Benchmark, Measured, Plan
 
 MAX_CONNECTIONS = 200 if sys.platform == "win32" else 500
-"""Upper limit for ``--connections``. Each client may need two sockets: one to the configured server and one to the leader. A process can
-usually open 1,024 files. On Windows, ``select`` handles only 512 sockets."""
+"""Upper limit for ``--connections``. The benchmark runs that many clients, and each may need two sockets: one to ``--server`` and one to
+the leader. A process can usually open 1,024 files. On Windows, ``select`` handles only 512 sockets."""
 
 _COLUMNS = ("load", "requests", "errors", "per second", "p50 ms", "p90 ms", "p99 ms", "max ms")
 

@@ -120,7 +120,7 @@ def _change(
 @shared_options
 @click.pass_context
 def join(ctx: click.Context, node_id: str, raft_addr: str, http_addr: str | None, learner: bool) -> int:
-    """Add the running node ID to the cluster. RAFT_ADDR is its address for other nodes (host:port).
+    """Add a running node to the cluster. ID is its node id. RAFT_ADDR is the host:port at which other nodes reach it.
 
     \b
     cloudctl join node4 10.0.0.4:9011
@@ -139,7 +139,7 @@ def join(ctx: click.Context, node_id: str, raft_addr: str, http_addr: str | None
 @shared_options
 @click.pass_context
 def remove(ctx: click.Context, node_id: str, force: bool) -> int:
-    """Remove the member ID from the cluster.
+    """Remove the member named ID from the cluster.
 
     \b
     cloudctl remove node4
@@ -153,7 +153,7 @@ def remove(ctx: click.Context, node_id: str, force: bool) -> int:
 @shared_options
 @click.pass_context
 def transfer(ctx: click.Context, node_id: str | None) -> int:
-    """Make the member ID the leader. Without ID, the cluster chooses the voter with the newest log.
+    """Make the member named ID the leader. Without ID, the cluster chooses the voter with the newest log.
 
     \b
     cloudctl transfer node2

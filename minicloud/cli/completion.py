@@ -30,7 +30,7 @@ SHELLS = ("bash", "zsh", "fish", "powershell")
 
 @add_completion_class
 class Bash(BashComplete):
-    """Completion for bash. Bash splits words at ``:`` and ``=``, so URLs must be rejoined."""
+    """Completion for bash. Bash splits a word such as ``http://host:9001`` at each ``:`` and ``=``, so this class rejoins the parts."""
 
     def get_completion_args(self) -> tuple[list[str], str]:
         """Return the finished words after the command, and the unfinished one."""
@@ -100,6 +100,6 @@ def print_script(shell: str) -> int:
     assert completion is not None, "every name in SHELLS has a class"
     script = completion(cli, {}, "cloudctl", VARIABLE)
     # Avoid script.source(): it checks the version of the first bash on the path, but another bash may run the script.
-    # Written as bytes, because Windows' line ends would break the script in bash.
+    # Write bytes, not text. On Windows, text would get CRLF line endings, which break the script in bash.
     click.echo((script.source_template % script.source_vars()).encode("ascii"), nl=False)
     return exits.OK

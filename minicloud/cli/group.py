@@ -75,7 +75,7 @@ class CommandWithProgram(click.Command):
 
 
 def _with_path(program: list[str]) -> list[str]:
-    """Replace the program's name with its path, which Windows needs to run scripts."""
+    """Replace the program's name with its path. Otherwise, Windows would not find a script: ``deploy`` may mean ``deploy.cmd``."""
     if not program:
         return []
     path = shutil.which(program[0])

@@ -101,7 +101,7 @@ async def _run(running: Session, lock: LockState, program: list[str]) -> int:
     try:
         status: int = await running.in_thread(job.wait)
         if losses:
-            job.end(force=True)  # The program's child processes may still run.
+            job.end(force=True)  # The program has exited, but its child processes might still be running.
             try:
                 losses[0].raiseException()
             except LockLost as error:

@@ -44,7 +44,7 @@ class Job:
         if sys.platform == "win32":
             self._process = _start(program, variables)
             return
-        # Ctrl+Z must not stop a program that holds a lock. So ignore its signal here; the job inherits that setting.
+        # Ignore Ctrl+Z. The job inherits this setting. Otherwise, it could be suspended while cloudctl keeps renewing its lock.
         signal.signal(signal.SIGTSTP, signal.SIG_IGN)
         self._process = _start(program, variables, process_group=0)
         with suppress(OSError):  # stdin is not a terminal.
@@ -52,7 +52,7 @@ class Job:
         if self._has_terminal:
             signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # Otherwise, taking the terminal back would stop cloudctl.
             os.tcsetpgrp(0, self._process.pid)
-            # The job may have tried to read stdin before it got the terminal. That stops it with SIGTTIN, so resume it.
+            # Resume the job: if it read stdin before it had the terminal, SIGTTIN has suspended it.
             os.killpg(self._process.pid, signal.SIGCONT)
 
     def wait(self) -> int:

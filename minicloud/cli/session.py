@@ -52,7 +52,8 @@ class Session:
 def run(options: SharedOptions, work: Callable[[Session], Awaitable[_Result]]) -> _Result:
     """Run the reactor for ``work``, and return its result.
 
-    Works only once per process, unless :func:`keep_running` was called. Raises ClientError, Interrupted and click.UsageError.
+    A reactor cannot be restarted, so this works only once per process, unless :func:`keep_running` was called.
+    Raises ClientError, Interrupted and click.UsageError.
     """
     try:
         servers = parse_servers(options.servers)
@@ -83,7 +84,8 @@ def _run_once(new_client: Callable[[Any], TwistedClient], work: Callable[[Sessio
         daemon_threads = look_up_in_daemon_threads(reactor)
         in_thread = partial(deferToThreadPool, reactor, daemon_threads)
         reactor.addSystemEventTrigger("before", "shutdown", note_interruption)
-        # Send no request until the reactor runs. Before that, Ctrl+C can raise KeyboardInterrupt anywhere.
+        # Send no request until the reactor runs. Until then, Ctrl+C raises KeyboardInterrupt, which we report as
+        # "Nothing was sent".
         await _running(reactor)
         _stop_on_hangup(reactor)
         try:
@@ -165,7 +167,7 @@ def _stop_on_hangup(reactor: Any) -> None:
 
 
 def _handle_next_signal(reactor: Any, interrupted_twice: Deferred[None]) -> None:
-    """Make the next signal fire ``interrupted_twice``. Twisted's own handler would try to stop again, and print a traceback."""
+    """Make the next signal fire ``interrupted_twice``. Twisted's own handler would stop the reactor again and print a traceback."""
 
     def fire() -> None:
         if not interrupted_twice.called:

@@ -26,7 +26,7 @@ PROMPT: Final = "minicloud> "
 HISTORY_LINES: Final = 1000
 
 _LASTING: Final = frozenset({"bench", "lock", "shell", "watch", "--watch"})
-"""A line with one of these words runs in its own process, because the command handles Ctrl+C itself or starts programs."""
+"""Words that make a command line run in its own process. These commands handle Ctrl+C themselves or start programs."""
 
 
 @cli.command(short_help="Enter commands at a prompt.")
@@ -56,7 +56,7 @@ def shell(ctx: click.Context) -> int:
                 status = _run([] if words[0] == "help" else given, words)
             except KeyboardInterrupt:  # Nothing was sent yet.
                 status = exits.INTERRUPTED
-    starting.join()  # Python must not exit in the middle of an import.
+    starting.join()  # The thread may still be importing Twisted, and Python must not exit in the middle of that.
     return status
 
 

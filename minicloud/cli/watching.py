@@ -33,7 +33,7 @@ def watch(
 
     If a node fails, the watch continues on another one, without gaps.
 
-    With CMD, each change runs CMD instead of being printed. CMD gets the new value on stdin. The environment variables
+    With CMD, cloudctl runs CMD for each change instead of printing the change. CMD gets the new value on stdin. The environment variables
     CLOUDCTL_EVENT (put, delete or expire), CLOUDCTL_KEY and CLOUDCTL_REVISION describe the change. The next change waits until CMD ends.
 
     \b

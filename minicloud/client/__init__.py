@@ -7,12 +7,12 @@
     with Client("http://127.0.0.1:9001,http://127.0.0.1:9002") as kv:
         kv["greeting"] = b"hello"
 
-They use only the HTTP interface of a cluster. They share all code that does no I/O: ``keys`` has the API, ``routing`` chooses the
+The clients use only the HTTP interface of a cluster. They share all code that does no I/O: ``keys`` has the API, ``routing`` chooses the
 server for each request, ``watching`` follows changes, ``locks`` holds locks, ``requests`` builds requests, and ``responses`` parses
 responses. ``transport`` explains how the same code runs in all three clients.
 
-The clients are in ``blocking`` and ``asynchronous`` (which need httpx) and in ``twisted_client`` (which needs Twisted). Each is imported
-on first use. ``cluster`` collects the status of all members, for ``TwistedClient``.
+The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. The first two need
+httpx, and the third needs Twisted. ``cluster`` collects the status of all members, for ``TwistedClient``.
 """
 
 from __future__ import annotations

@@ -77,7 +77,8 @@ class Client:
             kv["config/x"] = b"1"
             print(kv["config/x"], "config/y" in kv)
 
-    It finds the leader, and retries on another server if one fails. A retry never writes twice. All errors are subclasses of ClientError.
+    The client finds the leader. If a server fails, the client retries on another one. A retry never applies a write twice.
+    All errors are subclasses of ClientError.
 
     - ``servers``: base URLs, separated by commas or in a list. The client tries them in order, and keeps using a server that responds.
     - ``token``: sent only to these servers and to the members of their cluster.
@@ -182,8 +183,8 @@ class ClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
-        """Makes threads that share this object enter the block one at a time. Otherwise, a thread that has lost the lock could write
-        with the next holder's ``fence``.
+        """Makes threads that share this object enter the block one at a time. The object has only one ``fence``. If a second thread
+        acquired the lock after the first had lost it, the first could keep writing with the new ``fence``.
 
         Keyed by process id, because a forked child may inherit a held ``threading.Lock`` that is never released."""
         self._process = 0

@@ -1,7 +1,7 @@
 """Collects the state of a cluster: its members as the leader sees them, and the status of each member.
 
 The addresses that members advertise may be unreachable from here, for example in a container network. So the client also asks the
-configured servers, and matches them to members by node id.
+configured servers (the addresses that the user gave), and matches them to members by node id.
 """
 
 from __future__ import annotations

@@ -210,7 +210,7 @@ class ConnectionsOfProcess(httpx.BaseTransport):
 class ConnectionsByLoop(httpx.AsyncBaseTransport):
     """Keeps one connection pool per event loop, because each ``asyncio.run`` creates a new loop.
 
-    A connection whose loop is closed could still send a request, but not read the response.
+    A new loop must not reuse the connections of a closed one: they could still send a request, but not read the response.
     """
 
     def __init__(self, open_pool: Callable[[], httpx.AsyncBaseTransport]) -> None:

@@ -20,13 +20,13 @@ SLOWEST_UPLOAD = 125_000
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 
 STREAM_SILENCE_S = 10.0
-"""How long a stream may be silent, in seconds. Nodes send a heartbeat every 2 s, unless they have lost their leader."""
+"""Seconds without data before the client closes a stream. Nodes send a heartbeat every 2 s, unless they have lost their leader."""
 
 _ID_BYTES = 16
 """Size of a random Idempotency-Key. A UUID has the same size, so collisions are just as unlikely."""
 
 _DOT_SEGMENTS = {".": "%2E", "..": "%2E%2E"}
-"""HTTP clients and proxies remove a ``.`` or ``..`` at the end of a path, unless it is encoded."""
+"""Encodings of the keys ``.`` and ``..``. Unencoded, they would be removed from the path by HTTP clients and proxies."""
 
 
 @frozen
@@ -43,13 +43,13 @@ class ClientRequest:
     writes: bool = False
     """Whether the request changes anything. Such a request is retried only when safe."""
     waits: bool = False
-    """Whether the node may have to wait for other nodes. If so, it accepts ``?timeout=``."""
+    """Whether the node may have to wait for other nodes. If so, the client sends ``?timeout=`` to limit that wait."""
     delay_s: float = 0.0
     """How much longer than usual the response may take, in seconds."""
     streams: bool = False
-    """Whether the response is read piece by piece. It may take longer than the timeout."""
+    """Whether the response is read piece by piece. The timeout of the call then does not apply to the body."""
     overwrites: bool = False
-    """Whether the request is a write that is idempotent by itself, such as an import. Nodes accept no Idempotency-Key for it."""
+    """Whether the request is an import or a restore. Repeating it writes the same values again, so it has no Idempotency-Key."""
 
     @property
     def can_repeat(self) -> bool:

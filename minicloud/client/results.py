@@ -73,7 +73,7 @@ class Item:
 
     key: str
     value: bytes | None
-    """None in a listing of keys only."""
+    """None if the listing was made with ``keys_only``."""
     revision: int
     create_revision: int
     """Revision at which the key was last created."""
@@ -138,7 +138,7 @@ class Page:
     next_cursor: str
     """Cursor for the next page; empty on the last page."""
     prefixes: tuple[str, ...] = ()
-    """The common prefixes of keys, up to the delimiter."""
+    """Set if a ``delimiter`` was given. With ``/``, the keys ``a/b`` and ``a/c`` appear here as ``a/``, and not in ``items``."""
     last_contact_ms: int | None = None
     """Time since the node last heard from a leader. Set only for stale reads.
 
@@ -181,7 +181,7 @@ class ClusterMembers:
 
 @frozen
 class NodeReport:
-    """The status of one member, or the reason why it is missing."""
+    """The status of one member, or the reason why the status could not be fetched."""
 
     node_id: str
     server: str

@@ -1,7 +1,8 @@
 """Chooses the server for each request, retries, follows redirects, and decides which servers get the token.
 
 A write with an ``Idempotency-Key`` can be retried like a read: nodes apply it only once, and a retry gets the original outcome. An import
-or a restore can be retried, too: it is idempotent by itself. The next step depends on the result of a request:
+or a restore can be retried, too: it writes the same values again. The table calls all of these "idempotent writes". It shows what the
+client does after each result:
 
 ====================================  =================  =========================  ===================
 result                                for a read         for an idempotent write    for any other write
@@ -14,7 +15,7 @@ no connection to that member          ask to forward     ask to forward         
 408 or 503 with ``retryable``         next server        next server                next server
 408, 503 or 504 to a HEAD             next server
 another 5xx with ``retryable``        next server        return it                  return it
-``outcome_unknown``                   return it          next server                OutcomeUnknown
+error code ``outcome_unknown``        return it          next server                OutcomeUnknown
 500                                   return it          OutcomeUnknown             OutcomeUnknown
 5xx that is not from a node           next server        next server                OutcomeUnknown
 any other response                    return it          return it                  return it
@@ -25,8 +26,8 @@ any other response                    return it          return it              
 The response to a HEAD has no body, so it cannot contain ``retryable``. The client uses the status instead: for reads, 408, 503 and 504
 are always retryable.
 
-After the last server, the client pauses, and starts again with the first. It starts no new round if it could not connect to any server, or
-if a response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
+After the last server, the client pauses, and starts again with the first. It gives up early if no server was reachable, or if a
+response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
 """
 
 from __future__ import annotations
@@ -63,11 +64,12 @@ SILENCE_S = 2.0
 """Seconds without any data from a server before the client tries the next one. Keeps a frozen server from using up the whole timeout."""
 
 REPEAT_S = 50.0
-"""How long a write with an unknown outcome is retried, in seconds. Nodes remember outcomes for 60 s; the last retry must arrive earlier."""
+"""How long a write with an unknown outcome is retried, in seconds. Nodes remember an Idempotency-Key for 60 s. A retry that arrived
+later could apply the write a second time."""
 
 RESPONSE_MARGIN_S = 0.25
-"""The node's timeout is this many seconds shorter than the client's. The client thus still receives the node's response, which says
-whether a write may have taken effect."""
+"""Seconds by which the node's timeout is shorter than the client's. The node times out first, so the client still gets its response.
+That response says whether a write may have taken effect."""
 
 MAX_HOPS = 4
 """Maximum number of requests in a redirect chain. One redirect is normal, and an election may cause a few. A longer chain means
@@ -107,7 +109,8 @@ class _Call:
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. Raise OutcomeUnknown if a retry was rejected, but an earlier attempt may have taken effect."""
-        # With an Idempotency-Key, a 409 or 412 proves that the write failed. If an earlier attempt had succeeded, the retry would say so.
+        # With an Idempotency-Key, a 409 or 412 proves that no attempt took effect. If one had, the node would have
+        # responded to the retry with that attempt's result.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)

@@ -63,7 +63,7 @@ class TreqTransport:
 class TwistedClient(Keys):
     """A client for the keys and the members of a cluster. Its methods are coroutines.
 
-    See ``Client`` for the key methods, and for ``servers``, ``token`` and ``timeout_s``.
+    ``Client`` documents the methods for keys, and the arguments ``servers``, ``token`` and ``timeout_s``.
 
     - ``reactor``: by default the global one.
     - ``agent``: replaces real connections in tests.

@@ -53,7 +53,7 @@ class EventParser:
 
 @define
 class _KnownKeys:
-    """The keys that a watch with ``initial`` has reported. Used to report only the differences after a new listing."""
+    """The keys that a watch with ``initial`` has reported. If the node lists the keys again, the watch reports only the differences."""
 
     _revisions: dict[str, int] = field(factory=dict)
     """Revisions by key."""
@@ -186,7 +186,7 @@ class ResumingWatch:
     async def _ask_other_servers(self, compacted: NodeResponse) -> NodeResponse:
         """After a 410, return a stream from another server that still has the changes. If there is none, return the 410.
 
-        Servers differ: a restarted node has only the changes since its last snapshot.
+        Nodes keep different amounts of history: a restarted node has only the changes since its last snapshot.
         """
         for server in self._router.configured:
             if server != compacted.server:

@@ -1,4 +1,4 @@
-"""Config keys. Each one is declared once, as a field of a class, see :func:`setting`."""
+"""Config keys. Each one is declared once, as a class field made with :func:`setting`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Kind:
     """How to validate and convert a config value."""
 
     expected: str
-    """Describes valid values. Error messages put it after "expected"."""
+    """What follows "expected" in an error message, such as ``true or false``."""
     is_valid: Callable[[Any], bool]
     convert: Callable[[Any], Any] = _unchanged
     """Converts a value that passed ``is_valid``. It can still reject the value by raising ``ValueError(expected)``.
@@ -58,7 +58,7 @@ def setting(kind: Kind | type, default: Any = NOTHING, *, alias: str = "", is_se
 def variables_of(declared: type) -> dict[str, Variable]:
     """Return the environment variables for a class's keys, by variable name.
 
-    The order matters: an alias follows its ``MINICLOUD_<KEY>``, and ``read_environment`` lets the later one win.
+    An alias is listed after ``MINICLOUD_<KEY>``, because ``read_environment`` uses the later variable if both are set.
     """
     found: dict[str, Variable] = {}
     for each in fields(declared):
@@ -89,7 +89,7 @@ class Section:
         return ConfigError(f"{self._origin(name)}: expected {expected}")
 
     def read(self, declared: type[T]) -> T:
-        """Build a ``declared`` instance from the values. Raises ConfigError if a key is unknown, missing or invalid."""
+        """Build an instance of ``declared`` from the values. Raises ConfigError if a key is unknown, missing or invalid."""
         keys = {each.name: each for each in fields(declared)}  # type: ignore[arg-type]  # attrs wants its own class type
         self._reject_unknown(keys)
         return declared(

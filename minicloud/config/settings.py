@@ -38,16 +38,16 @@ MAX_TIMEOUT_MS = 600_000
 """Longest election timeout: ten minutes. A larger value is surely a mistake."""
 
 HEARTBEATS_PER_ELECTION_TIMEOUT = 3
-"""The shortest election timeout is at least this many heartbeat intervals, so that one lost heartbeat does not start an
+"""How many heartbeat intervals must fit into the shortest election timeout. One lost heartbeat then does not start an
 election (paper, section 5.6)."""
 
 MAX_SNAPSHOT_ENTRIES = 10_000_000
-"""Upper limit on the log entries between snapshots. Replaying more at a restart would take minutes."""
+"""Upper limit on the number of log entries between two snapshots. Replaying more entries at a restart would take minutes."""
 
 
 @frozen
 class TlsSettings:
-    """Paths of the PEM files for TLS. ``cert`` and ``key`` must be set together, and so must the three files for peers."""
+    """Paths of the PEM files for TLS. ``cert`` and ``key`` must be set together, and so must the three ``peer_*`` keys."""
 
     cert: Path | None = setting(PEM_FILE, None)
     """Certificate chain of the HTTP port."""

@@ -23,7 +23,7 @@ _FROM_KUBERNETES = re.compile(
 """Variables that Kubernetes sets in every container if a Service is named ``minicloud`` or ``minicloud-*``."""
 
 MAX_FILE_BYTES = 1024 * 1024
-"""Limit on the size of a config file. A larger file was probably named by mistake."""
+"""Limit on the size of a config file. If the file is larger, the path is probably wrong."""
 
 
 class ConfigError(Exception):
@@ -74,8 +74,10 @@ def read_file(path: Path) -> dict[str, Sourced]:
 def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variable]) -> dict[str, Sourced]:
     """Return the settings in the environment, by key. If two variables set the same key, the later one in ``variables`` wins.
 
-    Container engines pass an empty variable when the host does not define it. Empty variables are ignored, so that they cannot override
-    a token in the config file. Unknown ``MINICLOUD_*`` variables are returned too, so that the caller can reject them.
+    Empty variables are ignored. For example, Docker Compose passes an empty AUTH_TOKEN if the host does not set one. That must not
+    override the token in the config file.
+
+    Unknown ``MINICLOUD_*`` variables are returned too, so that the caller can reject them.
     """
     found: dict[str, Sourced] = {}
     for name, variable in variables.items():
@@ -133,7 +135,7 @@ def _read(path: Path) -> bytes:
 
 
 def _parse(origin: Path | str, content: bytes) -> Any:
-    """Parse YAML. Decoding is left to PyYAML, which recognizes the byte order marks that PowerShell writes (UTF-8 or UTF-16)."""
+    """Parse YAML. PyYAML decodes the bytes itself, so it also reads the UTF-16 files and byte order marks that PowerShell writes."""
     try:
         return yaml.load(content, Loader=_Loader)
     except yaml.MarkedYAMLError as error:

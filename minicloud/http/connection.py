@@ -31,7 +31,7 @@ from minicloud.http.reader import Reader
 from minicloud.http.shared import SharedState
 
 CLIENT_GONE = 499
-"""Status in the metrics if the client disconnected before the response (nginx's code; never sent)."""
+"""The status that the metrics record if the client disconnects before the response, as in nginx. It is never sent."""
 
 _IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RESPONDING
 _ENDED = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
@@ -44,8 +44,8 @@ _OUTCOMES = (Response, Failure)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
-    A reserved connection is accepted beyond the connection limit. It serves one vital request, such as a health check, then closes.
-    Cluster members are an exception: they may use it like a regular connection.
+    At its connection limit, the server still accepts a few reserved connections. Each serves one vital request, such as a health
+    check, and then closes. Only cluster members may use a reserved connection like a regular one.
 
     Connections are numbered from 1 in the order they are accepted.
     """
@@ -56,12 +56,12 @@ class Connection(Protocol):
         self.output: Output
         self.phase = _IDLE
         self.since = 0.0
-        """When the current timeout started. Most phase changes restart it, and so does progress on output or on a streamed body."""
+        """When the current timeout started. Most phase changes restart it. So does sending output or receiving a streamed body."""
         self.served = 0
-        """Responses sent."""
+        """Number of responses sent."""
         self.stream: Stream | None = None
         self.is_refused = False
-        """Whether the server is full and will close this connection."""
+        """Whether this connection will be closed at once, because the server is full."""
         self._reader = Reader()
         self._request: Request | None = None
         self._keeps_alive = True
@@ -222,7 +222,8 @@ class Connection(Protocol):
             return
         if self._early_response is None and piece:
             self._receive_piece(request, piece)
-        if reader.is_complete and self._request is request:  # the application may have responded to the last piece
+        # The application may have responded when it got this piece. ``_request`` is then None.
+        if reader.is_complete and self._request is request:
             if request.on_body is None or self._early_response is not None:
                 self._respond(request)
             else:
@@ -260,7 +261,7 @@ class Connection(Protocol):
         try:
             result = step(*args)
         except Exception:
-            self._finish(Failure())  # storing the Failure in a local would create a reference cycle
+            self._finish(Failure())  # storing the Failure in a variable would create a reference cycle
             return
         if isinstance(result, _OUTCOMES):
             self._finish(result)
@@ -268,7 +269,7 @@ class Connection(Protocol):
             self._pending = result
             result.addBoth(self._finish)
         elif self._request is request and self._pending is pending:
-            # The check skips a stale result: ``step`` may already have called ``request.resume``.
+            # If ``step`` has already called ``request.resume``, ``result`` is outdated and must not be stored.
             self._pending = result
 
     def _finish(self, outcome: Response | Failure) -> None:
@@ -378,7 +379,7 @@ class Connection(Protocol):
                 self._disconnect()
 
     def _disconnect(self) -> None:
-        """Close the TCP connection after all output, without waiting for the client to end TLS."""
+        """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
         getattr(self.transport, "transport", cast(Any, self.transport)).loseConnection()
 
     def abort(self) -> None:
@@ -389,7 +390,7 @@ class Connection(Protocol):
         cast(Any, self.transport).abortConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Cancel the current request, unless it is a write whose body is fully buffered."""
+        """Cancel the current request. A write continues if its whole body is already in memory."""
         self._is_lost = True
         self._server.forget(self)
         request = self._request
@@ -436,7 +437,7 @@ class Connection(Protocol):
         """Whether this connection may be closed to make room.
 
         A client that does not read its responses may always be disconnected. Any other connection stays open if it was recently
-        active or has a buffered request. It also stays open during a write or a stream.
+        active, has a buffered request, is executing a write request, or is streaming a response.
         """
         if self._is_shed:
             return False
@@ -447,14 +448,14 @@ class Connection(Protocol):
 
     @property
     def _only_reads(self) -> bool:
-        """Whether the application is working on a read, which can be cancelled."""
+        """Whether the application is working on a GET or HEAD request. Those are safe to cancel."""
         request = self._request
         return self._pending is not None and request is not None and request.only_reads
 
     def shed(self) -> None:
         """Close the connection to make room for another.
 
-        The client may already be sending a request, so send a 503 first to tell it that the request was not executed.
+        Send a 503 first. If a request is already on its way, the 503 tells the client that it was not executed.
         """
         self._is_shed = True
         if self.output.is_blocked:

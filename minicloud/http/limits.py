@@ -9,13 +9,13 @@ from typing import Final
 # Size of a request
 
 MAX_HEAD_BYTES = 16 * 1024
-"""Size of the request line and the header together."""
+"""Limit on the size of a request's head: the request line and all header lines."""
 
 MAX_HEADER_LINES = 500
 """Header lines per request. Limited because each line becomes an object in memory."""
 
 MAX_BODY_BYTES = 64 * 1024
-"""Size of a request's body, unless the application sets another limit."""
+"""Default limit on the size of a request's body."""
 
 MAX_ALL_BODIES_BYTES = 256 * 1024 * 1024
 """Limit on the total body size of all requests in progress. Further requests get a 503."""
@@ -24,7 +24,7 @@ MAX_REQUEST_ID_BYTES = 128
 """Longest ``X-Request-ID`` that is echoed."""
 
 MAX_UNREAD_BYTES = 64 * 1024
-"""How much a client may send ahead while its request is in progress. Beyond this, reading from its connection is paused."""
+"""How many more bytes are buffered for a client while its request is in progress. Beyond this, the server pauses reading."""
 
 FEED_BYTES = 16 * 1024
 """Largest piece of a chunked body that is parsed at once. TURN_BUDGET_S is checked between pieces. In the worst case (one-byte
@@ -57,11 +57,11 @@ class Phase(enum.Enum):
 
 TIMEOUTS_S: Final = {
     Phase.HANDSHAKE: 10.0,
-    # For the whole header, however slowly its bytes arrive.
+    # For the whole head, however slowly its bytes arrive.
     Phase.HEAD: 10.0,
     # Enough for 8 MiB at 140 kB/s. For a streamed body, this limits the time between two pieces.
     Phase.BODY: 60.0,
-    # Longer than our clients' idle timeout, so they never send on a closing connection.
+    # Our own clients close idle connections sooner, so they never send a request just as the server closes.
     Phase.IDLE: 75.0,
     # The application has its own timeouts.
     Phase.RESPONDING: inf,
@@ -71,7 +71,7 @@ TIMEOUTS_S: Final = {
     # Short, so that open-ended streams do not delay a shutdown. Their clients do not need the last bytes.
     Phase.ENDING: 1.0,
     Phase.CLOSING: 60.0,
-    # Time for a request in flight to arrive. Closing at once would cause a TCP reset.
+    # A request may still be on its way. If it hit a closed socket, the TCP reset could destroy our response.
     Phase.LINGERING: 0.3,
 }
 """How long a connection may stay in a phase, in seconds."""
@@ -80,11 +80,11 @@ STALL_TIMEOUT_S = 30.0
 """How long a client may stop reading its response, in seconds. Long enough for a laptop to wake up."""
 
 DRAIN_LIMIT_BYTES = 16 * 1024 * 1024
-"""How much of an unwanted body is read and discarded: twice the largest value that a node can be configured to store."""
+"""How much of an unwanted body is read and discarded. This is twice the highest allowed ``max_value_bytes``."""
 
 STOP_LINGER_S = 0.3
-"""How long a stopping server still accepts requests on idle connections, in seconds. Closing at once would reset requests in flight,
-and their clients could not tell whether they were executed."""
+"""How long a stopping server still accepts requests on idle connections, in seconds. If it closed them at once, a client that has
+just sent a request would get a TCP reset, and could not tell whether the request was executed."""
 
 SWEEP_INTERVAL_S = 1.0
 """How often deadlines are checked, in seconds. One timer for all connections is cheaper than a timer per request."""
@@ -95,45 +95,45 @@ DEFAULT_CONNECTIONS = 900
 """How many connections may be open, unless the application sets another limit. Leaves room below the usual limit of 1,024 open files."""
 
 SHARE_OF_ONE_ADDRESS = 0.75
-"""Share of the connection limit that one address may use. Beyond it, the address's idlest connection is closed."""
+"""Share of the connection limit that one IP address may use. Beyond it, that address's longest-idle connection is closed."""
 
 ACCEPTED_PER_TURN = 16
 """Connections accepted in one reactor turn. Accepting a flood of a thousand at once would delay heartbeats and run out of
 file descriptors."""
 
 NEWEST_CONNECTIONS = 4 * ACCEPTED_PER_TURN
-"""When the server makes room, it spares this many of the newest connections: their requests may still be unread. It never spares more
-than half the connection limit."""
+"""How many of the newest connections are never closed to make room. They may look idle only because the server has not read their
+requests yet. The server caps this number at half the connection limit."""
 
 RESERVED_CONNECTIONS = NEWEST_CONNECTIONS
 """Extra connections beyond the limit, for health checks, metrics and cluster members. Only members may send more than one request."""
 
 MEMBER_CONNECTIONS = 16
-"""Members may keep this many reserved connections open, so that followers can forward writes to a leader at its connection limit.
-The remaining reserved connections stay free for health checks."""
+"""How many reserved connections cluster members may keep open. Followers need them to forward writes when the leader is at its
+connection limit. The other reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0
 """How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.
-This is longer than IDLE_CONNECTION_S, so our own clients close an idle connection before the server does."""
+Our own clients close an idle connection after IDLE_CONNECTION_S, which is shorter, so the server never closes it first."""
 
 MAX_HANDSHAKES = 200
 """Limit on concurrent TLS handshakes, which need 50 kB each. Beyond it, the oldest is aborted: its client has probably stalled."""
 
 SHED_SAMPLE = 64
-"""How many connections are compared to find the idlest. A full scan per new connection would cost more than a request."""
+"""How many connections are compared to find the idlest. Scanning all of them for each new connection would take longer than a request."""
 
 # The cost of one reactor turn
 
 TURN_BUDGET_S = 0.004
-"""Time for HTTP in one reactor turn, in seconds. Raft messages and timers wait meanwhile, so it must be well below the shortest heartbeat
-interval (10 ms). Short turns also send writes to the followers sooner, so leader and followers work in parallel."""
+"""Time for HTTP in one reactor turn, in seconds. Raft messages and timers wait meanwhile, so the budget must be well below the shortest
+heartbeat interval (10 ms). Short turns also speed up writes: followers can store one batch while the leader parses the next."""
 
 JOINED_BODY_BYTES = 16 * 1024
-"""A body up to this size is joined with its head in one write. Copying a larger one costs more than a second write."""
+"""Largest response body that is joined with its head and sent in one write. Copying a larger body costs more than a second write."""
 
 MAX_WRITE_BYTES = 64 * 1024
-"""Largest single write to a socket. A slow client costs only this much extra memory, because the rest of its response is a memoryview
-of the stored value, not a copy."""
+"""Largest single write to a socket. Only this much of a response is copied for a slow client. The rest waits as a memoryview
+of the stored value."""
 
 MAX_UNSENT_BYTES = 64 * 1024 * 1024
 """Limit on the unsent output of all connections. Beyond it, the client that has been stalled longest is disconnected."""

@@ -1,4 +1,4 @@
-"""Requests, responses and problems: the types between a server and its application."""
+"""The types that a server and its application exchange: requests, responses and problems (errors)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PROBLEM_TYPE = b"application/problem+json"
 STATUS_LINES = {int(status): f"HTTP/1.1 {status:d} {status.phrase}\r\n".encode("ascii") for status in HTTPStatus}
 
 _CODES_WITHOUT_BODY = frozenset((204, 304))
-"""Responses with these codes have no Content-Length either (RFC 9110, sections 15.3.5 and 15.4.5)."""
+"""Status codes that are sent with neither a body nor a Content-Length (RFC 9110, sections 15.3.5 and 15.4.5)."""
 
 SAFE_METHODS = frozenset((b"GET", b"HEAD"))
 
@@ -65,15 +65,17 @@ class Request:
     """Whether a cluster member sent the request. Members may keep reserved connections open."""
     on_body: Callable[[bytes], object] | None = None
     """Set this callback to stream the body. It receives each piece, and ``b""`` at the end. It is not called if there is no body.
-    If it is set, the server calls ``Application.respond`` without waiting for the body. A disconnect then cancels the request."""
+
+    For a streamed body, the server calls ``Application.respond`` as soon as the head has arrived, and cancels the request if the
+    client disconnects."""
     pause_body: Callable[[bool], object] = do_nothing
-    """Pauses (True) or resumes (False) the stream of the body."""
+    """Call with True to pause a streamed body, and with False to resume it."""
     resume: Callable[..., None] = do_nothing
-    """Continues a request for which the application has returned a ``Pending``. ``resume(step, *args)`` calls ``step(*args)``, which
-    returns a ``Result``. ``resume`` never raises: if ``step`` does, the client gets an error response."""
+    """Continues a request for which the application has returned a ``Pending``. ``resume(step, *args)`` calls ``step(*args)`` and
+    treats its ``Result`` like a handler's. If ``step`` raises, the client gets an error response; ``resume`` itself never raises."""
     progress: Mapping[str, int] = _NO_PROGRESS
-    """The application's progress counters, such as ``written``. If the server rejects the request partway through its body, the error
-    response includes them."""
+    """How far the application has got, such as ``{"written": 500}`` for an import. If the server rejects the request partway through
+    its body, the error response includes these fields."""
     request_id: bytes = b""
     """Echoed in the response. The server generates one if the client sent none."""
     started_at: float = 0.0
@@ -172,10 +174,13 @@ class LazyResponse(Response):
 
 
 class Pending(Protocol):
-    """Placeholder for a response delivered later through ``Request.resume``. A Deferred would make a short request 10% slower."""
+    """A placeholder that a handler returns if it will deliver its response later, through ``Request.resume``.
+
+    A Deferred works too, but makes a short request 10% slower.
+    """
 
     def cancel(self) -> None:
-        """If possible, stop waiting and resume the request with CancelledError."""
+        """If possible, stop waiting, and fail the request by passing CancelledError through ``Request.resume``."""
 
 
 class Uncancellable:

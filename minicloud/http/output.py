@@ -21,7 +21,7 @@ class Output:
     is queued here, and the transport pulls it piece by piece. With TLS and in tests, all output goes through the transport, which
     calls ``pauseProducing`` when its buffer is full.
 
-    ``on_change`` is called with each change in the number of waiting bytes. ``on_room`` is called when they are all sent.
+    ``on_change(delta)`` is called whenever the number of queued bytes changes. ``on_room`` is called once they are all sent.
     """
 
     def __init__(self, transport: Any, on_change: Callable[[int], object], on_room: Callable[[], object]) -> None:
@@ -149,7 +149,7 @@ class Stream:
         self._is_chunked = is_chunked
         self._is_over = False
         self.turns = turns
-        """The writer of the stream schedules its work here, to stay within the time budget of each turn."""
+        """Code that writes to the stream must schedule its work here, to stay within the time budget of each reactor turn."""
         self.has_end = False
         """Whether the body is finite, unlike a watch. The client needs all of a finite body, so a stopping server lets it finish."""
         self.on_room: Callable[[], object] = do_nothing

@@ -12,7 +12,7 @@ class Pieces(Protocol):
     """A large body."""
 
     def next_piece(self) -> bytes | None:
-        """Build the next piece, in a few milliseconds. It may be empty. Return None at the end."""
+        """Return the next piece, which may be empty, or None at the end. Must not take more than a few milliseconds."""
 
     def free_in_steps(self) -> Iterator[None]:
         """Free the remaining data, a little per iteration. Called once, even if the whole body was sent."""

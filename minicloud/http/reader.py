@@ -18,7 +18,8 @@ _HEAD_END_BYTES = len(_HEAD_END)
 _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]+) HTTP/1\.([01])\r\n")
 """Method, target and version (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
 _COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
-"""Request lines that qualify for ``_header_cache``. The target's length is capped because a cache hit skips the MAX_HEAD_BYTES check."""
+"""The usual request lines. Only requests that match use ``_header_cache``. A cache hit skips the MAX_HEAD_BYTES check, so this pattern
+limits the length of the target."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
 """A valid Content-Length. Leading zeros are rejected because some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)
@@ -56,9 +57,10 @@ class Reader:
         self._at = 0
         self._body: list[bytes] = []
         self._framing_bytes = 0
-        """Bytes of chunk framing and trailers since the last byte of content. Limited, because the parser keeps trailer lines in memory."""
+        """Bytes of chunk headers and trailers since the last byte of content. MAX_HEAD_BYTES limits them, because the parser keeps
+        trailer lines in memory."""
         self._parser: HttpRequestParser
-        """Set only for chunked bodies, because keeping a parser creates a reference cycle with this object."""
+        """The parser of a chunked body. Other parsers are not kept, because each would form a reference cycle with this object."""
 
     def add(self, data: bytes) -> None:
         """Add bytes from the client."""
@@ -94,7 +96,7 @@ class Reader:
         return True
 
     def _read_new_head(self, head: bytes) -> bool:
-        """Parse a head that is not in the cache. Skip empty lines, and return False if no complete head follows them."""
+        """Parse a head that is not in the cache. Return False if only empty lines have arrived, with no complete head after them."""
         if head == _HEAD_END:
             self._skip_empty_lines()
             return self.read_head()
@@ -130,7 +132,8 @@ class Reader:
                 self._feed(head)
             except (HttpParserInvalidMethodError, HttpParserUpgrade):
                 # llhttp rejects unknown methods, so parse again as PATCH. The application checks the real method.
-                # llhttp also stops at ``Upgrade``, which Java's client always sends. Rename it to ignore it (RFC 9110, section 7.8).
+                # llhttp also stops at an ``Upgrade`` header, which Java's HTTP client always sends. A server may ignore that
+                # header (RFC 9110, section 7.8), so rename it.
                 self._feed(b"PATCH" + _UPGRADE.sub(b"\r\nx-upgrade:", head[method_end:]))
         except HttpParserError as error:
             raise bad_request(f"This is not a well-formed HTTP/1.1 request: {error}.") from None
@@ -210,7 +213,7 @@ def _too_large() -> Problem:
 
 
 def _in_ascii(head: bytes) -> bytes:
-    """Return the head with its target percent-encoded. Some clients, such as curl, send a key in raw UTF-8."""
+    """Return the head with its target percent-encoded. Some clients, such as curl, send the path as raw UTF-8."""
     line, end, rest = head.partition(b"\r\n")
     return b"".join(_PERCENT_ENCODED.get(byte) or b"%c" % byte for byte in line) + end + rest
 
@@ -218,8 +221,8 @@ def _in_ascii(head: bytes) -> bytes:
 def _end_of_chunks(data: bytes, at: int) -> int:
     """Return where to stop reading in a chunked body.
 
-    Stop after CRLF CRLF, which may end the body, so that the parser never sees the next request. If the data ends with a partial
-    CRLF CRLF, stop before it, so that the next call can find the whole sequence.
+    The parser must never see the next request. A chunked body ends with CRLF CRLF, so stop after each such sequence.
+    If the data ends in the middle of one, stop before it. The next call then finds the whole sequence.
     """
     end = data.find(_HEAD_END, at, at + FEED_BYTES)
     if end >= 0:

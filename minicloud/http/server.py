@@ -99,7 +99,9 @@ class Server(SharedState, protocol.Factory):
         return connection
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close the idlest of these connections. Those that have had no response yet are closed first. The newest are spared.
+        """Close one of these connections: the longest idle, preferring those that have never been sent a response.
+
+        The newest connections are never closed (see ``limits.NEWEST_CONNECTIONS``).
 
         Returns False if a regular slot was freed, and True if the new connection must use a reserved slot.
         """
@@ -126,13 +128,13 @@ class Server(SharedState, protocol.Factory):
             )
 
     def admit_member(self, connection: Connection) -> bool:
-        """Let a member use a reserved connection; return False if MEMBER_CONNECTIONS is reached."""
+        """Let a member use a reserved connection; return False if members already use MEMBER_CONNECTIONS of them."""
         if len(self._of_members) < limits.MEMBER_CONNECTIONS:
             self._of_members.add(connection)
         return connection in self._of_members
 
     def begin_handshake(self, connection: Connection) -> limits.Phase:
-        """Record a new TLS handshake, and return its phase. If there are too many, abort the oldest."""
+        """Record a new TLS handshake, and abort the oldest if there are too many. Return ``Phase.HANDSHAKE``."""
         self.handshakes[connection] = None
         if len(self.handshakes) > limits.MAX_HANDSHAKES:
             oldest = next(iter(self.handshakes))
@@ -165,7 +167,7 @@ class Server(SharedState, protocol.Factory):
             self._finish_stop()
 
     def _sweep(self) -> None:
-        """Check all deadlines and update the date. Repeats as long as there are connections."""
+        """Check all deadlines and update the Date header. Repeats as long as there are connections."""
         date = formatdate(self._wall_clock(), usegmt=True).encode("ascii")
         self.common_lines = b"Date: %b\r\nServer: minicloud\r\nX-Content-Type-Options: nosniff\r\n" % date
         # Schedule the next sweep first, so that it runs even if the code below raises.
@@ -191,7 +193,9 @@ class Server(SharedState, protocol.Factory):
     def shut_down(self, grace_s: float) -> Deferred[None]:
         """Give requests in flight ``grace_s`` seconds to finish, then abort them. Close idle connections after ``STOP_LINGER_S``.
 
-        Endless streams end at once. The Deferred fires when no connection is left. The caller must close the listening port first.
+        Open-ended streams, such as watches, end at once.
+
+        The Deferred fires when no connection is left. The caller must close the listening port first.
         """
         self.is_stopping = True
         self.on_stop()

@@ -21,10 +21,10 @@ _METHOD_LABELS = {
 }
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
 _COUNTED_TOGETHER = 1000
-"""Batch size for reporting requests to the metrics. Reporting a single request would cost more than parsing it."""
+"""Batch size for reporting requests to the metrics. Reporting each request separately would take longer than parsing it."""
 
 RequestsFinished = Callable[[str, str, int, list[float]], None]
-"""Called with a batch of requests as ``(method, route, status, seconds)``. ``seconds`` holds each request's time from head to response."""
+"""A callback ``(method, route, status, seconds)`` for a batch of finished requests. ``seconds`` lists the duration of each request."""
 
 
 def ignore_requests(method: str, route: str, status: int, seconds: list[float]) -> None:
@@ -44,7 +44,7 @@ class Application(Protocol):
         """
 
     def respond(self, request: Any) -> Result:
-        """Execute the request. A read or an incomplete request is cancelled if the client disconnects."""
+        """Execute the request. If the client disconnects, the server cancels a GET, a HEAD, or a request with a streamed body."""
 
     def identity_lines(self) -> bytes:
         """Return the header lines that identify the node."""
@@ -82,11 +82,11 @@ class SharedState:
         raise NotImplementedError
 
     def admit_member(self, connection: Any) -> bool:
-        """Let a member use a reserved connection; return False if MEMBER_CONNECTIONS is reached."""
+        """Let a member use a reserved connection; return False if members already use MEMBER_CONNECTIONS of them."""
         raise NotImplementedError
 
     def begin_handshake(self, connection: Any) -> limits.Phase:
-        """Record a new TLS handshake, and return its phase."""
+        """Record a new TLS handshake, and return ``Phase.HANDSHAKE``."""
         raise NotImplementedError
 
     def count_unsent(self, waiting_bytes: int) -> None:

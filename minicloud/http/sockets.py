@@ -1,4 +1,4 @@
-"""Polls all sockets of a port with one epoll instance, which the reactor watches like a single socket.
+"""Polls all sockets of a port with our own epoll instance. The reactor watches only that instance.
 
 Otherwise the reactor would set up a log context for every socket event. That costs about as much as parsing a short request.
 """

@@ -11,8 +11,10 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Seconds of work after which ``Turns.run`` schedules a reset of the time budget. Smaller amounts add up across turns, because a timer
-for every short request would be wasteful."""
+"""Seconds of work that ``Turns`` may carry over into later turns.
+
+Resetting the spent time needs a timer, and a timer for every short request would be wasteful. So ``Turns.run`` starts the timer only
+once the spent time reaches this value."""
 
 
 class Turns:
@@ -52,7 +54,7 @@ class Turns:
         return self._spent_s + running_s < TURN_BUDGET_S
 
     def do_next_turn(self, work: Callable[[], object]) -> None:
-        """Do some work in the next turn, after peers and timers. Clients are served in order."""
+        """Do some work in the next turn, after Raft's messages and timers. Clients are served in order."""
         self._next_turn[work] = None
         self._schedule_turn()
 

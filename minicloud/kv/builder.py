@@ -27,7 +27,7 @@ class StoreBuilder:
     _staged: Staged | None = field(default=None, init=False)
 
     def add(self, records: dict[str, Record]) -> None:
-        """Add the next records. The builder keeps the dict.
+        """Add the next records. The dict itself is kept, not a copy.
 
         Raises:
             ValueError: the keys are not in order, or do not come after those added before.

@@ -183,7 +183,7 @@ class Keyed(_Command, frozen=True, tag="keyed"):
     id: str
     """The ``Idempotency-Key``."""
     fingerprint: bytes
-    """A hash of the request. Reusing an id with a different fingerprint results in KeyReused."""
+    """A hash of the request. If a later request has the same id but another fingerprint, its outcome is KeyReused."""
     command: Put | Delete | Add | DeletePrefix | Transaction
 
     def __len__(self) -> int:
@@ -195,7 +195,7 @@ class Expire(_Command, frozen=True, tag="expire"):
     """Remove expired keys and old outcomes. The store has no clock, so the leader decides what has expired."""
 
     keys: tuple[tuple[str, int], ...] = ()
-    """Pairs ``(key, ttl_revision)``. A key that has since been renewed has a different ``ttl_revision`` and is kept."""
+    """Pairs ``(key, ttl_revision)``. If a client has renewed the key in the meantime, ``ttl_revision`` differs and the key is kept."""
     outcomes_through: int = 0
     """Forget the remembered outcomes of log entries up to this index, see Keyed."""
 
@@ -208,11 +208,11 @@ class Expire(_Command, frozen=True, tag="expire"):
 
 
 class Stage(_Command, frozen=True, tag="stage"):
-    """Add keys of a backup to a restore in progress. The store's own keys stay as they are."""
+    """Add keys of a backup to a restore in progress. These "staged" keys are kept apart from the store's keys until the Restore."""
 
     restore_id: str
     begin: int
-    """Number of keys staged so far. If 0, a new restore begins and replaces any unfinished one."""
+    """Number of keys that earlier Stage commands of this restore have added. If 0, a new restore begins and replaces any unfinished one."""
     puts: tuple[tuple[str, bytes, int], ...]
     """Tuples ``(key, value, ttl_ms)`` in key order. The keys must sort after those already staged."""
 
@@ -257,14 +257,14 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     create_revision: int
     """Index of the log entry that created the key. Writing a deleted key creates it again."""
     version: int
-    """Number of writes since the key was created, from 1."""
+    """Number of writes to the key, including the one that created it."""
     ttl_ms: int = 0
     """Time after which the key expires, in milliseconds; 0 if it is permanent."""
     ttl_revision: int = 0
     """Index of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
 
 
-# Outcomes. They need tags because snapshots store the outcomes of Keyed commands.
+# Outcomes. Snapshots store the outcomes of Keyed commands, so each outcome needs a ``type`` tag for decoding.
 
 
 class _Outcome(Struct, frozen=True, gc=False, tag_field="type", omit_defaults=True, forbid_unknown_fields=True):
@@ -416,7 +416,7 @@ class RestoreDone(_Outcome, frozen=True, tag="restore"):
 
 
 class RestoreLost(_Outcome, frozen=True, tag="restore_lost"):
-    """A Stage or Restore was rejected because it does not match the staged keys. For example, a newer restore has replaced them."""
+    """A Stage or Restore was rejected because it does not match the staged keys. For example, a newer restore has begun."""
 
 
 WriteOutcome: TypeAlias = (

@@ -59,7 +59,7 @@ class Staged(Contents):
 
 
 def restored(record: Record, revision: int) -> Record:
-    """Fill in the revisions of a staged record with ``revision``. Return any other record unchanged."""
+    """Return a staged record with its revisions set to ``revision``, the index of the Restore. Return other records unchanged."""
     if record.revision:
         return record
     return replace(record, revision=revision, create_revision=revision, ttl_revision=revision if record.ttl_ms else 0)

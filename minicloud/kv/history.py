@@ -11,8 +11,8 @@ from attrs import define, field, frozen
 from minicloud.kv.commands import Change
 
 MAX_CHANGES = 200_000
-"""Limit on the changes in the history. At 30,000 writes a second, the history covers six seconds, so watchers can resume after an
-election. With small values, the history uses up to 60 MB."""
+"""Limit on the changes in the history. At 30,000 writes a second, the history covers six seconds: long enough for a watcher to resume
+after an election. With small values, the history uses up to 60 MB."""
 
 MAX_BYTES = 64 * 1024 * 1024
 """Limit on the keys and values in the history, in bytes. The history keeps replaced and deleted values in memory."""

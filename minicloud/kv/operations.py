@@ -28,8 +28,8 @@ from minicloud.kv.commands import (
 )
 
 MAX_RESULT_BYTES = 8 * 1024 * 1024
-"""Limit on the values that a transaction reads, in bytes. They must fit in one response. Snapshots store the outcomes
-of Keyed transactions, so the values must also fit in one line of a snapshot."""
+"""Limit on the values that a transaction reads, in bytes. They must fit in one response. They must also fit in one line of a
+snapshot, because snapshots store the outcomes of Keyed transactions."""
 
 _NUMBER = re.compile(rb"-?[0-9]{1,19}")
 _INT64 = range(-(2**63), 2**63)

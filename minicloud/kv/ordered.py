@@ -3,11 +3,11 @@
 The keys are split into consecutive blocks. Each block is a dict of a few hundred keys. Finding a key takes a binary search
 for its block (0.3 µs at a million keys) and one dict lookup.
 
-- **No step takes long.** A single dict would stall the reactor for 100 ms when it grows past 1,398,101 keys.
+- **No step takes long.** A single dict would be resized when it grows past 1,398,101 keys, which stalls the reactor for 100 ms.
 - **Writes seldom sort.** The keys of a block are sorted only when a range of them is read, or when the block is split.
 - **A frozen copy is a list of blocks.** The blocks are copy-on-write: after a freeze, the first write to a block copies it.
-- **The garbage collector skips the blocks.** Up to Python 3.13, it does not track a dict of strings and records. Scanning
-  a million records would take 50 ms.
+- **The garbage collector skips the blocks.** Up to Python 3.13, it does not track a dict that holds only strings and
+  ``gc=False`` records. Scanning a million records would take 50 ms.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
 
 MAX_BLOCK_KEYS = 681
-"""Limit on the keys in a block. A split makes two blocks of 341 keys. A dict with 512 slots holds exactly 341 keys, so no memory
-is wasted."""
+"""Limit on the keys in a block. One more key splits the block into two of 341 keys. That exactly fills a CPython dict with 512 slots,
+so the new blocks waste no memory."""
 
 Block: TypeAlias = dict[str, Record]
 
@@ -102,7 +102,7 @@ class OrderedRecords(Generic[R]):
         return sum(map(len, self._blocks[first[0] : end[0]])) + end[1] - first[1] if first < end else 0
 
     def freeze(self) -> list[dict[str, R]]:
-        """Return all blocks in key order, for reading only. They never change: later writes change copies of them."""
+        """Return all blocks in key order, for reading only. The returned blocks never change: a later write copies its block first."""
         self._freezes += 1
         return self._blocks.copy()
 

@@ -17,7 +17,7 @@ MAX_REMEMBERED_BYTES = 64 * 1024 * 1024
 """Limit on the remembered transaction results, in bytes. A result may contain large values."""
 
 MAX_FORGOTTEN_OUTCOMES = 10_000
-"""Limit on the outcomes that one Expire forgets. That takes a few milliseconds."""
+"""Limit on the outcomes that one Expire forgets. Forgetting that many takes a few milliseconds."""
 
 
 class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=True):

@@ -72,14 +72,14 @@ class Store:
     changes: list[Change] | None = None
     """Changes that the node has yet to pass to watchers, in order. A Restore empties the list. None turns recording off."""
     ttl_changes: list[str] = field(factory=list)
-    """Keys whose ttl may have changed. The node takes them from this list and updates its expiry timers."""
+    """Keys whose ttl may have changed. The node updates their expiry timers and removes them from this list."""
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
     restored_at: int = field(default=0, init=False)
-    """Index of the newest Restore that this object applied, or 0. A Restore adds nothing to ``changes``, so the node checks
-    this index to detect one."""
+    """Index of the newest Restore that this object applied, or 0. The node detects a Restore by this index, because a Restore adds
+    nothing to ``changes``."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
-    """Iterators that free discarded data in steps, such as the keys that a Restore replaced. The node runs them, and empties this list."""
+    """Iterators that each free old data in steps, for example after a Restore. The node runs the iterators and empties this list."""
     _next_number: int = field(default=0, init=False)
     """The next ``Change.number`` during a command that may change several keys; 0 at other times."""
 
@@ -241,7 +241,7 @@ class Store:
         return self._together(lambda: self._write_many(index, command))
 
     def _together(self, change: Callable[[], T]) -> T:
-        """Call a function that may change several keys. Record one numbered Change per key."""
+        """Call a function that may change several keys. Each changed key gets one Change, see ``Change.number``."""
         if self.changes is None:
             return change()
         begin, self._next_number = len(self.changes), 1

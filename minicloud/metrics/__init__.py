@@ -1,7 +1,7 @@
 """The metrics of a node for Prometheus. ``configs/README.md`` explains them to users.
 
-``counted`` counts events and renders the page for Prometheus. ``requests`` has the HTTP metrics. ``gauges`` reads the current
-state of the node at each scrape.
+The module ``counted`` counts events and renders the page for Prometheus. ``requests`` has the HTTP metrics. ``gauges`` reads the
+current state of the node at each scrape.
 """
 
 from __future__ import annotations

@@ -35,13 +35,13 @@ COMMIT_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.1
 """Buckets for commit durations. A fast commit takes one fsync and one round trip; a slow one waits for an election."""
 
 FSYNC_BUCKETS_S = (0.0001, 0.00025, 0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.125, 0.25, 1.0, 4.0)
-"""Buckets for fsync durations, from a battery-backed write cache to a stall that triggers an election."""
+"""Buckets for fsync durations. The smallest fits a battery-backed write cache; the largest fits a stall that triggers an election."""
 
 SNAPSHOT_BUCKETS_S = (0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0, 300.0)
 """Buckets for snapshot durations. A large snapshot can take minutes, because the node pauses it to serve requests."""
 
 LAG_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
-"""Buckets for reactor lag. Most are below 100 ms, because nothing should block the reactor for longer."""
+"""Buckets for how late the reactor's timers fire. Most buckets are below 100 ms, because nothing should block the reactor for longer."""
 
 
 class Metrics:
@@ -72,7 +72,7 @@ class Metrics:
         self.commit_duration = self._histogram(
             "raft_commit_duration_seconds", "Time from a proposal to its outcome, on the leader.", COMMIT_BUCKETS_S
         )
-        # A Summary gives the names raft_snapshot_count and raft_snapshot_sum. A Counter would add _total to the name.
+        # We want the names raft_snapshot_count and raft_snapshot_sum, so this is a Summary. A Counter would append _total.
         self.snapshots = Summary(
             "raft_snapshot", "Snapshots taken, and their total size in bytes.", registry=self.registry
         )

@@ -1,4 +1,4 @@
-"""HTTP metrics. Requests are counted in batches: updating the metrics for each request would cost more than parsing it."""
+"""HTTP metrics. Requests are counted in batches: updating the metrics each time would cost more than parsing the request."""
 
 from __future__ import annotations
 

@@ -26,12 +26,16 @@ class LeaderContact:
         """Record the time of any new contact. Called after each tick."""
         tick = self._newest_tick()
         if tick > self._contact_tick:
-            # The message may have waited in the socket while this process was paused, so use the time of the previous update().
+            # Date the contact to the previous update(), not to now. If this process was paused in between, the peer's
+            # message may be old: it waited in the socket.
             self._contact_tick, self._contact_s = tick, self._updated_s
         self._updated_s = self._now()
 
     def _newest_tick(self) -> int:
-        """Return the tick of the last contact with the leader, or 0 if none is known. A leader uses its last contact with a majority."""
+        """Return the tick of the last contact with the leader, or 0 if no leader is known.
+
+        On the leader, return the tick of the last contact with a majority.
+        """
         raft = self._raft
         if raft.role is Role.LEADER:
             return raft.configuration.quorum_value(
@@ -46,6 +50,6 @@ class LeaderContact:
         if not raft.has_heard_leader:
             return None
         age_ms = int((self._now() - self._contact_s) * 1000)
-        # The role alone is not enough: another leader may have been elected while this process was paused.
+        # Check the age even on a leader: the others may have elected a new leader while this process was paused.
         is_leading = raft.role is Role.LEADER and age_ms < raft.settings.election_timeout_ticks[0] * TICK_MS
         return 0 if is_leading else age_ms

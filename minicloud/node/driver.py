@@ -2,7 +2,7 @@
 
 Inputs (a proposal, a peer's message, a tick) only change the state of consensus and call :meth:`Driver.wake`, which schedules a
 *drain*. A drain runs at most once per reactor turn and carries out all pending effects, so a thousand proposals cost one fsync
-and one message to each peer. A drain consists of *rounds*; each round carries out one Ready.
+and one message to each peer. A drain consists of *rounds*; each round carries out one Ready, a list of effects from consensus.
 """
 
 from __future__ import annotations
@@ -43,8 +43,10 @@ MAX_ROUNDS = 8
 """Limit on the rounds in one drain, so that network I/O and timers are not starved. A single voter commits in two rounds."""
 
 MIN_ROUNDS = 2
-"""A drain may run this many rounds even if they exceed MAX_DRAIN_S. A follower saves entries in the first round and applies them in the
-second. With only one round, a follower with a slow disk and a constant load would never apply them."""
+"""Number of rounds that a drain may run regardless of MAX_DRAIN_S.
+
+A follower saves entries in the first round and applies them in the second. On a slow disk, saving alone exceeds MAX_DRAIN_S.
+If the drain ended there, a follower under constant load would only save entries and never apply them."""
 
 MAX_DRAIN_S = 0.005
 """Time limit for starting further rounds in one drain. It keeps a node responsive while it replays its log."""
@@ -92,13 +94,14 @@ class Driver:
         self.gate = Gate(self.raft, self.failed)
         storage.forget_recovered()
         self._recovered_index = self.raft.log.last_index
-        """Last log index at startup. The metrics skip entries up to this index, because nearly all were counted before the restart."""
+        """Last log index at startup. The metrics do not count entries up to this index: nearly all were counted before the restart."""
         self.network: Network | None = None
         self.is_running = False
         self.suspension = ""
-        """Why this node rejects requests although it runs, see Node.suspend. Empty if it accepts them."""
+        """The reason that was passed to Node.suspend. Empty if this node is not suspended."""
         self.disk_problem = ""
-        """Set while the disk is full. Meanwhile this node takes no part in the cluster and serves only stale reads."""
+        """An error message while the disk is full, otherwise empty. While it is set, this node takes no part in the cluster and serves only
+        stale reads."""
         self._node_id = settings.node_id
         self._reactor = reactor
         self._on_failed = on_failed
@@ -113,7 +116,7 @@ class Driver:
         self.receiver = SnapshotReceiver(reactor, self.gate, storage, self._guard, self.wake)
         self._call: IDelayedCall | None = None
         self._lost: dict[str, None] = {}
-        """Peers to which a message could not be sent. Consensus is told once the current Ready is done."""
+        """Peers to which a message could not be sent. The driver reports them to consensus after the current Ready."""
         self._last_leader: str | None = None
         self._last_election_term = 0
         self._links_updated_for: tuple[Configuration, int] | None = None
@@ -161,7 +164,7 @@ class Driver:
             self._call = self._reactor.callLater(0, self._drain)
 
     def leader(self) -> Member | None:
-        """Return the leader if it is known and our configuration names it."""
+        """Return the leader, or None if it is unknown or not in our configuration."""
         leader_id = self.raft.leader_id
         return None if leader_id is None else self.raft.log.configuration.get(leader_id)
 
@@ -177,7 +180,7 @@ class Driver:
             raise
 
     def failed(self, error: Exception) -> None:
-        """Stop for good: the state on disk is uncertain, or the state of consensus cannot be trusted."""
+        """Stop for good after a disk error or a bug, because the state on disk or in memory can no longer be trusted."""
         if self.is_running:
             self.stop()
             self._on_failed(error)
@@ -208,7 +211,7 @@ class Driver:
         if ready is not None:
             self.raft.retract(ready)
         if ready is None or ready.snapshot is None:
-            self.receiver.stop()  # a partly received snapshot takes up room
+            self.receiver.stop()  # discard any partly received snapshot, to free disk space
         self._send(self.gate.tell(self.raft.step_down))
         self.reads.stop(partial(Suspended, self.disk_problem))
         self._room_check = self._reactor.callLater(ROOM_CHECK_S, self._try_again)
@@ -265,7 +268,7 @@ class Driver:
             self.reads.aborted(request_id)
         for state in ready.read_states:
             self.reads.confirmed(state.request_id, state.read_index)
-        # Callbacks run last: they may make new requests, and consensus accepts no input during a Ready.
+        # Call back the waiting clients last. A callback may make a new request, which consensus cannot accept during a Ready.
         self.proposals.deliver()
         self.reads.applied(self.store.applied_index)
 
@@ -347,14 +350,15 @@ class Driver:
         """Pass a peer's message to consensus. Raises ProtocolViolation."""
         self.round_trips.received(sender, message)
         self.gate.tell(self.raft.step, sender, message)
-        # Most responses need no drain.
+        # Schedule a drain only if there is work. Most responses from peers cause none.
         if self._call is None and (self.raft.has_ready() or self.proposals.has_work):
             self.wake()
 
     def peer_moved(self, peer: Member, raft_addr: str) -> None:
         """Dial a member at ``raft_addr`` for as long as the configuration still has its old address.
 
-        Only a leader can record the new address. But if most members have moved, they need the new addresses to elect a leader.
+        We cannot wait for the configuration to change, because only a leader can change it. If most members have moved, no leader
+        can be elected until they dial each other's new addresses.
         """
         if raft_addr != peer.raft_addr and self._moved.get(peer.node_id) != (peer.raft_addr, raft_addr):
             self._moved[peer.node_id] = peer.raft_addr, raft_addr

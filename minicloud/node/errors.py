@@ -28,7 +28,7 @@ class NotLeader(NodeError):
 
 @define(eq=False)
 class ProposalUnresolved(NodeError):
-    """The proposal may or may not be applied. Raised on a timeout, on shutdown, or when a snapshot replaces the entry."""
+    """The proposal may or may not be applied. Raised on a timeout, on shutdown, or when a snapshot replaces its log entry."""
 
 
 @define(eq=False)
@@ -67,7 +67,7 @@ class HistoryCompacted(NodeError):
     """This node no longer has all the changes that the watcher missed."""
 
     revision: int
-    """The node has all changes after this revision."""
+    """The oldest revision from which a watch can continue: the node still has all later changes."""
 
 
 @define(eq=False)
@@ -84,14 +84,14 @@ class UnknownMember(NodeError):
 
 @define(eq=False)
 class QuorumAtRisk(NodeError):
-    """The change would leave fewer healthy voters than a majority."""
+    """After the membership change, the healthy voters would not form a majority."""
 
     detail: str
 
 
 @define(eq=False)
 class ChangeRejected(NodeError):
-    """The change cannot be made, with or without force."""
+    """The membership change cannot be made, not even with ``force``."""
 
     detail: str
 
@@ -119,7 +119,7 @@ class NodeStarting(NodeError):
 class Suspended(NodeError):
     """The node serves only stale reads, because its disk is full or it is unsure which cluster it belongs to.
 
-    Also raised just after a pause of this process, for requests that are unsafe to apply late.
+    Also raised just after this process was paused: a request that waited through the pause may be too old to apply safely.
     """
 
     detail: str

@@ -1,7 +1,7 @@
-"""Expires keys that have a ttl, and the outcomes that the store remembers for ``Idempotency-Key``.
+"""Removes keys whose ttl has run out. Also removes old outcomes, which the store remembers for requests with an ``Idempotency-Key``.
 
-Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes an Expire. A timer starts
-after the node has applied the write, so no key expires early.
+Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes Expire commands.
+A timer starts after the node has applied the write, so no key expires early.
 
 A new leader restarts all timers. Otherwise, a key could expire sooner than the previous leader told its clients.
 """
@@ -27,16 +27,16 @@ from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
 OUTCOME_S = 60.0
-"""Outcomes are remembered for at least this many seconds. Clients retry for a shorter time."""
+"""Outcomes are remembered for at least this many seconds. Clients stop retrying sooner, so a retried write is not applied twice."""
 
 SAMPLE_S = 1.0
 """Shortest time between two samples of the applied index, see ``Expiry._samples``."""
 
 MAX_KEYS_PER_TICK = 1000
-"""A tick handles at most this many changed keys and this many due keys. The limit keeps a tick within a few milliseconds."""
+"""Limit on the timers that one tick updates, and also on the keys that it expires. It keeps a tick within a few milliseconds."""
 
 RETRY_S = 1.0
-"""Pause after an Expire that was rejected, for example because this node is overloaded."""
+"""Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for example."""
 
 _ALL = KeyRange()
 
@@ -67,9 +67,9 @@ class Expiry:
         """The term in which this node leads; 0 if it does not lead."""
         self._leads_since_s = 0.0
         self._samples: deque[tuple[float, int]] = deque()
-        """On the leader: (time, applied index) pairs that cover the last OUTCOME_S seconds."""
+        """On the leader: (time, applied index) pairs that cover the last OUTCOME_S seconds. They tell how old an outcome is."""
         self._not_before_s = 0.0
-        """When to propose the next Expire. Infinite while an Expire is pending."""
+        """Earliest time for the next Expire. Infinite while an Expire is pending."""
 
     def left_s(self, key: str, record: Record) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""

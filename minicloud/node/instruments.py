@@ -26,7 +26,7 @@ class NodeInstruments:
     proposal_failed: Callable[[], None] = _ignore
     """A queued proposal was rejected, was lost, or has timed out."""
     commit_seconds: Callable[[float], None] = _ignore
-    """Time from a proposal to its outcome. Proposals that are appended and applied together are reported once."""
+    """Time from a proposal to its outcome. Proposals that are appended and applied together count as one measurement."""
     snapshot_taken: Callable[[int, float], None] = _ignore
     """A snapshot was saved. The arguments are its size in bytes and the seconds spent."""
     fsync: Callable[[float], None] = _ignore

@@ -35,7 +35,8 @@ from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 from minicloud.wire.limits import MAX_MEMBERS
 
 CHANGE_TIMEOUT_S = 1.0
-"""How long a change waits for the previous change to commit, so that two nodes can join at once. A commit normally takes milliseconds."""
+"""How long a change waits for the previous change to commit, which normally takes milliseconds.
+Without this wait, if two nodes asked to join at the same moment, one would be rejected."""
 
 _log = Logger()
 
@@ -56,7 +57,7 @@ class Membership:
         self._formats: dict[str, int] = {}
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
-        """The actual instance id of each peer whose data folder differs from the one in the configuration."""
+        """The instance id that each peer has reported, if the configuration has a different one."""
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
         """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
@@ -109,14 +110,14 @@ class Membership:
     def _gets_vote(self, request: JoinRequest) -> bool:
         """Return whether the node becomes a voter once it has caught up.
 
-        A request with an instance id comes from the node itself, not from an operator. Such a request does not change a member's
-        ``auto_promote``, because an operator may have made the member a permanent learner.
+        An existing member cannot change its own ``auto_promote``, because an operator may have made it a permanent learner.
+        We recognize the member's own request by its instance id: an operator's request has none.
         """
         present = self._raft.log.configuration.get(request.node_id)
         return request.voter if present is None or not request.instance_id else present.auto_promote
 
     def _notice_move(self, request: JoinRequest) -> None:
-        """Dial a member at its new address if there is no leader to record the address."""
+        """If there is no leader, dial a member at the address in its join request. See Driver.peer_moved."""
         identity = request.cluster_id, request.instance_id
         member = self._raft.log.configuration.get(request.node_id)
         if member is None or identity != (self._driver.storage.identity.cluster_id, member.instance_id):
@@ -125,11 +126,12 @@ class Membership:
             self._driver.peer_moved(member, request.raft_addr)
 
     async def _until_silent(self, member: Member, until_s: float) -> None:
-        """Wait until the member's configured instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
+        """Wait until the member's old instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
 
-        The join request may be outdated, so it must not replace an instance that is still running.
+        The old instance is the node whose instance id is in the configuration. While it runs, a join request must not replace it,
+        because the request may be outdated.
 
-        A new leader waits until it knows whether the instance responds. That takes at most an election timeout.
+        A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
         """
         while self._replaces_data(member) and (responds := self._raft.is_healthy(member.node_id)) is not False:
             if responds and self._reactor.seconds() >= until_s:
@@ -220,8 +222,8 @@ class Membership:
     def _check_may_wait(self, patient_until_s: float, deadline_s: float) -> None:
         """Raise ChangeInProgress if the change cannot wait any longer.
 
-        While a new leader has not committed its first entry, or a transfer is under way, the change may wait until its deadline.
-        Otherwise, it waits at most CHANGE_TIMEOUT_S.
+        A change normally waits at most CHANGE_TIMEOUT_S. In two cases it may wait until ``deadline_s``: during a leadership
+        transfer, and while a new leader has not committed its first entry.
         """
         is_new_leader = self._raft.commit_index < self._raft.leading.term_start_index
         is_transferring = self._raft.transfer_target is not None
@@ -283,9 +285,9 @@ class Membership:
                 return
 
     def raise_format(self) -> None:
-        """Let the cluster use the newest format that all members understand. Called at each tick.
+        """Switch the cluster to the newest wire format that all members understand. Called at each tick.
 
-        From then on, a node that understands only older formats is rejected and told why.
+        After the switch, a node that is too old for this format is rejected and told why.
         """
         configuration = self._raft.configuration
         if configuration.format >= FORMAT or self._raft.role is not Role.LEADER:
@@ -309,7 +311,7 @@ class Membership:
         if member.node_id == self._node_id:
             return FORMAT
         if member.instance_id not in ("", self._instances.get(member.node_id)):
-            return FIRST_FORMAT  # the recorded format came from another instance of this member
+            return FIRST_FORMAT  # we have not heard from the configured instance, so assume the oldest format
         return self._formats.get(member.node_id, FIRST_FORMAT)
 
     # Leadership transfers

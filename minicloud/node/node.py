@@ -38,24 +38,24 @@ from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
 
 HANDOVER_TIMEOUT_S = 2.0
-"""How long a stopping leader tries to transfer its leadership. Waiting longer would be slower than an election."""
+"""How long a stopping leader tries to transfer its leadership. After that, it is faster to stop and let the others hold an election."""
 
 LONG_PAUSE_S = 5.0
-"""If this process was paused for longer than this, it briefly rejects requests with an ``Idempotency-Key``.
+"""Length of a process pause after which the node briefly rejects requests with an ``Idempotency-Key``.
 
-Such a request may have waited in a socket while its client retried through another node. Once the cluster has forgotten the outcome,
-the old request would be applied again.
+A process pauses when its machine is suspended, for example. A request may then wait in a socket while its client retries through
+another node. If the cluster has forgotten the retry's outcome when the pause ends, the write would be applied twice.
 
-Clients retry for 50 s, and outcomes are remembered for 60 s. This limit must be below the 10 s difference."""
+Clients retry for 50 s, and outcomes are remembered for 60 s. So a request may safely be up to 10 s late, and this limit must be lower."""
 
 SHORT_PAUSE_S = 1.5
-"""If this process was paused for longer than this, it briefly rejects new imports, restores and membership changes.
+"""Length of a process pause after which the node briefly rejects new imports, restores and membership changes.
 
-They have no ``Idempotency-Key``, so a delayed one could undo newer changes. Clients may retry after 2 s without a response, so
-this limit must be lower."""
+These requests have no ``Idempotency-Key``. If the client has retried through another node meanwhile, the delayed original would run
+too, and could undo newer changes. Clients may retry after 2 s without a response, so this limit must be below 2 s."""
 
 AFTER_PAUSE_S = 2.0
-"""How long requests are rejected after a pause of this process. That is enough time to read the backlog from the sockets."""
+"""How long requests are rejected after a pause of this process. That is enough to read all requests that waited in the sockets."""
 
 
 class Node:
@@ -100,7 +100,7 @@ class Node:
         self._short_paused_until_s = -math.inf
         """When the last pause longer than SHORT_PAUSE_S ended."""
         self.is_founding = False
-        """See NodeStatus."""
+        """See NodeStatus.is_founding."""
         self.on_claimed: Callable[[str, str], object] = lambda node_id, cluster_id: None
         """Called when this node may be in the wrong cluster, see :meth:`claimed` and :meth:`in_other_cluster`. Its arguments are the
         peer's node id and cluster id."""
@@ -190,7 +190,7 @@ class Node:
         self._record_pause(begun_s)
 
     def _notice_pause(self) -> float:
-        """Record a pause of this process if the tick is long overdue. Return the current time."""
+        """Record a pause of this process if the next tick is long overdue. Return the current time."""
         if not self._driver.is_running:  # there are no ticks before the start
             return self._reactor.seconds()
         return self._record_pause(self._tick_due_s)
@@ -212,14 +212,14 @@ class Node:
 
     @property
     def has_stored(self) -> bool:
-        """Whether this node has a snapshot or a logged command, and so may hold keys."""
+        """Whether this node may hold keys: it has a snapshot, or its log contains a command."""
         raft = self._driver.raft
         entries = raft.log.between(raft.log.base_index + 1, raft.log.last_index)
         return raft.snapshot is not None or any(entry.kind is EntryKind.COMMAND for entry in entries)
 
     @property
     def may_be_member(self) -> bool:
-        """Whether this node and its data folder appear in the last committed configuration or in a later one."""
+        """Whether the last committed configuration, or a later one, lists this node with its current instance id."""
         raft = self._driver.raft
         return any(
             configuration.names_instance(self.node_id, raft.instance_id)
@@ -273,8 +273,8 @@ class Node:
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if this process was just paused, because the request may be too old. See SHORT_PAUSE_S.
 
-        Set ``has_begun`` for a request that is already in progress. LONG_PAUSE_S then applies instead, so that the short pauses
-        of a slow disk do not abort every import.
+        Set ``has_begun`` for a request that is already in progress. Then only pauses longer than LONG_PAUSE_S count. A slow disk
+        often pauses the process briefly, and that must not abort every import.
         """
         if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + AFTER_PAUSE_S:
             raise _too_old()
@@ -291,7 +291,7 @@ class Node:
         return is_full and raft.role is Role.LEADER and outcomes.get(command.id) is None
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
-        """Call ``on_readable`` once a read of the store is linearizable. The callback must read the store at once.
+        """Call ``on_readable`` when the store is current enough for a linearizable read. The callback must read the store at once.
 
         If the read fails, ``on_readable`` gets ReadTimeout, NotLeader (no leader is known), Suspended or NodeStopping. The callback may run
         before this method returns.
@@ -325,7 +325,7 @@ class Node:
 
         Args:
             keys: the keys.
-            on_changes: called when changes are available, and when the watch has failed. It need not call Watch.take at once.
+            on_changes: called when Watch.take has changes to return or an error to raise. The callback need not call it at once.
             after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`).
                 If None, the watch begins at the current position.
         """
@@ -333,7 +333,7 @@ class Node:
 
     @property
     def cluster_format(self) -> int:
-        """The format of entries and messages that every member must understand."""
+        """The version of the wire format that the cluster uses. Every member must understand it."""
         return self._driver.raft.configuration.format
 
     def status(self) -> NodeStatus:
@@ -347,8 +347,8 @@ class Node:
     def join(self, request: JoinRequest, timeout_s: float) -> Deferred[None]:
         """Add a node as a learner; fires once that is committed.
 
-        If the node is a member already, its address is updated. If it has a new data folder, it is removed and added again,
-        because it has forgotten its votes.
+        If the node is a member already, its address is updated. A member with a new data folder has forgotten its log and its votes,
+        so it is removed and then added again as a learner.
 
         Fails with NotLeader, ChangeInProgress, ChangeRejected, QuorumAtRisk, ProposalUnresolved, ProposalLost or NodeStopping.
         """
@@ -433,7 +433,7 @@ class Node:
         self.on_claimed(node_id, cluster_id)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. If ``cloudctl recover`` created the peer's cluster from ours, our cluster is obsolete."""
+        """See PeerEvents. Our cluster is obsolete if ``cloudctl recover`` has created the peer's cluster to replace it."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id)
 

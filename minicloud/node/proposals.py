@@ -2,7 +2,7 @@
 
 All proposals that arrive in one turn of the reactor are proposed together. Each is identified by the index and term of its
 entry. When that entry is applied, the outcome is known. If a different entry is applied at that index, the proposal is lost.
-Until the index is applied, the proposal may still commit, even if this node no longer leads.
+Until one of the two happens, the proposal may still commit, even if this node no longer leads.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ MAX_PENDING_BYTES = 64 * 1024 * 1024
 """Limit on the total size of pending commands, in bytes. MAX_PENDING alone would let large values fill the memory."""
 
 MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
-"""Limit on the uncommitted entries in the leader's log, in bytes. They stay in memory even after their clients have given
-up. Without a limit, they would pile up when followers are slow or a majority is missing."""
+"""Limit on the uncommitted entries in the leader's log, in bytes. These entries stay in memory even after their clients have
+given up. Without a limit, they would pile up when followers are slow or a majority is missing."""
 
 MAX_BATCH_BYTES = 768 * 1024
-"""Limit on the commands in one batch, in bytes; a larger command is proposed alone. Even after base64 encoding, a batch fits into one
-AppendEntries."""
+"""Limit on the total size of the commands in one batch. It lets a batch fit into one AppendEntries, even after base64 encoding.
+A command that exceeds the limit is proposed alone."""
 
 OnOutcome: TypeAlias = Callable[[Outcome | NodeError], object]
 """Called once, with the outcome of a proposal or with its error. It must not raise an exception."""
@@ -93,7 +93,7 @@ class Proposals:
         self._instruments = instruments
         self._now = now
         self._new: list[_Proposal] = []
-        """Proposals not yet in the log. They wait here for the next drain, and longer during an election or a leadership transfer."""
+        """Proposals not yet in the log. They wait here for the next drain, or until an election or a leadership transfer has ended."""
         self._batches: deque[_ProposalBatch] = deque()
         """Batches from this node's latest term as leader, in log order."""
         self._older: list[_ProposalBatch] = []

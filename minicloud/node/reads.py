@@ -1,4 +1,4 @@
-"""Linearizable reads without a write (thesis, section 6.4), and reads that wait for a revision.
+"""Linearizable reads that bypass the log (thesis, section 6.4), and reads that wait for a revision.
 
 All reads of one reactor turn share a *confirmation*: a ReadIndex request to the leader. If the leader changes or a message is lost,
 the request is retried under a new id until the reads time out.
@@ -22,7 +22,7 @@ from minicloud.node.gate import Gate
 from minicloud.node.settings import NO_LEADER_TIMEOUT_S
 
 MAX_COMPLETED = 300
-"""Limit on the reads completed in one call, so that sending their responses blocks the reactor for only a few milliseconds."""
+"""Limit on the reads that one call of ``Reads.applied`` completes. Sending that many responses takes a few milliseconds."""
 
 
 OnReadable: TypeAlias = Callable[[Exception | None], object]
@@ -79,8 +79,8 @@ class Reads:
             gate: passes the requests to consensus.
             now: the clock.
             retry_s: how long to wait for a confirmation before retrying.
-            first_id: id of the first request. It is random, so that ids are not reused after a restart: the leader may still respond to
-                a request from before the restart.
+            first_id: id of the first ReadIndex request. It is random, so that ids are not reused after a restart. Otherwise, a late
+                response to a request from before the restart could confirm a new read.
         """
         self._raft = gate.raft
         self._tell = gate.tell
@@ -98,7 +98,7 @@ class Reads:
         self._heap: list[int] = []
         """A heap of the keys of ``_confirmed``. It may also hold keys that were deleted."""
         self._next_deadline_s = math.inf
-        """Lower bound on the earliest deadline. It is not updated when a read completes."""
+        """No read times out before this time. The value may be too early, because it is not updated when a read completes."""
 
     def add(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """See Node.begin_read."""
@@ -230,7 +230,8 @@ class Reads:
             if group.pop(read, self) is None and not group:
                 del self._confirmed[index]
         if len(self._heap) > 2 * len(self._confirmed):
-            self._heap = sorted(self._confirmed)  # drop unused indexes, or they pile up while the node applies nothing
+            # Drop the indexes that no read waits for. They would pile up in the heap while the node applies nothing.
+            self._heap = sorted(self._confirmed)
 
 
 def _fail(groups: Iterable[_Reads], why: Callable[[], NodeError]) -> None:

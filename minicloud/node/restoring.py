@@ -1,4 +1,4 @@
-"""Drops the staged keys of a stalled restore. A restore stalls when its client disconnects or the leader changes."""
+"""Drops the keys that a stalled restore has uploaded so far. A restore stalls when its client disconnects or the leader changes."""
 
 from __future__ import annotations
 

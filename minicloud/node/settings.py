@@ -25,8 +25,8 @@ class NodeSettings:
     heartbeat_ms: int
     """Interval between a leader's heartbeats."""
     snapshot_entries: int | None
-    """A snapshot is due after this many applied entries, or sooner if the log is large (see ``snapshots.LOG_SHARE``). If None, only
-    the log's size matters."""
+    """Number of applied entries after which a snapshot is due; None for no such limit. Either way, a snapshot is also due when the
+    log is large, see ``snapshots.LOG_SHARE``."""
     snapshot_trailing_entries: int
     """Compaction keeps this many old entries in the log, for followers that lag a little."""
 

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterator
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 SLICE_S = 0.001
-"""Length of a slice. Its last step may overrun."""
+"""Length of a slice. A slice may take longer, because its last step is not interrupted."""
 
 PAUSE_S = 0.004
 """Pause between slices. It leaves 80% of the time for requests."""
 
 MAX_STEPS = 64
-"""Limit on the steps in one slice. Tests need it, because their simulated clock stands still and never reaches SLICE_S."""
+"""Limit on the steps in one slice. Tests need it: their simulated clock stands still, so SLICE_S would never end a slice."""
 
 
 class SlicedWork:

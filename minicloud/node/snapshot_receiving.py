@@ -82,7 +82,8 @@ class SnapshotReceiver:
         message, transfer = chunk.message, self._transfer
         if transfer is None or not transfer.is_of(chunk):
             if transfer is not None and transfer.store is not None:
-                return message.offset  # a complete snapshot must be installed first; the sender will repeat this chunk
+                # Ignore the chunk: another snapshot is complete and must be installed first. The sender will retry.
+                return message.offset
             self.stop()
             incoming = self._storage.receive_snapshot(message.snapshot, message.total_bytes)
             transfer = self._transfer = _IncomingTransfer(chunk.sender, incoming)
@@ -92,7 +93,7 @@ class SnapshotReceiver:
             transfer.restored.add(payload)
         if incoming.is_complete and transfer.store is None:
             transfer.store = transfer.restored.finish(incoming.meta.index)
-            # Announce in the next turn, because consensus accepts no input during a Ready.
+            # Tell consensus about the complete snapshot in the next reactor turn: it accepts no input during a Ready.
             self._announcement = self._reactor.callLater(0, self._guard, self._announce)
         return incoming.received_bytes
 

@@ -1,4 +1,4 @@
-"""Sending the newest snapshot to followers whose next entries are compacted (paper, section 7)."""
+"""Sending the newest snapshot to followers that need entries no longer in the log (paper, section 7)."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class _OutgoingTransfer:
     def chunk(self, term: int) -> InstallSnapshot:
         """Return the next chunk. Raises Damaged.
 
-        Once the follower has everything, the last byte is resent to poll whether the snapshot is installed.
+        Once the follower has everything, the chunk is just the last byte again. The response tells whether the snapshot is installed.
         """
         total = self.source.total_bytes
         offset = min(self.offset, total - 1)
@@ -79,12 +79,13 @@ class SnapshotSender:
             return
         transfer.heard_s = self._now()
         total = transfer.source.total_bytes
-        # Send at once only if the follower made progress. Otherwise a follower that cannot store chunks would be flooded.
+        # Send the next chunk at once if the follower made progress. If not, wait for RESEND_S, so as not to flood a
+        # follower that cannot store chunks.
         transfer.is_due = transfer.offset < reply.next_offset < total
         transfer.offset = min(reply.next_offset, total)
 
     def still_arriving(self, peer: str) -> None:
-        """Record that the chunk in flight is still arriving, so it need not be sent again yet."""
+        """Record that the follower is still receiving the current chunk. This restarts both timeouts, so the chunk is not resent yet."""
         transfer = self._transfers.get(peer)
         if transfer is not None:
             transfer.heard_s = transfer.sent_s = self._now()

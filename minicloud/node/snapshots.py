@@ -34,14 +34,15 @@ from minicloud.wire.snapshots import (
 )
 
 LOG_SHARE = 4
-"""A snapshot is due when the log has grown by 1/LOG_SHARE of the store's size. This bounds the restart time: replaying an entry is
-about eight times slower than loading a key."""
+"""A snapshot is due when the log has grown by 1/LOG_SHARE of the store's size. A short log keeps restarts fast: replaying an entry
+is about eight times slower than loading a key from a snapshot."""
 
 MIN_LOG_BYTES = 8 * 1024 * 1024
-"""LOG_SHARE applies only once the log has grown by this many bytes. A restart replays that much in half a second."""
+"""Minimum growth of the log before LOG_SHARE triggers a snapshot. A restart replays that many bytes in half a second."""
 
 KEPT_INTERVALS = 4
-"""Limit on the entries kept for a lagging follower, as a multiple of the entries between the last two snapshots."""
+"""Limit on the old entries kept for a lagging follower, in snapshot intervals. If the last two snapshots were 1,000 entries apart,
+the limit is 4,000 entries."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""

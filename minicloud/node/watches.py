@@ -35,13 +35,14 @@ class Watch:
         self.on_changes = on_changes
         self._watches = watches
         self._next = after
-        """Where to continue in the history. None if the watcher has everything."""
+        """Where to continue in the history. None if the watcher has taken all changes."""
         self._new: Sequence[Change] = ()
-        """Changes that were just applied. If set, :meth:`take` skips the history. Watches of the same keys share the list."""
+        """Changes that were just applied. If there are any, :meth:`take` returns them instead of reading the history.
+        Watches of the same keys share the list."""
 
     @property
     def position(self) -> Position:
-        """The watcher has every change up to here. It can continue from this position on any node."""
+        """The position up to which the watcher has taken all changes. A new watch on any node can continue from it."""
         return self._watches.position if self._next is None else self._next
 
     @property

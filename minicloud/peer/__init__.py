@@ -1,8 +1,9 @@
 """The links between nodes: lines of JSON over TCP, opened by a handshake in which both sides prove the cluster secret.
 
 Each node dials every other member, so each pair of members has two links. A node receives on both. It sends on its outgoing
-link if it has one, and otherwise on the incoming link. So a new node can respond to the leader before it knows any
-address. Empty lines show that an idle link is alive. On a slow link, heartbeats overtake large values
+link if it has one, and otherwise on the incoming link. So a new node can respond to the leader without knowing the leader's address.
+
+Both sides send empty lines as keep-alives. Large messages are sent in pieces, so that heartbeats can overtake them on a slow link
 (:mod:`minicloud.peer.lines`, :mod:`minicloud.peer.window`).
 
 :mod:`minicloud.peer.interface` is the interface to the rest of the node, and :mod:`minicloud.peer.links` implements it.

@@ -1,4 +1,4 @@
-"""Decides which peers get a link after they have proved the cluster secret, and in which role.
+"""Decides whether to accept a peer that has proved the cluster secret, and whether as a member or as a guest.
 
 We accept a peer that is in our configuration, or in an older one that may still be in force. Our log may lag behind, so we also
 accept a peer if a member reports a newer configuration that includes it. Until we are a member, we accept any peer of our
@@ -31,8 +31,8 @@ class Standing(enum.Enum):
 
     MEMBER = "member"
     GUEST = "guest"
-    """Not a member in our configuration. It may be the leader, with a newer configuration. So we process the messages that a
-    leader or candidate sends. We ignore the replies in ``_REPLIES``, because a guest has no vote."""
+    """A peer that is not in our configuration. It may still be the leader, if our configuration is outdated. So we process its
+    messages, except those in ``_REPLIES``: a guest's votes and acknowledgements must not count."""
 
 
 _REPLIES = (PreVoteReply, VoteReply, AppendReply, HeartbeatReply, InstallSnapshotReply)
@@ -55,7 +55,7 @@ class Admission:
     committed_index: int | None = None
     """Log index of the newest configuration that we know to be committed; None while this node is not a member itself."""
     possible_members: Collection[PeerIdentity] = ()
-    """Members of all configurations that may be in force."""
+    """Members of the last committed configuration and of all later ones."""
     _confirmed: dict[str, MemberList] = field(factory=dict, init=False)
     """The newest configuration in each member's log, as that member reported it."""
 
@@ -75,7 +75,7 @@ class Admission:
     def admit(self, remote: RemotePeer) -> RejectionReason | None:
         """Return why a dialler is rejected, or None if it is accepted.
 
-        If this node does not belong to a cluster yet, it may join the dialler's cluster during this call.
+        The dialler is the peer that opened the connection. If this node has no cluster yet, this call may make it join the dialler's.
         """
         own = self.local.cluster_id()
         if problem := cluster_problem(own, remote.cluster_id):
@@ -115,7 +115,7 @@ class Admission:
     def _is_confirmed(self, remote: RemotePeer) -> bool:
         """Return whether a member has reported ``remote`` in a configuration newer than our *committed* one.
 
-        We ignore our uncommitted configurations: if we appended them as a partitioned leader, they may never be committed.
+        We do not compare with our newest configuration. We may have appended it as a partitioned leader, so it may never be committed.
         """
         assert self.committed_index is not None, "standing has checked it"
         return any(

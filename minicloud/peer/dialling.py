@@ -21,7 +21,7 @@ RETRY_FIRST_S = 0.1
 often back within a few tenths of a second."""
 
 RETRY_MAX_S = 2.0
-"""Longest pause. A peer that comes back waits at most this long for our link. An attempt costs little."""
+"""Longest pause between attempts. It is short, so that we reconnect soon after a peer comes back."""
 
 RETRY_JITTER_S = 0.1
 """Random part of each pause, so that nodes that were started together do not dial at the same moments."""
@@ -67,7 +67,10 @@ class Dialler:
         self._service.startService()
 
     def set_address(self, address: PeerAddress) -> bool:
-        """Switch to ``address``. Return False if that is impossible; the caller must then replace the dialler."""
+        """Update the instance id that we expect of the peer. Return False if the caller must replace the dialler instead.
+
+        That is the case if the host or port has changed, or if the current connection may lead to the wrong instance.
+        """
         if address.raft_addr != self.address.raft_addr:
             return False
         remote = self.link.remote if self.link is not None else None

@@ -11,8 +11,8 @@
                      ←  Welcome                             may send messages
     done                    done
 
-Either side may respond with Rejection instead. Any other unexpected line ends the attempt. If the acceptor has not proved the
-secret yet, its Rejection is not trusted: the dialler only logs it.
+Either side may send Rejection instead of its next line. A Rejection or an unexpected line ends the attempt. If the acceptor has not
+proved the secret yet, its Rejection is not trusted: the dialler only logs it.
 """
 
 from __future__ import annotations
@@ -168,8 +168,8 @@ class DiallerHandshake:
             return _reject(Cause.VERSION, problem, remote)
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
-        # Send the proof even if the acceptor reports another cluster. The acceptor may be a member of ours that lost its disk, or
-        # crashed while joining. It will reject us, but first it learns that we list it as a member (see PeerEvents.claimed).
+        # Send the proof even if the acceptor reports another cluster. The acceptor may be one of our members that lost its data
+        # and founded its own cluster. It will reject us, but first it learns that we list it as a member (see PeerEvents.claimed).
         self._remote = remote
         return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
 
@@ -231,8 +231,8 @@ class AcceptorHandshake:
         if problem := _certificate_problem(self._certificate_names(), hello.from_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         problem = cluster_problem(cluster_id, hello.cluster_id)
-        # A dialler that sends to_instance_id claims this node as a member of its cluster. We act on that claim only if the
-        # dialler is authenticated (see PeerEvents.claimed). So we wait for its proof, and reject it afterwards.
+        # Reject a dialler from another cluster now, unless it sends to_instance_id, which means that it lists us as a member.
+        # We must authenticate such a claim before we act on it (see PeerEvents.claimed), so the rejection waits for the proof.
         if problem and not hello.to_instance_id:
             return _reject(Cause.WRONG_CLUSTER, problem)
         if problem := _format_problem(local, hello.format):

@@ -21,9 +21,9 @@ class LocalPeer:
     configuration_index: Callable[[], int]
     """Returns the log index of the newest configuration in this node's log, committed or not; 0 if none."""
     format: int = FORMAT
-    """The newest format of entries and messages that this node understands."""
+    """The newest format that this node understands. A format is a version number for entries and messages."""
     cluster_format: Callable[[], int] = lambda: FIRST_FORMAT
-    """Returns the format that the members of the cluster must understand."""
+    """Returns the format that the cluster uses. A peer with a lower ``format`` is rejected."""
 
 
 @frozen

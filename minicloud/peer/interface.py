@@ -30,7 +30,7 @@ class PeerEvents(Protocol):
         """Process a message from an authenticated peer. If this raises ProtocolViolation, the link closes."""
 
     def link_up(self, node_id: str, instance_id: str, peer_format: int) -> None:
-        """Record that messages can be sent to the peer. ``instance_id`` is authenticated.
+        """Record that messages can be sent to the peer. ``instance_id`` comes from the handshake and can be trusted.
 
         ``peer_format`` is the newest format of entries and messages that the peer understands (see wire.handshake.FORMAT).
         Called again whenever we switch to a new connection. Messages in flight on the old connection may be lost.
@@ -46,10 +46,10 @@ class PeerEvents(Protocol):
         """
 
     def removal_claimed(self, node_id: str, configuration_index: int) -> None:
-        """Record that a peer rejects us because we are not in its committed configuration, at ``configuration_index``.
+        """Record that a peer rejects us because we are not in its committed configuration.
 
-        If our log has a configuration with a higher index, the peer lags behind and its claim means nothing. Called at
-        each attempt to dial the peer, about every two seconds.
+        ``configuration_index`` is the log index of that configuration. If our log has a newer one, the peer lags behind and its
+        claim means nothing. Called at each attempt to dial the peer, about every two seconds.
         """
 
     def cluster_offered(self, cluster_id: str) -> bool:
@@ -61,8 +61,8 @@ class PeerEvents(Protocol):
     def claimed(self, node_id: str, cluster_id: str) -> None:
         """React to a peer from another cluster that claims this node as a member.
 
-        This node has probably lost its disk, or has crashed while joining the peer's cluster. After the restart, it could not reach
-        any member, so it founded its own cluster.
+        The likely cause: this node lost its disk, or crashed while joining the peer's cluster. It then restarted with ``bootstrap``
+        set, could not reach any member, and founded its own cluster.
         """
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
@@ -81,14 +81,14 @@ class Network(Protocol):
         configuration_index: int | None,
         possible_members: Collection[PeerIdentity] = (),
     ) -> None:
-        """Keep links to exactly these peers. Reject all others, except for guests.
+        """Keep links to exactly these peers. Reject all others, with the exceptions below.
 
         ``configuration_index`` is the log index of the newest *committed* configuration, or 0 if none is known yet. We send this
-        index to the peers that we reject. Pass None if this node is not a member. It then accepts every peer that knows the secret,
-        because any of them may add it to the cluster.
+        index to the peers that we reject. Pass None if this node is not a member. We then accept every peer that knows the secret,
+        because any of them may be the leader that adds us.
 
-        ``possible_members`` are the members of all configurations that may be in force. Those that are not in ``peers`` are accepted as
-        guests, see :class:`minicloud.peer.admission.Standing`.
+        ``possible_members`` are the members of the last committed configuration and of all later ones. Those that are not in ``peers``
+        are accepted as guests, see :class:`minicloud.peer.admission.Standing`.
         """
 
     def send(self, to: str, message: Message) -> bool:

@@ -1,7 +1,7 @@
 """Sends and receives lines over a byte stream, with limits in both directions.
 
-Lines that must arrive in order are sent with ``send_in_order``. On a slow link, they are queued, and long ones are cut into
-pieces, so that lines sent with ``send_line`` can overtake them.
+Entries and snapshots are sent with ``send_in_order``, which queues them and cuts long lines into pieces. Other messages, such as
+heartbeats, are sent with ``send_line`` and can overtake that queue.
 
 Besides messages, a link sends control lines. They begin with one of these characters::
 
@@ -44,10 +44,10 @@ CONFIRMATION = b"!"
 class LineProtocol(Protocol):
     """Splits received data into lines, and sends lines as fast as the other side reads them, with a bounded buffer.
 
-    While the transport's buffer is full, lines are queued. The caller must check ``has_room``, or the queue has no limit.
+    While the transport's buffer is full, lines are queued. To keep that queue bounded, the caller must check ``has_room``.
 
-    While the buffer of a TCP transport is empty, we write directly to its socket. The transport would not send until the reactor's
-    next turn, so the data would have to wait for any fsync of the Raft log in this turn.
+    We bypass a TCP transport and write directly to its socket, unless the transport has buffered data. The transport would send only
+    in the reactor's next turn, so an fsync of the Raft log in the current turn would delay the data.
     """
 
     def __init__(self, limit_bytes: int, on_line: Callable[[bytes], None], on_oversize: Callable[[int], None]) -> None:
@@ -124,7 +124,7 @@ class LineProtocol(Protocol):
     # Sending
 
     def stop_sending(self) -> None:
-        """Drop the queued lines and unregister as producer, so that the transport can close. Its buffer is still sent."""
+        """Drop our queued lines and unregister as producer, so that the transport can send its own buffer and close."""
         self._drop_unsent()
         if self._is_producer:
             self._is_producer = self._is_paused = False
@@ -145,7 +145,7 @@ class LineProtocol(Protocol):
         self._window = window
 
     def send_line(self, line: bytes) -> None:
-        """Send ``line`` and a newline as soon as possible. If it is a message, check ``has_room`` first."""
+        """Send ``line`` and a newline as soon as possible. Before sending a Raft message, check ``has_room``."""
         if self._is_paused:
             self._unsent.append(line)
             self._unsent_bytes += len(line)

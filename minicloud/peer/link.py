@@ -56,14 +56,14 @@ _MEMBERS = b"="
 """First byte of a line with a MemberList."""
 
 OWN_LINES_FORMAT = 2
-"""The first format with control lines (see ``peer.lines``). An older peer would close the link if it received one."""
+"""The first format that has control lines (see ``peer.lines``). An older peer would close the link if it received such a line."""
 
 Handshake = DiallerHandshake | AcceptorHandshake
 Deliver = Callable[[str, Message], None]
 
 
 class LinkOwner(Protocol):
-    """Owns the links. A link calls these methods, ``opened`` first and ``closed`` last."""
+    """Receives the events of each link. A link calls ``opened`` first and ``closed`` last."""
 
     def unreachable(self, node_id: str, reason: str) -> None:
         """Record that a peer cannot be reached. The dialler calls this."""
@@ -72,7 +72,7 @@ class LinkOwner(Protocol):
         """Record a new connection, before its handshake."""
 
     def established(self, link: Link) -> None:
-        """Record a link after its handshake; set its ``is_member`` and ``deliver``."""
+        """Record that the handshake is complete. The owner must now set ``link.is_member`` and ``link.deliver``."""
 
     def still_arriving(self, link: Link) -> None:
         """Record that the other side has confirmed more data from ``send_in_order``."""
@@ -123,7 +123,7 @@ class Link(LineProtocol):
         self.deliver: Deliver = _ignore
         """Called with the sender's id and each message."""
         self.session: IProtocol | None = None
-        """ClientService's placeholder protocol for a dialled link. When the link closes, we notify the owner first, then this protocol."""
+        """Set if we dialled. Calling its ``connectionLost`` makes Twisted's ClientService dial again, see ``peer.dialling``."""
         self._owner = owner
         self._clock = clock
         self._begin = begin

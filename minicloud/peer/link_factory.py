@@ -24,7 +24,7 @@ from minicloud.wire.handshake import NONCE_BYTES
 
 @frozen
 class LinkFactory:
-    """Makes links and diallers. PeerLinks describes the fields."""
+    """Makes links and diallers. For the fields, see the arguments of PeerLinks."""
 
     reactor: Any
     local: LocalPeer

@@ -25,21 +25,22 @@ from minicloud.wire.handshake import MemberList
 from minicloud.wire.messages import encode_message
 
 MAX_HANDSHAKES = 64
-"""Limit of concurrent handshakes on incoming connections. Above it, the oldest is closed. A member's handshake takes only
-milliseconds, so it usually finishes before a flood of connections can evict it."""
+"""How many incoming connections may be in the handshake at once. One more evicts the oldest. A flood of connections rarely evicts a
+member, because a member's handshake takes only milliseconds."""
 
 _IN_ORDER = (AppendEntries, InstallSnapshot)
 """Messages that can be large, and must arrive in order. Others may overtake them."""
 
 _REJECTION_CODES = frozenset(cause.value for cause in Cause)
-"""The known rejection codes. Warnings are throttled per code. All unknown codes share one limit, so an attacker cannot flood the log."""
+"""The known rejection codes. Warnings are throttled separately for each code. All unknown codes count as one, so an attacker cannot
+flood the log by inventing codes."""
 
 BAR_S = 2.0
 """How long we reject a peer after it has violated the protocol. This prevents a tight loop of reconnects."""
 
 
 class PeerLinks:
-    """Dials every other member, accepts them, and carries messages (implements Network).
+    """Dials the other members, accepts their connections, and carries messages (implements Network).
 
     Messages to a peer use the link that this node dialled. If that link is down, they use the one that the peer dialled.
     """
@@ -65,7 +66,7 @@ class PeerLinks:
             jitter: draws the random part of the pauses between attempts.
             endpoints: connect to peers and accept them.
             log: by default, the logger of this module.
-            new_nonce: creates the nonce of each handshake. Only a simulation replaces it, to be reproducible.
+            new_nonce: creates the nonce of each handshake. Simulations replace it to make their runs reproducible.
         """
         self._reactor = reactor
         self._local = local
@@ -154,7 +155,7 @@ class PeerLinks:
         dialler = self._diallers.get(node_id)
         return dialler.link if dialler is not None and dialler.link is not None and dialler.link.is_up else None
 
-    # The configuration changes
+    # Applying a new configuration
 
     def _reconcile_soon(self) -> None:
         if self._stopped is None and self._reconciling is None:
@@ -195,9 +196,10 @@ class PeerLinks:
         return None
 
     def _tell_members(self, link: Link) -> None:
-        """Send our newest configuration to a member. If that member lags behind, it may need this to accept the leader.
+        """Send our newest configuration to a peer.
 
-        We do this even after our own removal, because a lagging peer may know no node but us.
+        A lagging peer may not know that the leader is a member, and would otherwise reject the leader's link. We send the
+        configuration even after our own removal, because we may be the only node that the peer knows.
         """
         admission, local = self._admission, self._local
         configuration_index = local.configuration_index()

@@ -1,7 +1,7 @@
 """Proves knowledge of the cluster secret without sending the secret.
 
-A proof is HMAC-SHA-256 (RFC 2104), keyed with the secret. It covers everything that both sides have sent so far, and the role of
-the side that sends the proof. So nobody can reuse a proof:
+A proof is HMAC-SHA-256 (RFC 2104), keyed with the secret. Its input is the sender's role (acceptor or dialler) and everything
+that both sides have sent so far. So nobody can reuse a proof:
 
 - Each side's random nonce prevents replay.
 - The role prevents reflection: an acceptor's proof is not valid as a dialler's proof.
@@ -27,12 +27,12 @@ _LABEL = "minicloud peer handshake"
 _LENGTH_BYTES = 4
 
 _TOKEN_ROUNDS = 100_000
-"""Rounds of PBKDF2, which take about 50 ms. They slow down brute-force attacks: anyone who connects receives a proof, and could
-use it to guess the token offline."""
+"""PBKDF2 rounds for deriving the secret from ``auth_token``; about 50 ms in all. Anyone who connects receives a proof, and could
+use it to test guesses of the token offline. The rounds make each guess slow."""
 
 
 def secret_from_token(token: str) -> bytes:
-    """Derive the secret from the token, for a cluster without ``cluster_secret``; empty without a token."""
+    """Derive the secret from ``auth_token``, for a cluster without ``cluster_secret``. An empty token gives an empty secret."""
     if not token:
         return b""
     return hashlib.pbkdf2_hmac("sha256", token.encode(), b"minicloud cluster secret", _TOKEN_ROUNDS)
@@ -41,7 +41,7 @@ def secret_from_token(token: str) -> bytes:
 def member_proof(secret: bytes) -> str:
     """Return the proof that a member adds to forwarded HTTP requests, in hex; empty if no secret is set.
 
-    The proof only gives access to the connections reserved for members. A request still needs the token.
+    The proof lets a member use the HTTP server's reserved connections. It does not replace ``auth_token``.
     """
     return hmac.new(secret, b"minicloud member", "sha256").hexdigest() if secret else ""
 

@@ -10,7 +10,7 @@ INTERVAL_S = 60.0
 """Shortest time between log lines about the same problem. An unreachable peer would otherwise be logged every two seconds."""
 
 MAX_REMEMBERED = 1024
-"""How many problems are remembered: enough for every cause and every member. Beyond this, repeats may be logged early."""
+"""How many problems are remembered: enough for every cause and every member. At this limit, all of them are forgotten."""
 
 
 @define

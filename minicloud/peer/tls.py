@@ -1,7 +1,7 @@
 """Mutual TLS between peers.
 
-Each node has a certificate, issued by the cluster's own authority, with the node id among its DNS names (subject alternative
-name, RFC 5280, section 4.2.1.6). Both sides check the issuer and the node id, so a stolen key of node 3 is not valid for node 1.
+The cluster's own CA issues a certificate for each node. The certificate lists the node id as a DNS name (subject alternative name,
+RFC 5280, section 4.2.1.6). Both sides check the issuer and the node id, so node 3's key cannot be used to impersonate node 1.
 Host names are not checked, because the acceptor cannot know the dialler's host name.
 """
 
@@ -38,7 +38,7 @@ class PeerTls:
     key_file: str
     """Its private key, without a passphrase."""
     ca_file: str
-    """Certificate of the authority that issues the certificates of all members. It must not issue any other certificates."""
+    """The certificate of the cluster's CA. That CA must issue certificates only to members."""
 
     def load(self) -> SSL.Context:
         """Read the files.
@@ -74,7 +74,7 @@ class PeerConnections:
         This reads the files again, because they may have been renewed. Incoming connections do not trigger a reload: otherwise, an
         attacker could keep the node busy reading files by opening many connections.
         """
-        with suppress(PeerTlsError):  # the renewal may be only half done
+        with suppress(PeerTlsError):  # a renewal may have replaced only some files; keep the old context
             self._context = self._files.load()
         return SSL.Connection(self._context, None)
 

@@ -1,7 +1,9 @@
 """Limits how many bytes of entries and snapshots are in flight to a peer.
 
-TCP alone would fill every buffer between the two machines, and a heartbeat would wait for seconds behind a large value. So the
-peer confirms the bytes that it has read, and we send only as much as can arrive within MAX_DELAY_S, as in LEDBAT (RFC 6817).
+TCP alone would fill every buffer between the two machines, and a heartbeat would wait for seconds behind a large value. So we
+send only as much as can arrive within MAX_DELAY_S, as in LEDBAT (RFC 6817).
+
+To measure the delay, we set a *mark* from time to time: we ask the peer to confirm that it has read all bytes up to that point.
 """
 
 from __future__ import annotations
@@ -34,10 +36,10 @@ class Window:
         self._expected: deque[tuple[float, int, int]] = deque()
         """For each expected confirmation: (send time, bytes to confirm, other bytes in flight at the send time)."""
         self._idle_s = float("inf")
-        """The round-trip time of the idle link. Updated by any shorter sample, and by any sample with nothing else in flight."""
+        """The round-trip time of the idle link. A new measurement replaces it if it is shorter, or if nothing else was in flight."""
         self._is_draining = False
-        """Whether sending is paused until all expected confirmations have arrived. The link may have become slower, so we let it
-        drain and measure ``_idle_s`` again."""
+        """Whether sending is paused until all expected confirmations have arrived. Set after a long delay with little in flight:
+        the link itself may have become slower, so we let it drain and measure ``_idle_s`` again."""
 
     @property
     def has_room(self) -> bool:

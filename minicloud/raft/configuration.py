@@ -30,8 +30,8 @@ class Member:
     auto_promote: bool = True
     """Whether the leader promotes this learner once it has caught up."""
     instance_id: str = ""
-    """Random id of the member's data folder; empty until it is known. A node that lost its disk has forgotten its votes, so it must
-    be treated as a new member."""
+    """Random id of the member's data folder; empty until it is known. A node that lost its disk returns with a new id. It has
+    forgotten its votes, so it must be treated as a new member."""
 
 
 def _in_order(members: Iterable[Member]) -> tuple[Member, ...]:
@@ -65,7 +65,7 @@ class Configuration:
         return member is not None and member.suffrage is Suffrage.VOTER
 
     def names_instance(self, node_id: str, instance_id: str) -> bool:
-        """Return whether that member exists and its instance id matches or is empty."""
+        """Return whether ``node_id`` is a member whose recorded instance id is either ``instance_id`` or still empty."""
         member = self.get(node_id)
         return member is not None and member.instance_id in ("", instance_id)
 

@@ -26,7 +26,7 @@ class Raft(State):
     def catch_up_index(self) -> int | None:
         """The index that this server must apply to catch up with its cluster; None if it is not known yet.
 
-        On a leader, this is the index of its no-op, which follows all previously committed entries (paper, section 8).
+        On a leader, this is the index of its no-op. All entries that earlier leaders committed come before it (paper, section 8).
         """
         if self.lead is not None:
             return self.lead.term_start_index
@@ -39,8 +39,8 @@ class Raft(State):
     def tick(self, missed: int = 0) -> None:
         """Advance all timers by one tick.
 
-        ``missed`` is the number of ticks skipped while the process was busy or stopped. Missed ticks advance only the heartbeat
-        timer. They cause no timeouts, because a local pause does not mean that peers have failed.
+        ``missed`` is the number of ticks skipped while the process was busy or stopped. They count only towards the next
+        heartbeat. They cause no timeouts, because a local pause does not mean that peers have failed.
         """
         self.tick_count += 1
         self.leader_elapsed += 1
@@ -63,8 +63,9 @@ class Raft(State):
     ) -> tuple[int, int]:
         """Append one or more commands; return the index of the first entry, and the term of all of them.
 
-        A command is lost if an entry of another term commits at its index. ``encode`` encodes the new entries.
-        Raises LeaderOnly or TransferPending.
+        A command is lost if an entry of another term commits at its index.
+
+        ``encode`` turns the new entries into the bytes that are sent and stored. Raises LeaderOnly or TransferPending.
         """
         self._check_leads()
         first, term = self.log.last_index + 1, self.current_term
@@ -86,7 +87,7 @@ class Raft(State):
         return index, self.current_term
 
     def read_index(self, request_id: int) -> bool:
-        """Ask which index the store must have applied for a linearizable read (thesis, section 6.4).
+        """Ask for the index that the store must reach before it can serve a linearizable read (thesis, section 6.4).
 
         ``request_id`` must never be used twice. Returns False if no leader is known. Otherwise, a later Ready lists the id
         in ``read_states`` or in ``reads_aborted``.
@@ -213,8 +214,10 @@ class Raft(State):
     def ready(self) -> Ready:
         """Return the next effects. ``advance`` or ``retract`` must follow before any other input.
 
-        A leader alternates between two kinds of Ready: first it sends and applies, then it saves. Applying first means that
-        responses to clients do not wait for newer entries to be saved. Sending first lets the followers save in parallel with the leader.
+        A leader alternates between two kinds of Ready: first it sends messages and applies entries, then it saves to disk.
+        Applying first means that responses to clients do not wait for newer entries to be saved. Sending first lets the followers
+        save in parallel with the leader.
+
         A follower saves first, because the leader waits for its acknowledgement.
         """
         if self.lead is not None:
@@ -244,7 +247,7 @@ class Raft(State):
         hard_state = HardState(self.current_term, self.voted_for)
         changed = hard_state if hard_state != self._durable else None
         if self._installing is not None:
-            return Ready(hard_state=changed, snapshot=self._installing)  # a later Ready saves the following entries
+            return Ready(hard_state=changed, snapshot=self._installing)  # a later Ready saves the entries
         messages, self._messages_after_sync = self._messages_after_sync, []
         chunks, self._chunks = self._chunks, []
         return Ready(
@@ -255,7 +258,7 @@ class Raft(State):
         )
 
     def retract(self, ready: Ready) -> None:
-        """Take back a Ready that could not be saved. Its messages were not sent, so a later Ready repeats them."""
+        """Take back a Ready that could not be saved. A later Ready repeats its unsent messages and its snapshot chunks."""
         self._messages_after_sync[:0] = ready.messages_after_sync
         self._chunks[:0] = ready.chunks
 

@@ -16,7 +16,7 @@ from minicloud.raft.state import Leadership, State
 
 
 def tick(raft: State) -> None:
-    """Count a tick. When the election timeout expires, begin a pre-vote; a learner only forgets the leader."""
+    """Count a tick. When the election timeout expires, begin a pre-vote. A server that may not lead just forgets the leader."""
     raft.election_elapsed += 1
     if raft.election_elapsed < raft.election_timeout:
         return
@@ -31,11 +31,11 @@ def may_campaign(raft: State) -> bool:
 
     If a peer claims that this server was removed, the result is False until this server hears from a leader.
 
-    The ``instance_id`` must match, too. A server that lost its disk receives the log again from the start. Without this check, it
-    could elect itself under an old configuration in which it was the only voter.
+    The ``instance_id`` must match, too. A server that lost its disk receives the log again from the start. Partway through, its log
+    may end with an old configuration in which it was the only voter. Without this check, it could then elect itself.
 
-    A leader may remove itself and then lose its leadership before the removal is committed. It must still campaign, because the
-    others may lack the newest entry and be unable to win (thesis, section 4.2.2).
+    A leader may remove itself and then lose its leadership before the removal is committed. It must still campaign, or the cluster
+    could be stuck: voters that lack the removal may need its vote, and it rejects their shorter logs (thesis, section 4.2.2).
     """
     return not raft.is_removal_claimed and any(
         configuration.is_voter(raft.node_id) and configuration.names_instance(raft.node_id, raft.instance_id)
@@ -69,7 +69,7 @@ def begin_election(raft: State, transferred: bool = False) -> None:
 
 
 def count_own_vote(raft: State) -> None:
-    """Count a candidate's own vote once it is on disk. A server must not lead in a term that a crash could make it forget."""
+    """Count a candidate's own vote once it is on disk. Otherwise, the server could win, crash, and vote again in the same term."""
     if raft.role is Role.CANDIDATE and raft.node_id not in raft.votes:
         _count_vote(raft, raft.node_id, granted=True)
 
@@ -85,7 +85,7 @@ def on_pre_vote_request(raft: State, sender: str, message: PreVoteRequest) -> No
 
 
 def on_pre_vote_reply(raft: State, sender: str, message: PreVoteReply) -> None:
-    """Count a response, unless it grants a pre-vote for another term."""
+    """Count a response to our PreVoteRequest. Ignore a pre-vote that was granted for a term other than our next one."""
     if not message.granted or message.term == raft.current_term + 1:
         _count_pre_vote(raft, sender, message.granted)
 

@@ -31,10 +31,10 @@ class Entry(Struct, frozen=True, gc=False, omit_defaults=True):
     index: int
     """Position in the log, from 1, without gaps."""
     data: Any = None
-    """The command if ``kind`` is COMMAND, otherwise None. Consensus uses only its length in bytes."""
+    """The command if ``kind`` is COMMAND, otherwise None. This package only calls ``len`` on it, to get its size in bytes."""
     kind: EntryKind = EntryKind.COMMAND
     configuration: Configuration | None = None
-    """Set exactly when ``kind`` is CONFIGURATION."""
+    """The new configuration if ``kind`` is CONFIGURATION, otherwise None."""
 
 
 class Batch(Struct, frozen=True, gc=False):
@@ -68,5 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index from which ``configuration`` is in force. Usually, this is the index of its log entry. If the cluster began
-    with a snapshot, its first configuration has no log entry."""
+    """Log index at which ``configuration`` took effect. There is a configuration entry at that index, unless this is the first
+    configuration of a cluster that began with a snapshot."""

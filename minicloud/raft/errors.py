@@ -12,7 +12,7 @@ class LeaderOnly(Rejected):
 
 
 class TransferPending(Rejected):
-    """A leadership transfer is under way, so a new entry might not reach the next leader."""
+    """A leadership transfer is under way. The leader appends no entries meanwhile, so that its successor can catch up."""
 
 
 class ChangePending(Rejected):
@@ -20,7 +20,7 @@ class ChangePending(Rejected):
 
 
 class InvalidChange(Rejected):
-    """The change would add or remove more than one voter, or leave none."""
+    """The change would add or remove more than one voter, or remove the last voter."""
 
 
 class ProtocolViolation(Exception):

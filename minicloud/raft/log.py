@@ -17,11 +17,11 @@ MAX_ENCODED_BYTES = 8 << 20
 entries are encoded again when they are sent."""
 
 MAX_BATCH_ENTRIES = 1000
-"""Limit on the entries in a batch for a follower that lags. The follower processes that many in about 5 ms; a megabyte of small
-entries would take 25 ms."""
+"""Limit on the entries in a batch for a follower that lags. The follower processes that many in about 5 ms. With only the
+byte limit, a batch of small entries would take 25 ms."""
 
 MAX_FREED_ENTRIES = 2000
-"""How many compacted entries are freed in one step. That takes well below a millisecond; a million would take 100 ms."""
+"""How many compacted entries are freed in one step. A step takes well below a millisecond. Freeing a million at once would take 100 ms."""
 
 
 def entry_bytes(entry: Entry) -> int:
@@ -32,7 +32,8 @@ def entry_bytes(entry: Entry) -> int:
 class RaftLog:
     """Entries ``first_index`` to ``last_index``, without gaps, with terms that never decrease.
 
-    ``base_index`` is the index just before the first entry. Its term is kept: AppendEntries needs it as ``prev_log_term``.
+    ``base_index`` is the index just before the first entry. ``base_term`` is the term at that index, which AppendEntries
+    needs as ``prev_log_term``.
 
     Invariants: everything up to ``stable_index`` is on disk; ``stable_index <= last_index``.
     """
@@ -56,7 +57,7 @@ class RaftLog:
             (snapshot.configuration_index, snapshot.configuration) if snapshot else (0, Configuration())
         ]
         if entries and entries[0].index <= self.base_index:
-            # The snapshot covers some of these entries. The oldest one becomes the base.
+            # These entries overlap the snapshot. The term before the oldest entry is unknown, so that entry serves as the base.
             self.base_index, self.base_term = entries[0].index, entries[0].term
             entries = entries[1:]
         self.last_index = self.base_index
@@ -111,7 +112,7 @@ class RaftLog:
         return self._entries[self._position(low) : self._position(high) + 1]
 
     def batch(self, low: int, max_bytes: int) -> Batch:
-        """Return entries from ``low`` on, up to ``max_bytes`` and MAX_BATCH_ENTRIES. If the first entry is larger, return it alone."""
+        """Return a batch that starts at index ``low``, limited by ``max_bytes`` and MAX_BATCH_ENTRIES. A larger entry comes alone."""
         known = self._encoded.get(low)
         if known is not None and (known.size_bytes <= max_bytes or len(known.entries) == 1):
             return known
@@ -153,7 +154,7 @@ class RaftLog:
         self.free()
 
     def _keep(self, batch: Batch) -> None:
-        """Keep an encoding, and drop the oldest ones beyond the limit."""
+        """Cache an encoded batch. Drop the oldest batches if the cache exceeds MAX_ENCODED_BYTES."""
         self._encoded[batch.entries[0].index] = batch
         self._encoded_bytes += len(batch.encoded)
         while self._encoded_bytes > MAX_ENCODED_BYTES and len(self._encoded) > 1:
@@ -165,7 +166,7 @@ class RaftLog:
         self._encoded_bytes = 0
 
     def truncate_from(self, index: int) -> None:
-        """Remove the entries from that index on, and the configurations in them (thesis, section 4.1)."""
+        """Remove the entry at ``index`` and all later ones. Configurations in them are undone (thesis, section 4.1)."""
         assert index > self.base_index, (index, self.base_index)
         del self._entries[self._position(index) :]
         del self._ends[self._position(index) :]

@@ -14,16 +14,17 @@ def change_is_pending(raft: State) -> bool:
     """Return whether a leader must wait before it changes the configuration.
 
     It waits until the last change is committed (thesis, section 4.1). It must also have committed an entry of its own term.
-    Otherwise, two leaders could build on different configurations (Ongaro's correction of July 2015).
+    Otherwise, its change could compete with an earlier leader's uncommitted change, and the majorities of those two configurations
+    need not overlap (Ongaro's correction of July 2015).
     """
     return raft.configuration_index > raft.commit_index or raft.commit_index < raft.leading.term_start_index
 
 
 def check_change(raft: State, configuration: Configuration) -> None:
-    """Raise ChangePending or InvalidChange if that configuration must not follow the one in force.
+    """Raise ChangePending or InvalidChange if the leader may not change to ``configuration`` now.
 
-    The old and the new voters may differ by one at most. Then any majority of the old ones overlaps with any majority of
-    the new ones (thesis, figure 4.3).
+    A change may add or remove at most one voter. Then any majority of the old voters overlaps with any majority of the new
+    voters (thesis, figure 4.3).
     """
     if change_is_pending(raft):
         raise ChangePending
@@ -61,7 +62,7 @@ def caught_up_learner(raft: State) -> Member | None:
 
 
 def check_catch_up(raft: State, progress: Progress) -> None:
-    """Find out whether a learner has caught up, in rounds (thesis, section 4.2.1).
+    """Find out whether a learner has caught up. The leader measures this in rounds (thesis, section 4.2.1).
 
     Each round begins with the leader's last index as its target. It ends when the learner reaches that index. If the round took less
     than an election timeout, the learner has caught up, and promoting it will not stall commits.
@@ -79,7 +80,7 @@ def check_catch_up(raft: State, progress: Progress) -> None:
 
 
 def step_down_if_removed(raft: State) -> None:
-    """Stop leading once a configuration is committed in which this server is not a voter (thesis, section 4.2.2).
+    """Stop leading if this server is no longer a voter and that change is committed (thesis, section 4.2.2).
 
     If another voter has the whole log, ask it to take over at once, so that the cluster need not wait for an election timeout.
     """

@@ -1,6 +1,6 @@
 """The messages between peers, one frozen class each. The frequent ones are Structs, which are faster to create.
 
-Messages have no sender field: the authenticated link identifies it. ``term`` is the sender's ``current_term``, except in the two
+Messages do not name their sender: the authenticated link does. ``term`` is the sender's ``current_term``, except in the two
 pre-vote messages.
 """
 
@@ -90,7 +90,7 @@ class Heartbeat(Struct, frozen=True, gc=False):
 
     term: int
     commit_index: int
-    """The leader's commit index, capped at this follower's ``match_index``; 0 while the follower may have lost entries."""
+    """The leader's commit index, capped at this follower's ``match_index``. It is 0 while ``Progress.may_lack_entries`` is set."""
     round: int = 0
     """The leader's newest ReadIndex round (thesis, section 6.4). If a majority echoes it, there was no newer leader when the
     round began."""
@@ -136,11 +136,11 @@ class TimeoutNow:
 
 @frozen
 class ReadIndexRequest:
-    """Asks the leader which index the follower must have applied before it can serve a read (thesis, section 6.4)."""
+    """Asks the leader for the index that the follower's store must reach before serving a read (thesis, section 6.4)."""
 
     term: int
     request_id: int
-    """Chosen by the follower. Its process never uses an id twice."""
+    """Chosen by the follower, which never reuses an id while it runs."""
 
 
 @frozen

@@ -16,7 +16,7 @@ class Mode(enum.Enum):
     REPLICATE = "replicate"
     """The logs agree. The leader sends entries without waiting for responses (thesis, section 10.2.2)."""
     SNAPSHOT = "snapshot"
-    """The follower's next entries are compacted. The driver sends a snapshot, and the leader sends no entries."""
+    """The leader has compacted entries that the follower needs. The driver sends a snapshot, and the leader sends no entries."""
 
 
 @define
@@ -31,8 +31,8 @@ class Progress:
     match_index: int = 0
     """Highest entry known to be on the follower's disk. Decreases only if the follower may have lost entries."""
     may_lack_entries: bool = False
-    """Whether ``match_index`` must be verified again. Set when the follower's link closes or opens. The follower may have lost
-    power, and some disks lose even synced data in a power failure."""
+    """Whether ``match_index`` must be verified again. Set when the follower's link closes or opens, because the follower may
+    have lost power. Some disks then lose even synced data, so acknowledged entries may be gone."""
     mode: Mode = Mode.PROBE
     paused: bool = False
     """In PROBE: whether the next probe must wait for a response or for the next heartbeat."""
@@ -48,7 +48,7 @@ class Progress:
     round_acked: int = 0
     """Newest ReadIndex round that the follower has echoed."""
     commit_sent: int = 0
-    """Highest index that the follower was told to commit. An AppendEntries raises it at most to the message's last entry."""
+    """Highest index that the follower was told to commit. For an AppendEntries, this is at most the index of its last entry."""
     snapshot_index: int = 0
     """In SNAPSHOT: index of the snapshot that is being sent."""
     catch_up_target: int = 0

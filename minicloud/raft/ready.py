@@ -25,7 +25,7 @@ class ReceivedChunk(Struct, frozen=True, gc=False):
 
 
 class Ready(Struct, frozen=True):
-    """One set of effects. Either all of them need the disk, or none does.
+    """One set of effects. A Ready holds either effects that write to the disk or wait for it, or effects that can happen at once.
 
     The driver sends, saves and applies in the order of these fields. Then it calls ``advance``, or ``retract`` if the disk
     is full. After ``advance``, it deals with the reads and with ``snapshots_wanted``.
@@ -40,7 +40,7 @@ class Ready(Struct, frozen=True):
     snapshot: SnapshotMeta | None = None
     """The received snapshot that replaces the log. The driver passed it to ``snapshot_received``."""
     batches: Sequence[Batch] = ()
-    """Entries to save. They replace all entries on disk from their first index on."""
+    """Entries to save. Any entries on disk at the same or later indexes are removed first."""
     messages_after_sync: Sequence[Envelope] = ()
     committed: Sequence[Entry] = ()
     """Entries to apply, in order. All of them are on disk already."""
@@ -49,4 +49,4 @@ class Ready(Struct, frozen=True):
     """Ids of reads that will not be confirmed. The driver requests them again with a new id."""
     chunks: Sequence[ReceivedChunk] = ()
     snapshots_wanted: Sequence[str] = ()
-    """Followers whose next entries are compacted. The driver sends each of them the newest snapshot."""
+    """Followers that need entries which the leader has compacted. The driver sends each of them the newest snapshot."""

@@ -18,17 +18,17 @@ from minicloud.raft.ready import ReceivedChunk
 from minicloud.raft.state import Leadership, State
 
 MAX_INDEX_JUMP = 2**52
-"""Limit on how far a leader's log may be ahead of our commit index. A million writes a second reach it in 140 years."""
+"""Limit on how far a leader's log may be ahead of our commit index. At a million writes a second, such a gap takes 140 years."""
 
 ANNOUNCEMENT_TIMEOUTS = 4
-"""How long a commit index that the leader has announced stays valid, in multiples of the longest election timeout."""
+"""How long a follower remembers the leader's commit index, in multiples of the longest election timeout. See ``announced_commit_index``."""
 
 MAX_PROBE_BYTES = 4096
-"""Limit on the entries in a probe, in bytes. Each heartbeat repeats the probe, so a large probe might be sent again while it is
-still in transit."""
+"""Limit on the entries in a probe (an AppendEntries in ``Mode.PROBE``), in bytes. The leader repeats the probe at each heartbeat, so
+a large probe might be sent again while it is still in transit."""
 
 LARGE_BATCH_BYTES = 128 * 1024
-"""Encoding a batch of this size takes about a millisecond."""
+"""Size at which a batch counts as large, see ``_send_entries``. Encoding such a batch takes about a millisecond."""
 
 # The leader
 
@@ -48,7 +48,7 @@ def tick(raft: State, lead: Leadership, missed: int) -> None:
         if progress.mode is Mode.PROBE:
             progress.paused = False
         elif progress.inflight and raft.tick_count - progress.last_ack_tick >= raft.settings.election_timeout_ticks[0]:
-            progress.become_probe()  # the entries in flight were lost although the link is up
+            progress.become_probe()  # no acknowledgement for too long: assume that the entries were lost
 
 
 def has_work(raft: State) -> bool:
@@ -59,8 +59,8 @@ def has_work(raft: State) -> bool:
 def fill(raft: State) -> None:
     """Send each follower the commit index and as many entries as flow control allows.
 
-    Usually, AppendEntries carries the commit index. Without new entries, a heartbeat is sent at once, because reads on the
-    follower may be waiting for the commit.
+    Usually, AppendEntries carries the commit index. If there are no entries to send, an extra heartbeat carries it, because
+    reads on the follower may be waiting for the commit.
     """
     for node_id, progress in raft.progress.items():
         while _can_send(raft, progress) and _send_entries(raft, node_id, progress):
@@ -87,7 +87,7 @@ def _can_send(raft: State, progress: Progress) -> bool:
 
 
 def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
-    """Send one AppendEntries, or request a snapshot if the entries are compacted. Return whether more may be sent at once."""
+    """Send one AppendEntries, or request a snapshot if the entries are compacted. Return whether another may follow now."""
     prev_index = progress.next_index - 1
     prev_term = raft.log.term_at(prev_index)
     if prev_term is None:
@@ -103,14 +103,14 @@ def _send_entries(raft: State, node_id: str, progress: Progress) -> bool:
     last_index = prev_index + len(batch.entries)
     progress.sent(last_index, batch.size_bytes, raft.tick_count)
     progress.commit_sent = max(progress.commit_sent, min(raft.commit_index, last_index))
-    # Stop after a large batch that must be encoded. Encoding many in a row could block the leader for 50 ms.
+    # Stop after a large batch that is not encoded yet. Encoding many such batches in a row could block the leader for 50 ms.
     return progress.mode is Mode.REPLICATE and (bool(batch.encoded) or batch.size_bytes < LARGE_BATCH_BYTES)
 
 
 def _need_snapshot(raft: State, node_id: str, progress: Progress) -> None:
     """Ask the driver to send the newest snapshot, unless the follower is unresponsive."""
     if raft.snapshot is None or not raft.is_active(node_id):
-        # Try again at the next heartbeat, which resumes a paused probe.
+        # Pause the probe. ``tick`` resumes it at the next heartbeat, and we try again.
         progress.become_probe()
         progress.paused = True
         return
@@ -165,7 +165,8 @@ def _back_up(raft: State, progress: Progress, message: AppendReply) -> None:
     """Go back to where the logs may agree. The follower's hint skips a whole term at a time (paper, end of section 5.3)."""
     rejected = message.match_index
     if progress.may_lack_entries and progress.mode is Mode.PROBE and rejected == progress.match_index:
-        # Assume that the follower has lost entries. If this is only an old rejection, the cost is one extra probe.
+        # The follower rejects an index that it once acknowledged, so assume that it has lost entries.
+        # If the rejection was merely delayed, this costs one extra probe.
         progress.match_index = 0
     if progress.mode is Mode.SNAPSHOT or rejected <= progress.match_index:
         return  # an outdated response
@@ -239,7 +240,7 @@ def on_append_entries(raft: State, sender: str, message: AppendEntries) -> None:
 
 
 def _take_entries(raft: State, message: AppendEntries) -> None:
-    """Append new entries. Truncate only at a conflict, not because a message is short or late (figure 2, steps 3 and 4)."""
+    """Append new entries. Truncate only at a conflict: a delayed message must not remove newer entries (figure 2, steps 3 and 4)."""
     log = raft.log
     if message.prev_log_index == log.last_index:
         log.append(message.entries, message.encoded)
@@ -268,8 +269,9 @@ def _record_announcement(raft: State, index: int) -> None:
 def announced_commit_index(raft: State) -> int:
     """Return the highest commit index that a leader has announced recently, or 0.
 
-    This server must reach that index to catch up, see ``Raft.catch_up_index``. A faulty peer could announce an index that the
-    log never reaches, so announcements expire. The leader repeats its commit index in every AppendEntries.
+    This server must reach that index to catch up, see ``Raft.catch_up_index``. Announcements expire, because a faulty peer could
+    announce an index that the log never reaches. This server would then never count as caught up. The leader renews its announcement
+    with every AppendEntries.
     """
     is_recent = (
         raft.tick_count - raft.leader_commit_tick < ANNOUNCEMENT_TIMEOUTS * raft.settings.election_timeout_ticks[1]
@@ -296,8 +298,8 @@ def on_install_snapshot(raft: State, sender: str, message: InstallSnapshot) -> N
 def take_snapshot(raft: State, meta: SnapshotMeta) -> bool:
     """Replace the log with a complete snapshot; return False if the log already covers it.
 
-    If the log holds the snapshot's last entry, the log is kept: this server may already have acknowledged later entries
-    (figure 13, step 6).
+    If the log holds the snapshot's last entry, the log is kept. Replacing it would lose later entries that this server may already
+    have acknowledged (figure 13, step 6).
     """
     replaces = meta.index > raft.commit_index and not raft.log.matches(meta.index, meta.term)
     if replaces:

@@ -25,7 +25,7 @@ class RaftSettings:
 
     election_timeout_ticks: tuple[int, int] = field(default=(50, 100), validator=_is_range)
     """Range from which each election timeout is drawn (paper, section 5.2). A leader steps down if no majority responds
-    within the shortest timeout. A voter considers the leader dead after the same time without a message from it."""
+    within the shortest timeout. A voter considers the leader dead if the leader is silent for that long."""
     heartbeat_ticks: int = field(default=10, validator=validators.ge(1))
     """Interval between heartbeats. Well below the election timeout, so that one lost heartbeat causes no election."""
     link_loss_delay_ticks: tuple[int, int] = field(default=(1, 12), validator=_is_range)

@@ -25,7 +25,7 @@ from minicloud.raft.settings import RaftSettings, RandomSource
 
 _PROMISES_NOTHING = (AppendEntries, Heartbeat, PreVoteRequest, ReadIndexRequest, TimeoutNow)
 """Messages that may be sent before this server's state is on disk. They contain no vote or acknowledgement that a crash
-could undo. The term in a leader's messages is already on disk (thesis, section 10.2.1)."""
+could undo (thesis, section 10.2.1). A leader's term is safe to send, because it was saved during the election."""
 
 
 @define
@@ -43,11 +43,11 @@ class ReadRounds:
     """The ReadIndex rounds, and the reads of this node."""
 
     round: int = 0
-    """Newest round of this process. It never decreases, so a late response of an earlier term cannot confirm a new round."""
+    """Number of the newest round. It is not reset in a new term, so a late response from an earlier term cannot confirm a new round."""
     confirmed_round: int = 0
     """Newest finished round: echoed by a majority, or aborted."""
     asked: dict[int, int] = Factory(dict)
-    """On a follower: the tick at which each request was sent to the leader, by id."""
+    """On a follower: maps the id of each pending request to the tick at which it was sent to the leader."""
     done: list[ReadState] = Factory(list)
     aborted: list[int] = Factory(list)
 
@@ -143,7 +143,7 @@ class State:
         """On a candidate or pre-candidate: whether each voter that responded granted the vote."""
 
         self.lead: Leadership | None = None
-        """Set exactly while this server leads."""
+        """The leader's state; None if this server does not lead."""
         self.reads = ReadRounds()
 
         self._durable = HardState(self.current_term, self.voted_for)

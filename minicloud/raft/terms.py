@@ -25,18 +25,19 @@ _FROM_LEADER = (AppendEntries, Heartbeat, InstallSnapshot, TimeoutNow)
 """Messages that only the leader of their term sends. ReadIndexReply is omitted, because other servers send it as a rejection."""
 
 MAX_TERM_JUMP = 2**40
-"""How many terms a peer may be ahead. Without a limit, one message with a term near 2**63 could use up all terms. A real cluster
+"""How many terms a peer may be ahead. Without a limit, one false term near 2**63 could leave no room for later terms. A real cluster
 stays below the limit for 35 years, even with an election every millisecond."""
 
 
 def accept_term(raft: State, sender: str, message: Message) -> bool:
     """Compare a message's term with ours, and adopt a newer one; return whether to process the message."""
     if isinstance(message, PreVoteRequest) or (isinstance(message, PreVoteReply) and message.granted):
-        return True  # the message's term is only proposed
+        return True  # a pre-vote only proposes a term, so we do not adopt it
     if message.term > raft.current_term:
         _check_term_jump(raft, sender, message.term)
         if isinstance(message, VoteRequest) and not message.transfer and has_live_leader(raft):
-            return False  # a server that cannot hear the leader must not disturb the others (thesis, section 4.2.3)
+            # Ignore the candidate. Adopting its term would depose a leader that still works (thesis, section 4.2.3).
+            return False
         become_follower(raft, message.term, sender if isinstance(message, _FROM_LEADER) else None)
     elif message.term < raft.current_term:
         _respond_to_stale(raft, sender, message)
@@ -116,7 +117,7 @@ def leader_may_be_dead(raft: State) -> None:
 def has_live_leader(raft: State) -> bool:
     """Return whether the leader seems alive. If so, this server rejects candidates, except in a leadership transfer.
 
-    Always True on a leader, because a leader steps down when no majority responds (check-quorum).
+    Always True on a leader. If it had lost contact with the majority, it would have stepped down (check-quorum).
     """
     if raft.role is Role.LEADER:
         return True

@@ -43,7 +43,7 @@ ID_BYTES = 16
 class Assembly:
     """One node with all its parts, from the data folder to the HTTP server.
 
-    ``endpoints`` connect it to its peers. ``on_failed`` is called on a fatal error, such as a disk failure or a bug.
+    ``endpoints`` opens the connections to and from peers. ``on_failed`` is called on a fatal error, such as a disk failure or a bug.
     """
 
     def __init__(
@@ -154,7 +154,7 @@ class Assembly:
         self._participation.start()
 
     def hand_over(self) -> Deferred[None]:
-        """Stop joining, and transfer leadership, see :meth:`minicloud.node.node.Node.hand_over`."""
+        """Stop trying to join a cluster, and transfer leadership, see :meth:`minicloud.node.node.Node.hand_over`."""
         self._participation.stop()
         return self.node.hand_over()
 

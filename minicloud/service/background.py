@@ -21,8 +21,10 @@ _STARTED = b"0"
 def start_in_background(parent: Any, reactor: Any) -> None:
     """Fork, and continue in the child process with twistd's ``nodaemon`` option set.
 
-    The process that the user started waits until the child's reactor runs, and then exits with status 0. If the child exits earlier,
-    the waiting process exits with the same status. ``parent``: the options of twistd.
+    The original process waits until the child's reactor runs, and then exits with status 0. If the child exits earlier, the original
+    process exits with the child's status.
+
+    ``parent`` holds twistd's command-line options.
     """
     if sys.platform == "win32":  # pragma: no cover (twistd stays in the foreground there)
         return

@@ -8,9 +8,9 @@ empty, bootstrap   one times out or returns an error   wait: that member may be 
 empty, bootstrap   one is also creating a cluster      the node with the smallest id creates it
 empty, bootstrap   none runs, or none is in a cluster  create a cluster
 has a cluster id   they are in our cluster             take part
-has a cluster id   their cluster replaces ours (*)     suspend
+has a cluster id   their cluster replaces ours (*)     suspend: serve only stale reads
 has a cluster id   our cluster replaces theirs (*)     ignore them
-has a cluster id   another cluster lists this node     leave ours if it has no data and no other member, else suspend
+has a cluster id   another cluster lists this node     join it if ours has no data and no other member, else suspend
 has a cluster id   they are in an unrelated cluster    reject the data folder: it is the wrong one
 =================  ==================================  ======================================================
 
@@ -39,7 +39,7 @@ class Action(enum.Enum):
     YIELD = "yield"
     """Ask the members again, while another node creates the cluster."""
     LEAVE = "leave"
-    """Leave our cluster, in which nothing was ever stored, and join the other one."""
+    """Leave our cluster, which has never stored a key, and join the cluster that lists this node."""
     SUSPEND = "suspend"
     """Keep the data, but reject all writes and linearizable reads."""
     REJECT = "reject"
@@ -66,8 +66,8 @@ class OwnState:
     cluster_id: str = ""
     """Empty if the data folder is empty."""
     members: frozenset[str] = frozenset()
-    """Node ids in the newest configuration in our log. Excludes this node if the configuration still names its old data folder,
-    which can happen after a rejoin."""
+    """Node ids in the newest configuration in our log. Our own id is left out if that configuration lists us with an old instance id.
+    That can happen after this node has lost its disk and rejoined."""
     has_stored: bool = False
     """Whether a key may ever have been written."""
 
@@ -94,12 +94,12 @@ def decide(
 ) -> Decision:
     """Decide which cluster this node belongs to.
 
-    ``has_announced``: whether this node's status showed ``founding`` before it asked for the ``reports``. Every founder announces
-    itself before it asks. So if two nodes want to found a cluster at the same time, at least one of them sees the other.
+    ``has_announced``: whether this node set ``founding`` in its status before it collected ``reports``. A node may create a cluster only
+    if it did. So if two nodes want to create one at the same time, at least one of them sees the other's flag.
 
-    ``claim``: a node of another cluster that claims this node as a member. The claim may be outdated, for example if it comes from a
-    machine that was replaced long ago. So it is ignored if any report comes from our own cluster. But a claim from a cluster that
-    was recovered from ours is never ignored.
+    ``claim``: set if a node of another cluster has dialled us and lists us as a member. That node may be outdated, such as a machine
+    that was replaced long ago. So we ignore the claim if any report comes from our own cluster. The exception is a claim from a
+    cluster that ``cloudctl recover`` created to replace ours.
     """
     reports = [
         each
@@ -136,7 +136,7 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
         claims.append(claim)
     if claims:
         # Leave only if we are the sole member, because other members may need our vote.
-        # A node that has just joined must not leave either. It has no log yet, so its `members` is empty.
+        # A node that has just joined must not leave either. It has no log yet, so `own.members` is empty and the check fails.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
     # Do not reject our data folder while a member has not responded, because that member may be in our cluster.

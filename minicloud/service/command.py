@@ -25,8 +25,8 @@ from minicloud.shipped import find_config
 from minicloud.text import printable
 
 _TWISTD_PIDFILE = "twistd.pid"
-"""twistd's default pid file, in the working folder. We turn it off, so that several nodes can start in the same folder.
-A stale file would also block a restarted container."""
+"""twistd's default pid file, in the working folder. We turn it off, so that several nodes can start in the same folder,
+and so that a leftover file cannot keep a container from restarting."""
 
 _TWISTD_LOGFILE = "twistd.log"
 """Where twistd logs by default in the background."""
@@ -109,7 +109,7 @@ def clear_pidfile(path: Path) -> None:
 
 def _runs(pid: int) -> bool:
     if pid == os.getpid():
-        return False  # in a restarted container, processes have the same ids as before
+        return False  # the file is stale: after a container restart, we may get the same pid again
     try:
         os.kill(pid, 0)
     except (ProcessLookupError, OverflowError):
@@ -120,7 +120,7 @@ def _runs(pid: int) -> bool:
 
 
 def say(reason: str) -> None:
-    """Print one line on the original standard error, because ``sys.stderr`` goes to the log once logging has started."""
+    """Print one line on the real standard error. We bypass ``sys.stderr``, which Twisted redirects to the log."""
     if sys.__stderr__ is not None:
         sys.__stderr__.write(f"minicloud: {printable(reason)}\n")
         sys.__stderr__.flush()
@@ -139,9 +139,10 @@ def give_up(reason: str, tell: Callable[[str], None] = say) -> NoReturn:
 
 
 def take_over_logging(parent: Any, settings: Settings, reactor: Any) -> LineObserver | None:
-    """Make the log use the format in the settings. Returns the observer for twistd's application, if it needs one.
+    """Make the log use ``settings.log_format``. Return the observer to install in twistd's application, or None if none is needed.
 
-    ``parent``: the options of twistd or twist. If they name another observer (``--logger``, ``--syslog``), we keep it.
+    ``parent`` holds the command-line options of twistd or twist. If the user chose an observer with ``--logger`` or ``--syslog``, we
+    keep that observer.
     """
 
     def observe(stream: TextSink) -> LineObserver:

@@ -1,7 +1,7 @@
 """Founds a cluster with the keys of a backup.
 
-The founder writes them to disk as a snapshot, as if a leader had sent it. The snapshot's index is higher than any index of the old
-cluster, see ``first_revision``.
+The founding node writes the keys to disk as a snapshot, as if a leader had sent it. The snapshot's index is higher than any index of
+the cluster that was backed up, see ``first_revision``.
 """
 
 from __future__ import annotations
@@ -29,17 +29,19 @@ FIRST_TERM = 1
 """Term of the first entry of a cluster."""
 
 REVISIONS_PER_S = 10**5
-"""Converts Unix time to a revision, see ``first_revision``. No cluster can write this fast."""
+"""Factor that converts Unix time to a revision, see ``first_revision``. No cluster makes this many writes per second, so its revisions
+never catch up with the clock."""
 
 REVISION_GAP = 10**12
-"""Added to the last old revision if the clock is wrong, see ``first_revision``. It covers a year of 30,000 writes a second."""
+"""How many revisions ``first_revision`` skips if the clock is wrong. A year of 30,000 writes a second would use about this many."""
 
 
 def first_revision(last: int, now_s: float) -> int:
     """Return the first revision of a new cluster that is created from old data. ``last`` is the last revision of that data.
 
-    The result must be above every revision of the old cluster, and of any earlier cluster that was created from the same data. If
-    revisions were reused, a client's lock or ETag from a lost write could match a different write, and watchers would miss changes.
+    ``last + 1`` is not enough: the old cluster may have gone on writing, and so may another cluster created from the same data.
+    Clients may still hold the revisions of those writes. If we reused them, an old lock or ETag could match a different write, and
+    watchers would miss changes.
 
     So we derive the revision from ``now_s``, the Unix time. If that revision is not greater than ``last``, the clock is or was
     wrong, and we return ``last + REVISION_GAP``.

@@ -21,7 +21,8 @@ from minicloud.service.errors import StartError
 class _TlsConnection(SSL.Connection):
     """Accepts the end of the TCP connection as the end of the TLS session.
 
-    Many clients disconnect without ending TLS. Each time, Twisted would raise an error and leave 80 kB in a reference cycle.
+    Many clients disconnect without ending TLS. Without this class, each such disconnect would raise an error in Twisted
+    and leave 80 kB in a reference cycle.
     """
 
     def recv(self, bufsiz: int, flags: int | None = None) -> bytes:

@@ -44,11 +44,12 @@ ERROR_GRACE_S = 0.5
 """How long to wait after a failure, so that responses with the error can be sent."""
 
 GC_THRESHOLDS = (10_000, 10, 10)
-"""Thresholds for the garbage collector. Requests leave few reference cycles, and the defaults would cost a tenth of the throughput."""
+"""Thresholds that make the garbage collector run less often. Requests leave few reference cycles for it to collect, and Python's
+defaults would cost a tenth of the throughput."""
 
 LARGE_BLOCK_BYTES = 256 * 1024
-"""Memory blocks of this size or more are returned to the system as soon as they are free. By default, glibc raises this limit over
-time, and would keep tens of megabytes after many requests that list keys."""
+"""The size from which glibc returns freed memory blocks to the system at once. Unless we set this threshold, glibc raises it over
+time. The process would then hold tens of megabytes of freed memory after many key listings."""
 _M_MMAP_THRESHOLD = -3
 """A constant of ``malloc.h``."""
 
@@ -103,7 +104,7 @@ class NodeService(Service):
     # Starting
 
     def privilegedStartService(self) -> None:
-        """Bind the ports while twistd still has the permissions that it was started with."""
+        """Bind the ports before twistd drops its privileges."""
         Service.privilegedStartService(self)
         self._start(self._bind)
 

@@ -20,14 +20,14 @@ WANTED_FILES = 1024 if sys.platform == "darwin" else 10_240
 ``select``, which can watch only 1024 files."""
 
 FILES_WITHOUT_LIMIT = 512
-"""The limit on Windows, which does not report one. Its ``select`` can handle this many sockets."""
+"""The limit of open files that we assume on Windows, which reports none. There, ``select`` can handle this many sockets."""
 
 OTHER_FILES = 150
 """File descriptors reserved for the data folder, peers, logging, name lookups, and health checks. The reserve also covers brief
 overshoots of the connection limit."""
 
 HTTP_SHARE = 0.75
-"""Share of the unreserved descriptors for client connections. The rest is for forwarding requests to the leader."""
+"""The share of descriptors that clients get, after subtracting OTHER_FILES. The rest is for forwarding requests to the leader."""
 
 
 @frozen

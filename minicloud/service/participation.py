@@ -36,22 +36,22 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
 
 FIRST_DELAY_S = 0.2
-"""Pause after the first failed round of requests to the members. It is short, so that starting nodes find each other quickly."""
+"""First pause before we ask the members again. It is short, so that nodes find each other quickly at startup."""
 
 MAX_DELAY_S = 10.0
-"""Longest pause between rounds, so that members do not get needless requests."""
+"""Longest pause between attempts to join. It is long, so that members do not get needless requests."""
 
 MAX_SETTLING_DELAY_S = 2.0
-"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the node may be out of service."""
+"""Longest pause while it is unclear which cluster this node belongs to. It is short, because the node may reject requests meanwhile."""
 
 DELAY_FACTOR = 2.0
 
 FRESH_S = 0.1
-"""Maximum age of the members' responses when a node founds a cluster. If the responses are older, this process may have
-been paused while other members started."""
+"""Maximum age of the members' responses when we create a cluster. If they are older, we ask again: our process may have been
+paused, and another node may have created a cluster in the meantime."""
 
 MAX_OLD_ROUNDS = 3
-"""How many rounds may exceed FRESH_S. After that, the node assumes a slow network or DNS, and founds the cluster anyway."""
+"""How many times we ask again because of FRESH_S. After that, we assume a slow network or DNS, and create the cluster anyway."""
 
 JITTER = 0.5
 """Each pause is shortened at random by up to this share, so that nodes that start together do not keep asking at the same time."""
@@ -111,7 +111,7 @@ class Participation:
         self._suspension = ""
         """Why the node is suspended; empty if it is not."""
         self._first_content: FirstContent | None = None
-        """The keys for the cluster that this node founds; None without bootstrap_from."""
+        """The backup to load if this node founds a cluster; None unless ``bootstrap_from`` is set."""
         self.is_listening = False
         """Whether this node accepts peers."""
         node.on_claimed = self._claimed
@@ -148,7 +148,8 @@ class Participation:
             self._storage.leave_cluster()
             self._node.load()
         if status.configuration.quorum > 1:
-            # It is safe to start before we have asked the members: this node cannot acknowledge a write without other voters.
+            # Start before we have asked the members which cluster is the right one. That is safe even if ours is the wrong
+            # one, because this node cannot acknowledge a write on its own.
             self._take_part()
         elif self._settings.bootstrap_from is not None and self._is_new:
             configuration = founding_configuration(self._settings, self._storage)
@@ -186,8 +187,8 @@ class Participation:
     def _is_new(self) -> bool:
         """Whether this node is in no cluster, or has founded one but has not become its leader yet.
 
-        Until the founder becomes leader, its log has only one entry. A founder that lost its disk and rejoined may also have only
-        that entry. So we check that the entry has our current instance id.
+        Until the founder becomes leader, its log holds only entry 1, the founding configuration. But the log looks the same if the
+        founder has lost its disk, rejoined, and received only entry 1 so far. In that case, the entry has our old instance id.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)
@@ -301,7 +302,7 @@ class Participation:
         request = join_request(self._settings, self._storage.identity)
         if not self._node.status().is_leader:
             return await self._members.request_join(request)
-        # This node is the leader, so it makes the change itself. Other members would forward the request to its old address.
+        # We are the leader, so we record our new addresses ourselves. Another member would forward the request to our old address.
         try:
             await self._node.join(request, DEFAULT_TIMEOUT_S)
         except NodeError as error:
@@ -315,9 +316,10 @@ class Participation:
         return self._node.status().configuration.voters == (self._settings.node_id,)
 
     def _is_settled(self, has_asked: bool) -> bool:
-        """Return whether this node can stop asking to join: it is a member with its current addresses, or it is suspended or removed.
+        """Return whether this node can stop asking to join.
 
-        Only an operator can add a removed node again.
+        It can if the configuration lists it with its current addresses. A suspended or removed node also stops asking. Only an
+        operator may add a removed node again.
 
         After a join request, we check the committed configuration, because an uncommitted one may be lost if the leader fails.
         """
@@ -327,8 +329,8 @@ class Participation:
         configuration = status.committed_configuration if has_asked else status.configuration
         member = configuration.get(self._settings.node_id)
         if member is None:
-            # A leader may remove itself from the cluster and then restart. It no longer knows that the removal is
-            # committed, so its state is not "Removed". It still must not ask to join.
+            # Do not ask to join if our own removal is in the log but not known to be committed. This happens when a leader
+            # removes itself and restarts: it forgets its commit index, so its state is not "Removed".
             return not has_asked and self._node.may_be_member
         addresses = str(self._settings.raft_addr), str(self._settings.advertise_addr)
         return (member.raft_addr, member.http_addr) == addresses
@@ -371,8 +373,8 @@ def founding_configuration(settings: Settings, storage: Storage) -> Configuratio
 async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencies: Dependencies) -> None:
     """Replace a damaged data folder with an empty one, after the cluster has added this node as a new instance.
 
-    The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the cluster must remove
-    the old instance first. The damaged data is kept next to the new data.
+    The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the node joins with
+    a new instance id, and the cluster first removes the member with the old id. The damaged data is kept next to the new data.
 
     Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the members in join_url belong to
     another cluster. In both cases nothing has changed on disk.

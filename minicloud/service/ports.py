@@ -51,7 +51,7 @@ _log = Logger()
 
 
 class CannotBind(Exception):
-    """We cannot listen on an address. The message continues the sentence "expected …", for example with "a free port"."""
+    """We cannot listen on an address. The message, such as "a free port", is printed after the word "expected"."""
 
 
 class LateFactory(Factory):
@@ -139,8 +139,8 @@ class HttpPort:
     def close(self) -> Deferred[None]:
         """Stop accepting connections.
 
-        Connections in the system's queue are accepted first, because their clients may have sent requests already. On Linux, a socket
-        filter drops new ones in the meantime.
+        We first accept the connections in the listen backlog, because their clients may have sent requests already. On Linux, a socket
+        filter keeps new connections out of the backlog in the meantime.
         """
         if sys.platform != "linux" or not self._is_open():
             return self._close()
@@ -173,7 +173,7 @@ class HttpPort:
 def _accept_in_parts(port: Any, factory: LateFactory) -> None:
     """Make a port accept at most ACCEPTED_PER_TURN connections in each reactor turn; the others wait in the system's queue.
 
-    Even a full server accepts one per turn, because it can close an idle connection to make room.
+    A server at its connection limit still accepts one per turn, because it can close an idle connection to make room.
     """
     accept = port.doRead
 

@@ -1,4 +1,4 @@
-"""Measures how late the reactor's timers fire, because something else blocked the reactor."""
+"""Measures how late the reactor's timers fire. A late timer means that something blocked the reactor."""
 
 from __future__ import annotations
 

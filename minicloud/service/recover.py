@@ -108,7 +108,8 @@ def recover(settings: Settings, storage: Storage, survivor: Survivor) -> str:
 def _payloads(store: Store, revision: int) -> Iterator[bytes]:
     """Encode the store for a snapshot. An unfinished ``cloudctl restore`` is dropped, because it cannot continue.
 
-    If a write was lost, its key falls back to an older value. Clients must notice that, so all keys get a new revision.
+    All keys get the new ``revision``. Recovery may lose writes, so any key may fall back to an older value. The higher revision makes
+    clients see that as a change.
     """
     view = store.freeze()
     while records := view.next_records():
@@ -175,14 +176,13 @@ def _give_to_owner(folder: Path) -> None:
     owner = folder.stat()
     for path in folder.rglob("*"):
         status = path.lstat()
-        if status.st_uid == 0 and (
-            path.is_dir() or status.st_nlink == 1
-        ):  # a hard link may lead to a file outside the folder
+        # Skip files with several hard links: chown could otherwise give away a file from outside the folder.
+        if status.st_uid == 0 and (path.is_dir() or status.st_nlink == 1):
             os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
 def _check_stopped(others: Iterable[Member]) -> None:
-    """Raise StartError if one of these members runs, because the old cluster may still have a majority."""
+    """Raise StartError if one of these members still runs. The old cluster might then go on accepting writes next to the new one."""
     for member in others:
         address = parse_address(member.raft_addr)
         with suppress(OSError), socket.create_connection((address.host, address.port), CONNECT_TIMEOUT_S):

@@ -19,7 +19,7 @@ _ENDING_SIGNALS = tuple(
 )  # SIGBREAK is Ctrl+Break, on Windows only
 
 _REOPENING_SIGNALS = tuple(getattr(signal, name) for name in ("SIGHUP", "SIGUSR1") if hasattr(signal, name))
-"""Programs that rotate logs send these signals."""
+"""The signals that tools like logrotate send to make us reopen the log file."""
 
 SIGNAL_EXIT_BASE = 128
 """By shell convention, a process killed by signal N has exit status 128 + N."""
@@ -61,7 +61,7 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers. Call this in the main thread once the reactor runs, because its startup overwrites them."""
+        """Install the handlers. Call this in the main thread, and only once the reactor runs: a starting reactor installs its own."""
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 

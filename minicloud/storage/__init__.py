@@ -6,9 +6,9 @@
 The data folder::
 
     lock                     locked while a process uses the folder
-    identity.json            cluster id, node id, instance id; written last when the folder is created
+    identity.json            cluster id, node id, and a random id of this folder; written last when the folder is created
     hard_state               term and vote
-    log/<number>.log         segments of the log, numbered without gaps from the oldest one in use
+    log/<number>.log         segments of the log; those in use have consecutive numbers
     snapshots/<index>-<term>.snapshot
     *.tmp                    unfinished; removed at the next start
 
@@ -20,5 +20,5 @@ Four rules make a crash harmless at any moment:
   detected.
 - Each log record stores how much of its segment was already synced. A restart uses this number to tell damage from a torn
   write: see :mod:`minicloud.storage.segment`.
-- Old files go once their replacement is durable. Segments of the log go in order, the oldest first.
+- Old files go once their replacement is durable. Log segments are removed in order, the oldest first.
 """

@@ -42,7 +42,7 @@ class ReadFile(Protocol):
     """A file open for reading. It stays readable while others append to it."""
 
     def read(self, offset: int, length: int) -> bytes:
-        """Return ``length`` bytes from ``offset`` on, fewer only at the end of the file."""
+        """Return ``length`` bytes, starting at ``offset``. Returns fewer only if the file ends first."""
 
     def size(self) -> int:
         """Return the current size in bytes."""
@@ -65,7 +65,7 @@ class Files(Protocol):
         """Return the path as messages show it, with the data folder in front."""
 
     def make_dir(self, path: str) -> None:
-        """Create a folder that only its owner can read, unless it exists. The folder is on disk on return.
+        """Create a folder if it is missing. Only its owner can read it. Returns once the folder is on disk.
 
         For the data folder (``""``), also create missing parents.
         """
@@ -109,7 +109,7 @@ class Files(Protocol):
     def set_aside(self, names: Sequence[str]) -> str:
         """Move these files and folders into a new folder ``damaged-<number>``; return its path. Skips missing names.
 
-        The change is on disk on return. The files must be closed. At most KEPT_DAMAGED such folders are kept.
+        The files must be closed. Only the newest KEPT_DAMAGED ``damaged-*`` folders are kept. Returns once the change is on disk.
         """
 
 

@@ -134,8 +134,8 @@ def make_folder(files: Files, node_id: str, instance_id: str, cluster_id: str = 
 def replace_folder(files: Files, new: Identity) -> str:
     """Move the damaged data aside and create a new data folder; return the path of the damaged data.
 
-    The term and vote are moved first, and the identity last. So if a crash interrupts the move, the next start finds the
-    folder damaged or empty, and does not use the remaining data.
+    The term and vote are moved first, and the identity last. If a crash interrupts the move, the next start finds an identity
+    without a term and vote. It then reports damage instead of using the remaining data.
 
     Raises:
         FolderInUse, DiskFull, StorageFailed: see Storage.open.
@@ -153,7 +153,8 @@ def replace_folder(files: Files, new: Identity) -> str:
 def tidy_folder(files: Files, found: FoundFolder) -> None:
     """Sync the folders, then remove the files that an earlier process left behind.
 
-    The newest snapshot must be durable before older ones are removed. Files that cannot be removed are left for the next start.
+    That process may have crashed before it synced the rename of its newest snapshot. If we removed the older snapshots first, a
+    power loss could leave us with none. Files that cannot be removed are left for the next start.
 
     Raises:
         OSError: a folder could not be synced.

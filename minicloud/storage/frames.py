@@ -8,8 +8,8 @@ bytes      what
 length     payload
 =========  ==================================================================================
 
-The salt and the offset are not stored, but the checksum covers them. So a record is invalid if the disk wrote it to the wrong
-place.
+The *salt* of a log segment is the segment's number. Other files use 0. A record does not store its salt or offset, but its checksum
+covers both. So the checksum fails if the disk wrote the record to the wrong offset or segment.
 
 A file begins with a line of text that names its kind and format version.
 """

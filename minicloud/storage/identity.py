@@ -32,7 +32,10 @@ class Identity:
 
 
 def recovered_id(cluster_id: str, random_id: str) -> str:
-    """Return the cluster id after a recovery: the old id plus a random suffix. The length limit of ids allows three recoveries."""
+    """Return the cluster id after a recovery: the old id plus a random suffix.
+
+    Each recovery makes the id longer. An id has at most 64 characters, which is enough for three recoveries.
+    """
     return f"{cluster_id}.{random_id[:RECOVERY_CHARACTERS]}"
 
 

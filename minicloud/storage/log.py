@@ -81,8 +81,9 @@ class Log:
         if newest.torn or self._has_unproven_entries(newest):
             self._carry_over(newest)
         elif newest.end > newest.proven or content.newest_version < LOG_VERSION:
-            # The segment ends with the mark of a clean close, or an older version wrote it. The first append starts a new segment.
-            # Nothing needs to be copied now, because all entries are known to be on disk.
+            # All entries are known to be on disk, so nothing needs to be copied. But we must not append to this segment:
+            # it has an old format, or it ends with a mark that may be only in the page cache.
+            # The first append starts a new segment instead.
             self._closed_content = newest
             self._synced = self._proven = self._segments[-1].size
         else:
@@ -94,7 +95,7 @@ class Log:
         return bisect_left(newest.offsets, newest.proven) < len(newest.offsets)
 
     def _carry_over(self, newest: SegmentContent) -> None:
-        """Start a new, synced segment with a copy of the records that may be only in the page cache."""
+        """Start a new, synced segment. Copy the records after ``newest.proven`` into it: they may be only in the page cache."""
         split = bisect_left(newest.offsets, newest.proven)
         indexes = [first for first, _last in newest.indexes[split:]] or [self.next_index]
         carried = [bytes(payload) for payload in newest.payloads[split:]]
@@ -200,7 +201,9 @@ class Log:
             self._discard([self._segments.pop(0).path])
 
     def prepare_restart(self, next_index: int) -> Segment:
-        """Write and return the first segment of a new, empty log. Doing this first means that :meth:`restart` needs no disk space.
+        """Write the first segment of a new, empty log under a temporary name. Pass the result to :meth:`restart`.
+
+        The two steps are separate so that a full disk is noticed here, before anything has changed.
 
         Raises:
             DiskFull: nothing changed.
@@ -208,7 +211,7 @@ class Log:
         return self._prepare(SegmentHeader(next_index, starts_log=True))
 
     def restart(self, new: Segment) -> None:
-        """Replace the log atomically with the result of :meth:`prepare_restart`. On disk on return."""
+        """Replace the log atomically with the result of :meth:`prepare_restart`. Returns once the change is on disk."""
         old, self._segments = self._segments, []
         self._begin(new)
         self._terms = TermRuns(new.first_index)
@@ -219,7 +222,11 @@ class Log:
             self._garbage.add(path)
 
     def close(self) -> None:
-        """Write a mark and close the file. With the mark, a restart can tell damage to the last records from a torn write."""
+        """Write a mark and close the file.
+
+        The mark proves that all earlier records were synced. Without it, the next start would mistake damage to the last records
+        for a torn write.
+        """
         newest = self._segments[-1]
         if self._file is None:
             return

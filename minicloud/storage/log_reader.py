@@ -57,7 +57,7 @@ class LogContent:
         return self.first_index == snapshot.index + 1 or self.holds(snapshot.index, snapshot.term)
 
     def put(self, entries: Sequence[Entry]) -> bool:
-        """Add entries, replacing all existing ones from ``entries[0].index`` on. Returns False if that would leave a gap."""
+        """Add entries. They replace all entries at or after ``entries[0].index``. Returns False if they would leave a gap."""
         index = entries[0].index
         if index > self.next_index or entries[-1].index != index + len(entries) - 1:
             return False
@@ -101,7 +101,7 @@ def read_log(files: Files, snapshot: SnapshotMeta | None) -> LogContent:
 
 
 def _read_headers(files: Files, numbers: list[int]) -> dict[int, tuple[SegmentHeader, int]]:
-    """Read the segment headers, newest first, until one has ``starts_log``. Older segments are obsolete."""
+    """Read the segment headers, newest first, until one has ``starts_log``. The segments before that one are obsolete."""
     headers: dict[int, tuple[SegmentHeader, int]] = {}
     for number in reversed(numbers):
         headers[number] = read_header(files, number)

@@ -72,9 +72,9 @@ class SnapshotWriter:
     """Writes a snapshot of this node's own state, in any number of steps.
 
     Args:
-        folder: adopts the snapshot when it is complete.
+        folder: takes over the file when the snapshot is complete.
         files: the data folder.
-        fail_stop: guards the disk.
+        fail_stop: stops all use of the disk after an I/O error.
         header: the snapshot's header.
     """
 
@@ -110,10 +110,10 @@ class SnapshotWriter:
             raise
 
     def commit(self) -> bool:
-        """Make this the newest snapshot; on disk on return. The previous one is removed.
+        """Make this the newest snapshot, and return once it is on disk. The previous snapshot is removed.
 
         Returns:
-            False if the leader has sent a newer snapshot in the meantime. The file is then removed.
+            False if the leader has sent a newer snapshot in the meantime. This writer's file is then removed.
 
         Raises:
             DiskFull, StorageFailed: as :meth:`write`.
@@ -136,9 +136,9 @@ class IncomingSnapshot:
     """A snapshot that the leader sends in chunks. Every byte is checked on arrival.
 
     Args:
-        folder: adopts the snapshot when it is installed.
+        folder: takes over the file when the snapshot is installed.
         files: the data folder.
-        fail_stop: guards the disk.
+        fail_stop: stops all use of the disk after an I/O error.
         expected: the header that the snapshot must have.
         total_bytes: the announced size.
 

@@ -42,12 +42,15 @@ _DESCRIPTOR_PAUSE_S = 0.01
 """Pause between attempts to get a file descriptor. It is short, because other processes compete for free descriptors."""
 
 RESERVED_FILES = 8
-"""How many file descriptors are reserved for the data folder, so that client connections cannot use them all. Enough for
-two log segments and for the snapshots that are being written, received and sent."""
+"""How many file descriptors are reserved for the data folder. Without a reserve, client connections could take every descriptor.
+This many are enough for two log segments and for the snapshots that are being written, received and sent."""
 
 
 class _Descriptors:
-    """Opens files, even if the process or the system has run out of file descriptors."""
+    """Opens files, even if the process or the system has run out of file descriptors.
+
+    It keeps a *reserve* of descriptors open on the null device, and closes one when it needs a free descriptor.
+    """
 
     def __init__(self) -> None:
         self._reserved: list[int] = []
@@ -66,9 +69,10 @@ class _Descriptors:
                 return descriptor
 
     def open_or_wait(self, path: Path, flags: int) -> int:
-        """Like :meth:`open`, but block while the whole system is out of descriptors. Use it during a change that cannot be undone.
+        """Like :meth:`open`, but block while the whole system is out of descriptors.
 
-        To the cluster, the wait looks like a hung disk. If only this process is out of descriptors, the reserve is used instead.
+        Use it halfway through a change that cannot be undone, where an error would stop the node. To the cluster, the wait looks
+        like a hung disk. If only this process is out of descriptors, the reserve is used instead.
         """
         while True:
             try:
@@ -188,7 +192,9 @@ def _try_lock(descriptor: int) -> bool:
 
 def _sync_folder(folder: Path) -> None:
     if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
-        return  # Windows cannot open a folder. Instead, _replace syncs each rename, and the NTFS journal keeps name changes in order.
+        # Windows cannot open a folder to sync it, so ``_replace`` syncs each rename instead.
+        # The NTFS journal keeps creations, renames and removals in order.
+        return
     descriptor = _descriptors.open_or_wait(folder, os.O_RDONLY)
     try:
         if sys.platform == "darwin":  # pragma: no cover (the tests run on Linux)
@@ -203,7 +209,7 @@ def _sync_folder(folder: Path) -> None:
 
 
 def _replace(old: Path, new: Path) -> None:
-    """Rename a file. On Windows, the new name is on disk on return."""
+    """Rename a file. On Windows, also wait until the new name is on disk."""
     if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
         kernel32 = ctypes.WinDLL("kernel32", use_last_error=True)
         if not kernel32.MoveFileExW(str(old), str(new), _MOVE_FLAGS):
@@ -269,7 +275,7 @@ class RealFiles:
             raise _open_to_others(self._root, self._root)
         for folder, folders, files in os.walk(self._root):
             for path in (Path(folder, name) for name in folders + files):
-                # A file may disappear if another process is using the folder. The caller then fails to get the lock.
+                # A file may disappear if another process is using the folder. Skip it: ``lock_folder`` raises FolderInUse next.
                 with contextlib.suppress(FileNotFoundError):
                     found = path.lstat()
                     if stat.S_ISLNK(found.st_mode):

@@ -16,17 +16,17 @@ the rest   entries, encoded by :func:`minicloud.wire.entries.encode_entries`; em
   acknowledged, so the log ends at X.
 - *Damaged*: it was synced, and corrupted later. The whole log is then unusable.
 
-If a later record has a proven offset above X, the record at X was synced, so it is damaged. Otherwise, everything from X on
-was part of one sync that may not have finished. The disk writes sectors in any order, and unwritten sectors still hold zeros.
-There are two cases:
+If a later record has a proven offset above X, the record at X was synced, so it is damaged. Otherwise, the record at X and all
+later ones were part of one sync that may not have finished. The disk writes sectors in any order, so an unfinished sync can leave
+holes: unwritten sectors, which still hold zeros. There are two cases:
 
-- A valid record follows. If a sector between X and that record is all zeros, the record at X is torn. If not, the disk wrote
-  all of these sectors, so the record at X is damaged.
+- A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is torn. If there is none, the disk
+  wrote the whole record at X, so it is damaged.
 - No valid record follows. The record at X is treated as torn, although it may be damaged. To make such damage detectable, a
   clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records.
 
-**Zeros.** Space in the newest segment is preallocated with zeros. This halves the time of a sync, because the file size
-does not change. If only zeros follow the last record, nothing is torn.
+**Zeros.** Space in the newest segment is preallocated with zeros. Most appends then leave the file size unchanged, so the sync
+need not write a new size and takes half the time. If only zeros follow the last record, nothing is torn.
 
 **Replacement.** Valid records are never changed on disk. A record may begin at an index that the log already has. It then
 replaces the entry at that index and all entries after it, including those in earlier segments.
@@ -65,7 +65,8 @@ _ENTRY_FRAME_BYTES = 2048
 """Upper bound on the size of an encoded entry without its command."""
 _NAME = re.compile(r"([0-9]{16})\.log")
 _POSSIBLE_RECORD = re.compile(rb"\x00(?!\x00{11})")
-"""Matches where a record can begin: its first byte is zero, but its first twelve bytes are not all zero."""
+"""Matches where a record can begin: at a zero byte, the high byte of its length. It does not match at twelve zeros in a row, which
+are unwritten space."""
 
 assert MAX_MANY_BYTES + _ENTRY_FRAME_BYTES + _PROVEN_BYTES <= MAX_PAYLOAD_BYTES, "the largest entry fits"
 
@@ -75,11 +76,11 @@ class SegmentHeader:
     """The header record of a segment."""
 
     next_index: int
-    """The index at which this segment begins. Entries copied from the previous segment count as part of this one."""
+    """The log index at which this segment begins. Entries copied from the previous segment count as part of this one."""
     previous_bytes: int = 0
     """How many bytes of the previous segment are valid. Any records after those bytes were torn, or were copied to this segment."""
     carried_bytes: int = 0
-    """Size of the records that were copied to this segment. They were synced when it was created."""
+    """Size of the records that were copied from the previous segment. They were synced together with this header."""
     starts_log: bool = False
     """Whether the log starts here, at ``next_index``. Earlier segments are then obsolete."""
     version: int = LOG_VERSION
@@ -94,7 +95,7 @@ class Segment:
     size: int
     """How many of its bytes are valid."""
     first_index: int
-    """The index at which the segment begins. It is lowered if a record replaces entries before that index."""
+    """The log index at which the segment begins. It is lowered if a record replaces entries before that index."""
     last_index: int
     """Index of the entry written last. Earlier records of this segment may have higher indexes, but those entries were replaced."""
 
@@ -172,7 +173,7 @@ def read_header(files: Files, number: int) -> tuple[SegmentHeader, int]:
     """Return a segment's header, and where its records begin.
 
     Raises:
-        Damaged, UnsupportedFormat: the header is unreadable. A crash cannot cause this: segments are synced before the rename.
+        Damaged, UnsupportedFormat: the header is unreadable. It cannot be torn: a segment is synced before it gets its final name.
     """
     path = segment_path(number)
     file = files.open_read(path)
@@ -232,7 +233,7 @@ def read_newest_segment(files: Files, number: int, header: SegmentHeader, start:
 
 
 def _read_records(data: memoryview, number: int, content: SegmentContent) -> BadFrame | None:
-    """Read the records from ``content.end`` on; return the first error, or None if all records are valid."""
+    """Read records into ``content``, starting at ``content.end``. Return the first error, or None if all records are valid."""
     position = content.end
     while position < len(data):
         if data[position : position + HEADER_BYTES] == _NO_HEADER and not bytes(data[position:]).strip(b"\0"):
@@ -291,7 +292,7 @@ def _plausible_record(data: memoryview, position: int, number: int) -> memoryvie
 
 
 def _misses_a_sector(data: memoryview, start: int, end: int) -> bool:
-    """Return whether a sector in this range is all zeros. Bytes outside the range are ignored."""
+    """Return whether a sector in ``data[start:end]`` is all zeros. The first and last sector may be partial."""
     while start < end:
         sector_end = min(end, (start // _SECTOR_BYTES + 1) * _SECTOR_BYTES)
         if not any(data[start:sector_end]):

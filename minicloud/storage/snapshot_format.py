@@ -2,7 +2,7 @@
 
 A snapshot consists of a line with kind and version, a header record (:class:`minicloud.wire.snapshots.SnapshotHeader`),
 one record for each payload, and an empty record at the end. :mod:`minicloud.storage.frames` describes the records. The salt
-is 0. Each checksum covers the record's offset, so a missing record is detected.
+is 0. If a record is missing, the next one is at the wrong offset, so its checksum fails.
 """
 
 from __future__ import annotations

@@ -89,7 +89,7 @@ class SnapshotFolder:
 
     Args:
         files: the data folder.
-        fail_stop: guards the disk.
+        fail_stop: stops all use of the disk after an I/O error.
         garbage: removes obsolete snapshots.
         newest: the result of :func:`read_newest_snapshot`.
     """
@@ -132,7 +132,7 @@ class SnapshotFolder:
             discard(self._files, path)
 
     def replace_newest(self, temporary_path: str, header: SnapshotHeader, size: int) -> None:
-        """Make a finished, synced and closed file the newest snapshot; on disk on return. Raises OSError."""
+        """Rename a synced and closed file so that it becomes the newest snapshot. Returns once the change is on disk. Raises OSError."""
         older = self._newest
         path = snapshot_path(header.meta)
         self._files.rename(temporary_path, path)
@@ -196,8 +196,8 @@ class SnapshotSource:
     def read(self, offset: int, length: int) -> bytes:
         """Return a part of the file, to be sent to a peer.
 
-        The file may have been damaged since it was written, so each sequential pass from offset 0 verifies the checksums.
-        If that check fails, the snapshot cannot be opened again.
+        The file may have been damaged since it was written, so this method verifies the checksums. It can do that only while the
+        caller reads sequentially from offset 0. If a checksum fails, the snapshot cannot be opened again.
 
         Args:
             offset: from the start of the file, in bytes.
@@ -225,7 +225,7 @@ class SnapshotSource:
             self._folder.note_damage(self._snapshot)
             if isinstance(error, Damaged):
                 raise
-            # This process has read or written the file before, so an unknown format means damage.
+            # A newer version cannot have written the file: this process wrote it or has checked it. So it is damaged.
             raise Damaged(self._name, 0, str(error)) from None
 
     def records(self) -> Iterator[bytes]:

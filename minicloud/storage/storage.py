@@ -107,7 +107,7 @@ class Storage:
             self._log.resume(found.log)
 
     def forget_recovered(self) -> None:
-        """Drop the recovered entries, so that their memory can be freed."""
+        """Drop ``self.recovered.entries``, so that their memory can be freed."""
         self.recovered = evolve(self.recovered, entries=())
 
     def close(self) -> None:
@@ -125,7 +125,7 @@ class Storage:
         return self._identity
 
     def set_cluster(self, cluster_id: str) -> None:
-        """Record the cluster that this node belongs to; on disk on return.
+        """Record the cluster that this node belongs to. Returns once the change is on disk.
 
         Raises:
             ValueError: the node already belongs to another cluster.
@@ -141,9 +141,9 @@ class Storage:
         self._identity = identity
 
     def create_cluster(self, first: Entry, cluster_id: str) -> None:
-        """Start the log of a new cluster with the entry ``first``; on disk on return.
+        """Start the log of a new cluster with the entry ``first``. Returns once the change is on disk.
 
-        The cluster id is written last. If the node crashes before that, its next start must call :meth:`leave_cluster`.
+        The cluster id is written last. If the node crashes before that, its next start must call :meth:`leave_cluster` to empty the log.
         Raises DiskFull, StorageFailed: see the class.
         """
         self.append([first])
@@ -167,14 +167,14 @@ class Storage:
         self.recovered = Recovered(HardState(), None, (), ())
 
     def recover(self, cluster_id: str, meta: SnapshotMeta, payloads: Iterable[bytes]) -> None:
-        """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster, atomically. On disk on return.
+        """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster, atomically.
 
-        The new content takes effect when the identity is written, which is the last step. Close the folder after this call:
+        The new content takes effect with the last step, which writes and syncs the new identity. Close the folder after this call:
         this object still uses the old identity and log. The next start removes the old content.
 
         Args:
-            cluster_id: must come from recovered_id. If a crash interrupts this call, the next start recognizes the
-                snapshot by this id and skips it.
+            cluster_id: the new cluster's id, made by ``identity.recovered_id``. If a crash interrupts this call, the next start
+                sees that the snapshot's id extends the old cluster id, and skips the snapshot.
             meta: the snapshot's metadata. Its index must be higher than the log's last index.
             payloads: see SnapshotWriter.write.
 
@@ -197,7 +197,7 @@ class Storage:
     # Term and vote
 
     def save_hard_state(self, hard_state: HardState) -> None:
-        """Save the term and the vote; on disk on return. Raises DiskFull, StorageFailed: see the class."""
+        """Save the term and the vote, and return once they are on disk. Raises DiskFull, StorageFailed: see the class."""
         if hard_state == self._hard_state:
             return
         with self._fail_stop:
@@ -214,7 +214,7 @@ class Storage:
         """Write entries. They are on disk after :meth:`sync`.
 
         Args:
-            entries: consecutive entries. If the log already has the first index, its entries from that index on are replaced.
+            entries: consecutive entries. They replace all entries of the log at or after ``entries[0].index``.
             encoded: the same entries, encoded by encode_entries; empty if they are not encoded yet.
 
         Raises:
@@ -265,8 +265,8 @@ class Storage:
     def _remove_obsolete_files(self) -> None:
         """Remove a few obsolete files.
 
-        Calling this only from :meth:`sync` is not enough. A node does not sync while its disk is full, or while it receives
-        only snapshots.
+        Other methods besides :meth:`sync` call this, because a node may go without a sync for a long time: while its disk is full,
+        or while it receives snapshots but no entries.
         """
         self._old_segments.step()
         self._old_snapshots.step()
@@ -328,7 +328,7 @@ class Storage:
         return SnapshotHeader(self._identity.cluster_id, meta)
 
     def install_snapshot(self, incoming: IncomingSnapshot) -> bool:
-        """Install a received snapshot atomically; on disk on return.
+        """Install a received snapshot atomically. Returns once the change is on disk.
 
         If the log holds the snapshot's last entry, the log is kept. Otherwise, the log is emptied (paper, figure 13).
 

@@ -23,7 +23,7 @@ class TermRuns:
         self._first_index = first_index
 
     def put(self, index: int, term: int, count: int = 1) -> None:
-        """Record ``count`` entries of one term, replacing all existing ones from ``index`` on."""
+        """Record ``count`` entries of one term. They replace all entries at or after ``index``."""
         assert index <= self.next_index, f"entry {index} after {self.next_index - 1}"
         if index < self.next_index:
             self._cut(index)

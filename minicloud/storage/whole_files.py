@@ -16,7 +16,8 @@ TEMPORARY_SUFFIX = ".tmp"
 def room_for(files: Files, path: str) -> Iterator[None]:
     """Raise DiskFull instead of an OSError that means "disk full" or "too many open files".
 
-    A running node must not use this around a sync: DiskFull means that nothing changed, but a failed sync may have lost data.
+    Do not use this around a sync, except while the data folder is being opened. DiskFull tells the caller that nothing changed,
+    but a failed sync may have lost data.
     """
     try:
         yield
@@ -51,13 +52,13 @@ def prepare(files: Files, path: str, data: bytes) -> None:
 
 
 def publish(files: Files, path: str) -> None:
-    """Give a prepared file its final name, replacing any existing file. On disk on return."""
+    """Give a prepared file its final name, replacing any existing file. Returns once the change is on disk."""
     files.rename(path + TEMPORARY_SUFFIX, path)
     files.sync_dir(parent_of(path))
 
 
 def replace_whole(files: Files, path: str, data: bytes) -> None:
-    """Replace the content of a file atomically, or create the file. On disk on return.
+    """Replace the content of a file atomically, or create the file. Returns once the change is on disk.
 
     Raises:
         DiskFull: there is not enough room; the file is unchanged.

@@ -11,7 +11,7 @@ from minicloud.web.routes import Access
 from minicloud.web.settings import WebSettings
 
 MEMBER_PROOF = "minicloud-member-proof"
-"""This header proves that a member forwarded the request, see WebSettings.member_proof."""
+"""Name of the header that proves that a member forwarded the request. Its value is ``WebSettings.member_proof``."""
 
 _OWN_SITES = frozenset((b"same-origin", b"none"))
 """Values of Sec-Fetch-Site for our own pages, and for an address typed into the browser."""

@@ -58,7 +58,7 @@ class Site(Services):
     """The application of the HTTP server (implements Application). It is passed to each route's function."""
 
     app = app
-    """Klein is a descriptor: ``self.app`` passes ``self`` to each route's function."""
+    """The Klein app. It binds like a method: through ``self.app``, each route's function gets this Site as its first argument."""
     request_type = KvRequest
     events: Events
     pages: Pages
@@ -76,7 +76,7 @@ class Site(Services):
         return Description(self._routes, self.access_control.guarded).encode()
 
     def begin(self, request: KvRequest) -> Response | None:
-        """Check the header of a request. Return a response if the request's body is not needed, else None. Raises Problem."""
+        """Check the header of a request. Return an early response, or None to go on and read the body. Raises Problem."""
         if request.target[0] != _SLASH:
             _use_origin_form(request)
         if _HASH in request.target:
@@ -145,7 +145,7 @@ def make_server(
     - ``static_folder`` contains the dashboard's files.
     - ``metrics_page`` renders ``/metrics``.
     - ``operations`` and ``on_requests`` count requests for the metrics.
-    - ``rates`` holds the rates that ``/events`` shows. Applied writes are counted only if the caller reports them to ``rates.applied``.
+    - ``rates`` holds the rates that ``/events`` shows. To include applied writes, the caller must report them to ``rates.applied``.
     - ``sender`` sends requests to other members; by default it has its own connections.
     - ``request_id_prefix`` is the prefix of generated request ids; by default it is random.
     - ``wall_clock`` returns the time shown in the Date header and in events. It is not used for durations.

@@ -21,7 +21,7 @@ def has_body(request: KvRequest) -> bool:
 
 
 def require_type(request: KvRequest, content_type: str) -> None:
-    """Raise Problem (415) for any other content type. This prevents CSRF, because an HTML form cannot send a JSON type."""
+    """Raise Problem (415) unless the request has ``content_type``. This prevents CSRF: an HTML form cannot send a JSON content type."""
     sent = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
     if sent != content_type.encode("ascii"):
         detail = f"This needs Content-Type: {content_type}."

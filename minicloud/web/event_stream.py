@@ -24,7 +24,7 @@ def event_stream(begin: Callable[[Stream], object], header_lines: bytes = b"") -
 
 
 def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -> bytes:
-    """Return one event. A client that reconnects sends the last ``event_id`` it received."""
+    """Encode one event. When a client reconnects, it sends the last ``event_id`` back as ``Last-Event-ID``."""
     id_line = b"id: %b\n" % event_id if event_id else b""
     return b"event: %b\n%bdata: %b\n" % (
         name,

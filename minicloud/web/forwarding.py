@@ -49,7 +49,7 @@ class Forwarder:
     def try_leader(
         self, failure: Failure, request: KvRequest, forward: bool, timeout_s: float
     ) -> Response | Deferred[Response] | Failure:
-        """Forward a request that failed with NotLeader, or redirect the client. Other failures are returned.
+        """Forward a request that failed with NotLeader, or redirect the client. Return any other failure unchanged.
 
         ``timeout_s`` is how long the leader may take, in seconds. Raises Problem if no leader is known, or if the request was forwarded
         already.
@@ -100,7 +100,7 @@ class Forwarder:
     def _forward(
         self, request: KvRequest, leader: Member, timeout_s: float, is_stream: bool = False
     ) -> Deferred[Response]:
-        # If this process was paused, the client may have retried the request meanwhile.
+        # If this process was paused, the client may have retried elsewhere. Forwarding now could apply the write twice.
         self._node.check_age(has_begun=True)
         if self._in_flight >= self._settings.max_forwards:
             raise overloaded(f"{self._in_flight} requests are already being forwarded to the leader.")
@@ -112,12 +112,12 @@ class Forwarder:
             return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
         body = ArrivingBody(request.pause_body)
         request.on_body = partial(self._pass_on, body)
-        # The client may pause between two pieces of the body.
+        # The leader stays silent while the client pauses between two pieces of the body, so allow for that pause, too.
         silence_s = TIMEOUTS_S[Phase.BODY] + total_s
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
-        """Send the next piece of a body to the leader. Raises Problem after a process pause, because the client may have retried."""
+        """Send the next piece of a body to the leader. Raises Problem if this process was paused: the client may have retried elsewhere."""
         try:
             self._node.check_age(has_begun=True)
         except NodeError as error:
@@ -161,7 +161,7 @@ class Forwarder:
         return self._response(received)
 
     def _check_member(self, leader: Member) -> None:
-        """Raise Problem unless the leader's address is in the committed configuration. No other address may get the token."""
+        """Raise Problem unless the leader's address is in the committed configuration. The client's token must not go anywhere else."""
         member = self._node.status().committed_configuration.get(leader.node_id)
         if member is None or member.http_addr != leader.http_addr:
             detail = "The leader's address is not committed yet, so the token is not sent there."

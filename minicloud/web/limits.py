@@ -19,7 +19,7 @@ DEFAULT_PAGE_ITEMS = 100
 """Items on a page, unless the client sets ``?limit=``."""
 
 MAX_SEARCHED_KEYS = 10_000
-"""How many keys a listing with ``contains`` searches per page. That takes 5 ms. The client continues with the cursor."""
+"""Limit on the keys that a listing with ``contains`` searches per page. Searching this many takes 5 ms."""
 
 MAX_DELIMITER_BYTES = 16
 """Longest ``delimiter`` of a listing, in bytes of UTF-8. Enough for a short word, and small enough to stay within MAX_QUERY_BYTES."""
@@ -29,19 +29,19 @@ MAX_PAGE_BYTES = 2 * 1024 * 1024
 A page holds a thousand values of 1 KiB, or one 1 MiB value in base64."""
 
 MAX_EXPORTS = 8
-"""Limit on concurrent exports. Each export pins the old values of changed keys in memory."""
+"""Limit on concurrent exports. If keys change during an export, their old values stay in memory until it has sent them."""
 
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that ``/watch`` streams may use. Unlike idle connections, streams are never evicted."""
+"""Share of all connections that ``/watch`` streams may use. A full server closes idle connections to make room, but never streams."""
 
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""If its key is missing, a long poll searches the history for a delete. It reads at most this many parts, of up to 1,000 changes each.
-That takes about a millisecond."""
+"""Limit on how much of the history a long poll searches to find out whether a missing key was deleted. The unit is parts of the history,
+each with up to 1,000 changes. Searching this many parts takes about a millisecond."""
 
 # Transactions
 
@@ -71,7 +71,7 @@ MAX_LINES_AHEAD_BYTES = 2 * MAX_IMPORTED_BYTES
 # Forwarding
 
 FORWARD_MARGIN_S = 2.0
-"""A follower adds this to the timeout of a forwarded request, so that the leader's response arrives before the follower gives up."""
+"""How much longer than the request's timeout a forwarding follower waits. If the leader times out, its error still arrives in time."""
 
 MAX_FORWARD_RESPONSE_BYTES = 64 * 1024 * 1024
 """Longest response that a follower relays from the leader. A transaction may read 8 MiB of values, and JSON escapes can make them six
@@ -86,17 +86,17 @@ STREAM_RETRY_MS = 1000
 """How long a browser waits before it reconnects a lost stream: about as long as an election takes."""
 
 CHECK_INTERVAL_S = 0.2
-"""How often ``/events`` checks the node for changes. A change must be shown within 250 ms."""
+"""How often ``/events`` checks the node for changes. The goal is to show a change within 250 ms."""
 
 CLUSTER_INTERVAL_S = 1.0
-"""Longest time between two ``cluster`` events on a stream. The dashboard treats a longer silence as a disconnect."""
+"""Longest time between two ``cluster`` events on a stream. The dashboard treats several seconds of silence as a disconnect."""
 
 SAMPLE_INTERVAL_S = 1.0
 """Time between two samples of the rates."""
 
 SHORTEST_SAMPLE_S = SAMPLE_INTERVAL_S / 2
-"""Minimum duration of a sample. After a late tick, the next tick can follow within milliseconds. Such a short sample would inflate the
-rates."""
+"""Minimum duration of a sample. If the sampling timer fires late, it may fire again within milliseconds. A sample of such a short time
+would inflate the rates."""
 
 KEPT_SAMPLES = 300
 """How many samples are kept: five minutes, so that a newly opened page has plots to show. They take some 100 kB."""
@@ -111,8 +111,8 @@ FAILURE_LOG_INTERVAL_S = 60.0
 """Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
 
 WATCH_S = 5.0
-"""How long the other members are still polled after the last ``/events`` client has left. This must bridge a page reload, and the time
-between two ``format=json`` requests of the dashboard."""
+"""How long the other members are still polled after the last ``/events`` client has left. Polling must continue across a page reload,
+and from one ``format=json`` request of the dashboard to the next."""
 
 POLL_INTERVAL_S = 0.5
 """Time between two status requests to another member, while a client is watching."""
@@ -124,7 +124,7 @@ MAX_STATUS_BYTES = 16 * 1024
 """Longest status that is accepted from a member. Real ones have 500 bytes."""
 
 STATUS_FRESH_S = 3.0
-"""How long a member's last status is shown after it stopped responding."""
+"""How long ``/events`` keeps showing the last status of a member that has stopped responding."""
 
 # Pages
 

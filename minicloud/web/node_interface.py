@@ -36,7 +36,7 @@ class StoreInterface(Protocol):
         """Return the record of a key, or None."""
 
     def items(self, keys: KeyRange) -> Iterator[tuple[str, Record]]:
-        """Iterate over a range of keys in order. Finish within this reactor turn."""
+        """Iterate over a range of keys in order. The caller must finish iterating in the same reactor turn."""
 
     def count(self, keys: KeyRange) -> int:
         """Return the number of keys in a range."""
@@ -74,7 +74,7 @@ class NodeInterface(Protocol):
         """Replicate and apply a command, without a Deferred."""
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if this process has just resumed from a pause, because the request's client may have given up.
+        """Raise Suspended if this process was just paused, for example by SIGSTOP. The request may be so old that its client has given up.
 
         Set ``has_begun`` for a request that is already in progress. Short pauses are then ignored.
         """

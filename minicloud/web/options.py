@@ -1,7 +1,7 @@
 """The parameters of a query string. A route declares them as the fields of a subclass of :class:`QueryOptions`, see :func:`option`.
 
-The fields drive both the parsing and ``/openapi.json``. An unknown parameter is an error. Otherwise, a client could ask for a guarantee
-and silently not get it.
+The fields drive both the parsing and ``/openapi.json``. An unknown parameter is an error. If it were ignored, a client that misspells
+``fence`` would get an unprotected write without noticing.
 """
 
 from __future__ import annotations

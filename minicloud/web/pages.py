@@ -38,10 +38,10 @@ _POLICY = (
     b"Referrer-Policy: no-referrer\r\n"
     b"Cross-Origin-Opener-Policy: same-origin\r\n"
 )
-"""Allows only files from this node, and no inline scripts. So a hostile key or value on a page cannot run code."""
+"""Security headers of the dashboard. They allow only files from this node, and no inline scripts, so a hostile value cannot run code."""
 
 _IMMUTABLE = b"Cache-Control: max-age=31536000, immutable\r\n"
-"""Lets a browser cache a file for a year. Use it only for URLs that change with the content."""
+"""Lets a browser cache a file for a year. Use it only if the file gets a new URL whenever its content changes."""
 
 
 @frozen
@@ -130,7 +130,7 @@ def static(site: HasPages, request: KvRequest) -> Response:
     pages, name = site.pages, unquote_to_bytes(request.rest)
     if not name.startswith(b"@"):
         return _send(pages.files.get(name), request, REVALIDATE)
-    # During an upgrade, the URL may name another node's version. Browsers must not keep our file under that URL.
+    # During an upgrade, the URL may contain the digest of another node's files. Our file may differ, so do not mark it immutable.
     version, _, name = name.partition(b"/")
     return _send(pages.files.get(name), request, _IMMUTABLE if version == pages.version else REVALIDATE)
 

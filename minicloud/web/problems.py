@@ -1,4 +1,4 @@
-"""Problems (RFC 9457) for the errors of the node and the store, and problems that several modules raise."""
+"""Turns errors of the node and the store into Problems: HTTP error responses (RFC 9457). Also builds Problems that modules share."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def rejected(outcome: Outcome | ResultsTooLarge) -> Problem:
 
 
 def with_progress(error: Exception, **done: int) -> Exception:
-    """Return the problem for an error, with the request's progress so far, such as ``written=1000``."""
+    """Convert an error to a Problem, and add the request's progress so far, such as ``written=1000``."""
     problem = explain(error)
     return error if problem is None else evolve(problem, extra={**problem.extra, **done})
 

@@ -1,7 +1,7 @@
 """Declares the routes on one Klein app, and finds the route of a request. Klein runs the routes' functions.
 
-Klein's router decodes and normalises paths, but a key must arrive exactly as sent. So ``RouteTable`` reads Klein's rules once, and matches
-the paths itself.
+Klein's router decodes and normalises paths, but a key must arrive exactly as sent. So ``RouteTable`` copies the routes from Klein,
+and does its own path matching.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Access(enum.Enum):
     WRITER = "writer"
     """Needs the token if the cluster has one; otherwise open."""
     CLOSED = "closed"
-    """Nobody: the route does not declare its access."""
+    """Nobody. This is the default, so that a route is not open by accident."""
 
 
 _declarations: dict[tuple[str, str], Declaration] = {}
@@ -52,30 +52,30 @@ class Header:
 
 @frozen
 class Declaration:
-    """Declares the function for one HTTP method and path. The function is called with the site and the request.
+    """Declares the function for one HTTP method and path. The function is called with the ``app.Site`` and the request.
 
     ``/openapi.json`` describes each route with its declaration and the first line of the function's docstring.
     """
 
     method: str
-    """Klein adds HEAD to each GET."""
+    """The HTTP method. A GET route also serves HEAD."""
     template: str
-    """A template that ends in ``/{name}`` matches the rest of the path, including slashes."""
+    """The path, such as ``/kv/{key}``. A final placeholder in braces matches the rest of the path, including slashes."""
     access: Access = Access.CLOSED
     options: type[QueryOptions] | None = None
     """The class that declares the query parameters. If None, the route ignores the query string."""
     headers: tuple[Header, ...] = ()
     body: Any = None
-    """The request body: a Python type for JSON, otherwise a content type. ``X | None`` means that the body is optional."""
+    """The request body: its Python type if it is JSON, otherwise its content type. ``X | None`` means that the body is optional."""
     returns: Any = None
-    """The body of a successful response: a Python type for JSON, otherwise a content type. A tuple lists alternatives; None means a 204."""
+    """The body of a successful response, declared like ``body``. A tuple lists alternatives; None means a 204."""
     otherwise: tuple[str, ...] = ()
     """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Omit responses that other
     fields imply, such as ``401 unauthorized``."""
     is_vital: bool = False
-    """Whether the route may use reserved connections when the server is full. Set for health checks, status, metrics and joins."""
+    """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics and joins."""
     begin: Callable[[Any, KvRequest], Response | None] | None = None
-    """Called with the site and the request before its body is read. It may set limits for the request, or respond early."""
+    """A hook that runs before the request's body is read. It may set limits for the request, or respond early."""
     defaults: Any = field(init=False)
     """The options for an empty query string, so that most requests need no parsing. None if ``options`` is None or has a required
     parameter."""

@@ -45,7 +45,7 @@ class Services:
         self.polls: dict[Deferred[bool], None] = {}
         """Requests that wait for a key to change."""
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
-        """Cache of the last changes sent, with their encoded events. Clients that watch the same keys share it."""
+        """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
         self.is_stopping = False
         self._leader: Member | None = None
         self._own_line = b"Minicloud-Node: %b\r\n" % node.node_id.encode("ascii")

@@ -21,11 +21,12 @@ class WebSettings:
     """The settings of the routes. They have been validated already."""
 
     advertise_addr: str
-    """``host:port`` at which others reach this node over HTTP. Its host is accepted in ``Host``."""
+    """``host:port`` at which others reach this node over HTTP. Requests may use this host name in their ``Host`` header."""
     auth_token: str = ""
     """Bearer token for writes and admin requests. If empty, they need none."""
     member_proof: str = ""
-    """Proves to other members that a forwarded request comes from a member. If empty, no proof is accepted."""
+    """Secret that members send with forwarded requests, so that a leader at its connection limit still serves them. If empty, no
+    request counts as coming from a member."""
     auth_reads: bool = False
     """Whether reading keys also needs the token."""
     allowed_hosts: tuple[str, ...] = ()
@@ -51,7 +52,7 @@ class WebSettings:
 
 @define
 class Operations:
-    """Operations on keys that this node has served since its start. Only the leader counts a forwarded operation."""
+    """Operations on keys that this node has served since its start. A forwarded operation is counted only on the leader."""
 
     puts: int = 0
     """Applied puts and adds, including those in transactions and imports."""

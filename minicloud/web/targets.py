@@ -16,8 +16,8 @@ _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 def decode_key(raw: bytes) -> str:
     """Return the key from the part of a path after ``/kv/``.
 
-    Keys are not normalised: ``a//b`` and ``a/../b`` are separate keys, and ``%2Fa`` is the key ``/a``. Raises Problem (400
-    ``invalid_key``).
+    Keys are not normalised: ``a//b`` and ``a/../b`` stay as they are. ``%2Fa`` decodes to the key ``/a``.
+    Raises Problem (400 ``invalid_key``).
     """
     if _PLAIN_KEY.fullmatch(raw):
         return raw.decode()

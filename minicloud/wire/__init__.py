@@ -1,10 +1,11 @@
 """Encodes and decodes the JSON that members send to each other and store in their logs and snapshots.
 
-Each line is parsed once, directly into a typed struct that mirrors a class of ``raft`` or ``kv``. An invalid line raises a
-WireError. The leader encodes its entries once: the same bytes are stored in its log, sent to the followers, and stored in
-their logs.
+Each line is parsed once, directly into a typed struct. Most structs are *mirrors*: they have the same fields as a class that
+the node uses, such as ``HeartbeatLine`` for ``Heartbeat``. An invalid line raises a WireError.
+
+The leader encodes its entries once: the same bytes are stored in its log, sent to the followers, and stored in their logs.
 
 Parsing is strict. It rejects NaN, invalid UTF-8, lone surrogates, unknown fields in messages and log entries, and anything after
-the value. A float or a boolean is not accepted as an integer. If a key occurs twice, its last value wins, as RFC 8259 (section 4)
+the value. A float or a boolean is not accepted as an integer. If a field occurs twice, its last value wins, as RFC 8259 (section 4)
 allows. Every member uses this code, so all of them read a line in the same way.
 """

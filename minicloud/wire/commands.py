@@ -78,14 +78,14 @@ def format_of(command: Command) -> int:
 def check_key(key: str) -> None:
     """Raise WireError if the key is invalid."""
     if key.isascii() and key.isprintable() and 0 < len(key) <= MAX_KEY_BYTES:
-        return  # true for nearly all keys
+        return  # a shortcut that covers nearly all keys
     problem = key_problem(key.encode("utf-8"))
     if problem is not None:
         raise WireError(problem)
 
 
 def check_value(value: bytes) -> None:
-    """Raise WireError if the value is larger than any setting allows."""
+    """Raise WireError if the value exceeds the highest size limit that a node can be configured with."""
     if len(value) > MAX_VALUE_BYTES_LIMIT:
         raise WireError(f"a value has at most {MAX_VALUE_BYTES_LIMIT} bytes, this one has {len(value)}")
 

@@ -16,7 +16,7 @@ _HOST = r"(?:[A-Za-z0-9_][A-Za-z0-9._-]{0,253}|\[[0-9A-Fa-f:.]{2,45}(?:%[A-Za-z0
 _PORT = r"(?:[1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
 
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
-"""A number that may be 0, such as a size or the index of an empty log."""
+"""A number that may be 0, such as a size or the last index of a log."""
 
 Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
 """A number that is at least 1, such as the term or index of an entry."""

@@ -1,6 +1,6 @@
 """The lines of the handshake, by which two nodes authenticate each other before any message is read.
 
-::
+The *dialler* opens the connection, and the *acceptor* accepts it::
 
     dialler                                                                                 acceptor
     Hello(version, cluster_id, from_id, to_id, instance_id, nonce, configuration_index, format, to_instance_id)  →
@@ -8,10 +8,10 @@
     Proof(proof)                                                                         →
                                                      ←  Welcome()
 
-Instead of any of these responses, either side may send Rejection and close the link. Both nonces are fresh, so a recorded proof
-cannot be replayed. The package ``peer`` computes the proofs.
+In place of Challenge, Proof or Welcome, a node may send Rejection and close the link. Each proof covers both nonces, which are new
+for every handshake, so a recorded proof cannot be replayed. The package ``peer`` computes the proofs.
 
-Unlike messages, these lines may have unknown fields. So a node can read a later version's Hello and reject it with a reason.
+Unlike Raft messages, these lines may have unknown fields. So a node can read a later version's Hello and reject it with a reason.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ nodes: each sends only formats that its peer understands. A peer is rejected onl
 uses (``Configuration.format``)."""
 
 FIRST_FORMAT = 1
-"""The format of version 0.1, whose handshake has no ``format``."""
+"""The format of minicloud 0.1. That version sends no ``format`` field in its handshake."""
 
 COMMANDS_FORMAT = 3
-"""The format that added ttls, fences, and all commands except Put and Delete. Format 2 added the control lines of a link, such as
-MemberList, see ``peer.link``."""
+"""The format that added ttls, fences, and all commands except Put and Delete.
+For format 2, see ``peer.link.OWN_LINES_FORMAT``."""
 
 NONCE_BYTES = 16
 """Size of a nonce. With 128 random bits, none repeats. Sent as 32 hex digits."""
@@ -109,7 +109,7 @@ class Rejection(HandshakeLine, frozen=True, tag="refused"):
 class MemberList(Struct, frozen=True, gc=False):
     """The members in the newest configuration of the sender's log, committed or not. Sent on an open link.
 
-    With it, the receiver can accept a leader that its own log does not list yet.
+    The receiver's own log may not list the current leader yet. This list lets it accept a link from that leader.
     """
 
     configuration_index: Positive

@@ -9,23 +9,26 @@ MAX_INT = 2**63 - 1
 """Largest number in a line, so that any language can store it in a signed 64-bit integer."""
 
 MAX_REVISIONS = 4096
-"""Limit on the revisions in one precondition. An HTTP header line of 16 KiB cannot hold more."""
+"""Limit on the revisions in one precondition. They come from the ``If-Match`` header, and a header line of 16 KiB
+cannot hold more."""
 
 MAX_REQUEST_ID_CHARACTERS = 160
-"""Longest request id (``Idempotency-Key``). Clients send up to 128 characters. The node adds a suffix if one request needs
-several commands."""
+"""Longest request id (``Idempotency-Key``). Clients send up to 128 characters. The rest is room for a suffix, which the node adds
+if one request needs several commands."""
 
 MAX_FINGERPRINT_BYTES = 32
 """Longest fingerprint of a request: enough for a SHA-256 hash."""
 
 MAX_MEMBERS = 64
-"""Limit on the members of a configuration. Every pair of members has a link. With more members, heartbeats would take too long."""
+"""Limit on the members of a configuration. It bounds the number of links (one for each pair of members), and the time that
+the leader spends on heartbeats."""
 
 MAX_ADDRESS_CHARACTERS = 320
 """Longest ``host:port``. A host name has up to 253 characters (RFC 1035, section 2.3.4)."""
 
 MAX_CHUNK_BYTES = 256 * 1024
-"""Limit on the snapshot bytes in one InstallSnapshot. At 1 Gbit/s, a chunk delays a heartbeat by only a few milliseconds."""
+"""Limit on the snapshot bytes in one InstallSnapshot. A heartbeat may have to wait behind a chunk on the same link.
+At 1 Gbit/s, that wait is only a few milliseconds."""
 
 MAX_LINE_BYTES = 16 * 1024 * 1024
 """Longest line between peers, and longest record on disk. Enough for one entry with the largest value in base64."""
@@ -48,11 +51,11 @@ _FRAME_BYTES = 1024
 MAX_COMMAND_BYTES = (
     base64_bytes(MAX_VALUE_BYTES_LIMIT) + 4 * MAX_KEY_BYTES + MAX_REVISIONS * REVISION_BYTES + _FRAME_BYTES
 )
-"""Longest encoded single-key command. The factor 4 allows for two keys (the command's and its fence's), each doubled by JSON
-escaping. A key cannot grow more than that, because it contains no control characters."""
+"""Longest encoded single-key command. The factor 4 allows for two keys: the command's own, and the lock key in its Fence.
+JSON escaping at most doubles each key, because keys contain no control characters."""
 
 MAX_MANY_BYTES = MAX_LINE_BYTES - 16 * 1024
-"""Longest encoded multi-key command. The other 16 KiB of a line are for the fields of the entry and the request id."""
+"""Longest encoded multi-key command. It leaves 16 KiB of the line for the request id and for the entry's other fields."""
 
 _MAX_MEMBER_BYTES = 2 * MAX_ADDRESS_CHARACTERS + _FRAME_BYTES
 

@@ -36,7 +36,9 @@ def encode_message(message: Message) -> bytes:
 
 
 def decode_message(line: bytes | memoryview) -> Message:
-    """Decode a line without its newline. An AppendEntries message also keeps its entries in encoded form.
+    """Decode a line without its newline.
+
+    An AppendEntries keeps the received bytes of its entries in ``encoded``, so that the follower need not encode them for its log.
 
     Raises:
         WireError: the line is invalid.

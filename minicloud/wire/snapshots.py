@@ -1,6 +1,11 @@
 """The payloads of a snapshot: a header, the content in any number of parts, and a footer.
 
-The content is the keys in order, the remembered outcomes of idempotent requests, and the staged keys of a restore in progress.
+There are three kinds of content:
+
+- the keys of the store, in order;
+- the *outcomes* of requests with an ``Idempotency-Key``, which the store remembers for retries;
+- the *staged* keys: those that an unfinished ``cloudctl restore`` has uploaded so far.
+
 Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
 Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. Ttls are stored separately,
@@ -8,7 +13,7 @@ in the payload's ``ttls`` field.
 
 Older versions cannot read ttls, outcomes or staged keys. A cluster uses these features only after all its members support them.
 
-A snapshot can have millions of keys, so the work for each key is done in C where possible.
+A snapshot can have millions of keys, so this module leaves per-key work to msgspec and to built-in functions where it can.
 """
 
 from __future__ import annotations
@@ -72,7 +77,7 @@ class SnapshotOutcomes:
 
 @frozen
 class SnapshotStaged:
-    """A part of the keys of a restore in progress. A restore without keys still gets one such payload."""
+    """A part of the keys of a restore in progress. The first part is empty, to record ``restore_id`` even if no key is staged."""
 
     restore_id: str
     records: dict[str, Record]
@@ -233,7 +238,7 @@ def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
 
 
 def _read_staged(line: StagedPartLine, payload_bytes: int) -> SnapshotStaged:
-    """Return a part of the staged keys. A duplicate key is detected later, by the total in the footer."""
+    """Return a part of the staged keys. A duplicate key is detected later: the number of keys then differs from the footer's total."""
     records = {key: Record(value, 0, 0, 1, ttl_ms) for key, value, ttl_ms in line.items}
     _check_records(records, payload_bytes)
     return SnapshotStaged(line.restore_id, records)

@@ -45,7 +45,7 @@ function showVoters({ status, members }) {
   });
 }
 
-/** `since` is the time of the last response, or null to hide the note. `cluster` is the last known state, or null. */
+/** `since` is the time of the last response; null hides the note. `cluster` is the last known state, or null. */
 export function showStaleNote(cluster, since) {
   $("cluster").classList.toggle("stale", since !== null);
   $("stale-note").hidden = since === null || cluster === null;

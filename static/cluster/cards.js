@@ -1,4 +1,4 @@
-// A card for each member, with its role, health and lag. The details are hidden at first.
+// A card for each member, with its role, health and lag.
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, addPair, element, setText } from "../dom.js";
@@ -120,7 +120,7 @@ function lag(member, own, status, members) {
   return missing === 0 ? "none" : `about ${count(missing)}`;
 }
 
-/** Returns the time since the last contact with `member`. The serving node's own card shows its contact with the leader. */
+/** Returns how long ago `member` was heard from. If `isSelf`, returns how long ago it heard from the leader. */
 function contact(member, status, isSelf) {
   if (isSelf) return status.is_leader ? "leads" : shortTime(status.last_contact_ms ?? NaN);
   return shortTime(member.last_contact_ms ?? member.response_age_ms ?? NaN);

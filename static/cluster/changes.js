@@ -60,7 +60,7 @@ export function startChanges() {
   };
 }
 
-/** Item numbers start again at 1 when the node restarts, so the id includes the time. */
+/** The id includes the time, because a restarted node reuses item numbers. */
 function idOf({ number, at }) {
   return `${number} ${at}`;
 }

@@ -27,7 +27,6 @@ export function startConfirm() {
   });
 }
 
-/** Asks the user to confirm a change, and then applies it once. */
 export function confirmChange(requested) {
   if (!isReady()) return;
   change = { ...requested, isForced: false, opener: document.activeElement };
@@ -40,7 +39,7 @@ export function confirmChange(requested) {
   open();
 }
 
-/** Returns true if no change is in progress. Otherwise, reopens the dialog. */
+/** Whether a new change may start. If one is still in progress, reopens its dialog. */
 export function isReady() {
   if (!isBusy) return true;
   showInDialog("none", `${WAITING} Then you can start the next change.`);
@@ -56,7 +55,7 @@ function open() {
 
 function onClose() {
   const { activeElement: focused, body } = document;
-  // The browser returns the focus to the control that opened the dialog, unless that control is hidden.
+  // The browser refocuses the control that opened the dialog. If that control is now hidden, we focus another.
   const isLost = focused === body || $("confirm-dialog").contains(focused);
   if (isLost && change.opener !== body) focusNear(change.opener);
   if (isBusy) showOnPage("none", `${change.verb}: waiting for the cluster…`);

@@ -1,4 +1,4 @@
-// Texts that explain the effects of adding a member, removing a member and transferring leadership. Pure functions.
+// Tells the user what a cluster change will do. Pure functions.
 
 /** `member` is the body of a request to /raft/join. */
 export function consequencesOfAdding(member, cluster) {

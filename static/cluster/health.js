@@ -13,7 +13,7 @@ export function isUp(member, servingNode) {
 /**
  * Returns the text of the banner: whether the cluster is healthy, and how many nodes may fail.
  *
- * `status` belongs to the serving node. If the quorum is lost, `missing` in the result lists the voters that are down.
+ * `status` describes the node that serves this page. If the quorum is lost, `missing` lists the voters that are down.
  */
 export function quorumSummary(status, cluster) {
   const voters = cluster.members.filter((member) => member.suffrage === "Voter");
@@ -34,7 +34,7 @@ export function quorumSummary(status, cluster) {
   return summary(...withLeader(status, cluster, voters, down));
 }
 
-/** Whether the serving node hears from a leader other than itself. If so, a quorum exists: a leader without a quorum steps down. */
+/** Whether the serving node follows a live leader. If so, a quorum exists, or that leader would have stepped down. */
 function hearsLeader(status, voters) {
   if (status.leader_id === status.node_id) return false;
   return voters.some((voter) => voter.node_id === status.leader_id && voter.healthy === true);

@@ -1,11 +1,11 @@
-// Adds members, removes them, and transfers leadership. Each request is sent once.
+// Adds members, removes them, and transfers leadership. Never retries a request.
 
 import { postJson } from "../api.js";
 import { confirmChange, isReady, startConfirm } from "./confirm.js";
 import { consequencesOfAdding, consequencesOfRemoving, consequencesOfTransfer } from "./consequences.js";
 import { $, onClick } from "../dom.js";
 
-/** Connects the buttons. Returns `transfer(nodeId)` and `remove(nodeId)` for the cards, and `update(cluster)`. */
+/** Returns {update, transfer, remove}. The buttons on the cards call the last two. */
 export function startMembers() {
   let cluster = null;
   startConfirm();

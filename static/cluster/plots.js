@@ -6,7 +6,7 @@ import { axisLabel, decimal, latency, timeOfDay } from "../text.js";
 
 const TICK_S = 60;
 const AXIS_FONT = "11px system-ui, sans-serif";
-/** The y axis reaches at least this value, so that it does not magnify the noise of an idle cluster. */
+/** Lowest value for the top of the y axis. Without it, an idle cluster's noise would fill the plot. */
 const MIN_TOP = 10;
 
 /** Dash patterns, in pixels. They help people who cannot tell the colours apart. */
@@ -80,7 +80,7 @@ function makePlot(plan) {
   const values = plan.lines.map((line) => addPair(legend, swatch(line), line.name));
   let newest = null;
 
-  /** Fills the legend from `row`, the row under the mouse pointer. If `row` is null, uses the newest sample. */
+  /** Fills the legend from the sample at index `row`, or from the newest if `row` is null. */
   const showNumbers = (row) => {
     const at = row === null ? undefined : chart.data[0][row];
     const sample = at === undefined ? newest : sampleAt(chart, plan, row);
@@ -125,7 +125,7 @@ function swatch({ colour, dash }) {
   return picture;
 }
 
-/** `onPoint(row)` is called with the row under the mouse pointer, or null. */
+/** `onPoint` gets the index of the sample under the mouse pointer, or null. */
 function makeChart(plan, picture, onPoint) {
   const options = {
     width: picture.clientWidth || 320,

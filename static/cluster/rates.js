@@ -1,7 +1,7 @@
 // The samples of the last five minutes, as columns for plots. Pure functions.
 
 export const SPAN_S = 300;
-/** Samples arrive every second. If two are further apart than this, the line has a gap. */
+/** The plot shows a gap between samples that are further apart than this. */
 const GAP_S = 2.5;
 
 /** Appends `received`, which is sorted oldest first. Where the two overlap in time, `received` replaces `kept`. */
@@ -32,7 +32,7 @@ export function columns(samples, fields) {
   return [rows.map(({ at }) => at), ...fields.map((field) => rows.map((row) => row[field] ?? null))];
 }
 
-/** Returns the rows that have a value while both neighbours are empty. They are drawn as dots, because a line needs two points. */
+/** Returns the indexes of values with a gap on both sides. They are drawn as dots, because a line needs two points. */
 export function isolated(column) {
   const isEmpty = (value) => value === null || value === undefined;
   return column.flatMap((value, row) => (!isEmpty(value) && isEmpty(column[row - 1]) && isEmpty(column[row + 1]) ? [row] : []));

@@ -8,7 +8,7 @@ import { startMembers } from "./members.js";
 import { startPlots } from "./plots.js";
 import { age } from "../text.js";
 
-/** Returns the callbacks for `startFeed`, and `onStale(since)`. `since` is a time of day, or null if the page is live. */
+/** Returns the callbacks for `startFeed`, plus `onStale`. For its argument, see `showStaleNote`. */
 export function startCluster() {
   const plots = startPlots();
   const changes = startChanges();

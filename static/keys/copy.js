@@ -1,4 +1,4 @@
-// Copies to the clipboard, and saves files.
+// Clipboard and downloads.
 
 import { element } from "../dom.js";
 

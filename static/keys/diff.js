@@ -2,7 +2,7 @@
 
 /** Limit on compared lines. Equal lines at the start and end do not count. */
 const MAX_LINES = 5000;
-/** Limit on compared pairs of lines. Comparing this many takes 20 MB and 50 ms. Larger texts are shown without aligning their lines. */
+/** Limit on the product of both line counts. At this size, a diff takes 20 MB and 50 ms. Larger texts are not aligned. */
 const MAX_COMPARED = 5_000_000;
 
 /** Returns rows of {theirs, mine, same}. A missing line is null. A row {cut: n} stands for n rows that were not compared. */

@@ -36,7 +36,6 @@ export function startEditor({ onSave, onCancel }) {
   });
 }
 
-/** Opens the editor for a new key, with `prefix` in the key field. */
 export function editNew(prefix) {
   openWith({ base: null, form: AS_TYPED, wasJson: false }, prefix, "");
   setText("editor-title", "New key");
@@ -93,7 +92,7 @@ export function isDirty() {
   return open !== null && content() !== open.start;
 }
 
-/** Returns {key, text, bytes, base, content} and the chosen expiry. Throws an Error if a field is invalid. */
+/** Returns what the user has entered. Throws an Error if a field is invalid. */
 export function editedItem() {
   const key = editedKey();
   try {

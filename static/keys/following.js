@@ -14,8 +14,8 @@ import { startWatch } from "./watch.js";
 /** How long changes are collected before they are shown, so that a burst needs only one reload. */
 const PAUSE_MS = 250;
 /**
- * While a search is shown, the pause grows by 1 ms for every 100 searched keys.
- * The node searches 2,000 keys per ms, so repeated searches use at most 5 % of its time.
+ * Each reload repeats the current search, so we wait an extra 1 ms per this many searched keys.
+ * The node searches 2,000 keys per ms, so it spends at most 5 % of its time on our searches.
  */
 const SEARCHED_PER_MS = 100;
 
@@ -23,7 +23,7 @@ const TEXTS = { put: "This key has changed.", delete: "This key was deleted.", e
 
 /** Changes that the tree does not show yet: the latest for each key. */
 const changes = new Map();
-/** The last change of the open key. */
+/** The last change of the key in the panel. */
 let last = null;
 /** Each timer stays nonzero until its update has finished, so updates never overlap. */
 let [treeTimer, panelTimer] = [0, 0];
@@ -61,7 +61,7 @@ async function showInTree() {
 async function showInPanel() {
   const change = last;
   if (!isLocked()) await showChange(change);
-  // If our own write is in progress, it may have caused the change. Try again later.
+  // While the panel is locked, the change may be our own write. Checks again later.
   panelTimer = isLocked() || last !== change ? setTimeout(showInPanel, PAUSE_MS) : 0;
 }
 

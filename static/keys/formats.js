@@ -10,7 +10,7 @@ const SHOWN_BYTES = 64 * 1024;
 /** The limit for the hex view: 1,024 lines. */
 const HEX_SHOWN_BYTES = 16 * 1024;
 
-/** Control characters, which a text field does not keep. */
+/** Control characters. A text field would lose them. */
 const CONTROLS = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/;
 
 /**
@@ -24,7 +24,7 @@ export function formatsOf(bytes) {
   return { bytes, text, isPlain, isJson: json, best: json ? "json" : isPlain ? "text" : "hex" };
 }
 
-/** Returns {shown, note} for the format "text", "json" or "hex". The note says how the shown text differs from the value. */
+/** Returns {shown, note}. The note says how the shown text differs from the value. */
 export function present(formats, format) {
   if (format === "hex") return cutAt(hexDump(formats.bytes.subarray(0, HEX_SHOWN_BYTES)), HEX_SHOWN_BYTES, formats.bytes.length);
   if (format === "json") return presentJson(formats.text);

@@ -1,4 +1,4 @@
-// Formats JSON. Only white space changes: numbers, escapes and repeated names stay as they are.
+// Formats JSON. Only white space changes: numbers, escapes and duplicate keys stay as they are.
 
 const INDENT = "  ";
 /** Indentation stops growing at this depth. Otherwise, deeply nested JSON would become huge. */

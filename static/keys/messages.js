@@ -6,10 +6,8 @@ import { askForToken } from "../token.js";
 
 /** Maps a place ("tree" or "value") to the request that waits for a token. */
 const waiting = new Map();
-/** The token that the node rejected. */
 let rejectedToken = "";
 
-/** Retries the waiting requests when the user enters a new token. */
 export function startMessages() {
   $("token-form").addEventListener("submit", () =>
     // Deferred, so that the listener in token.js stores the token first.
@@ -22,7 +20,7 @@ export function startMessages() {
   );
 }
 
-/** Shows a message beside the value. `level` is "none", "ok", "warn" or "bad". */
+/** Shows a message beside the value. */
 export function showAtValue(level, text) {
   showMessage("value-message", level, text);
 }

@@ -20,7 +20,7 @@ export function compareKeys(one, other) {
   return one.length - other.length;
 }
 
-/** Ranks surrogates last, because they encode the highest code points. */
+/** Sorts UTF-16 surrogates last, because they encode the highest code points. */
 function rank(unit) {
   if (unit >= 0xe000) return unit - 0x800;
   return unit >= 0xd800 ? unit + 0x2000 : unit;
@@ -59,7 +59,7 @@ export function showKey(node, text) {
 /**
  * Returns a row's label. `isName` is false for a placeholder such as "(empty name)/".
  *
- * In a folder, the label omits the folder's prefix. Search results have no delimiter, and show the whole key.
+ * In a folder, the label omits the folder's prefix. In search results (no `delimiter`), it is the whole key.
  */
 export function rowLabel(entry, { prefix, delimiter }) {
   const text = delimiter ? entry.name.slice(prefix.length) : entry.name;

@@ -1,13 +1,13 @@
 // The data of the tree. A folder is a list of pages. Only pages near the visible rows keep their entries.
 //
-// A page covers the keys from `cursor` to `last`. If `last` is null, the page extends to the end of the folder.
-// A page without its entries needs about 100 bytes, and can be reloaded.
+// An entry is a key or a subfolder. A page starts at the listing cursor `cursor`, and ends with the entry named `last`.
+// If `last` is null, the page extends to the end of the folder. A page without its entries needs about 100 bytes.
 
 import { compareKeys } from "./names.js";
 
 /** Entries per page. They fill a few screens, and the node lists them in a few milliseconds. */
 const PAGE_ROWS = 200;
-/** Reloading a page takes at most this many requests. Any remaining entries become a new page. */
+/** Limit on requests to reload a page that has grown. Any remaining entries become a new page. */
 const MAX_REQUESTS = 4;
 /** A search ends after this many matches. */
 const MAX_FOUND = 1000;
@@ -48,7 +48,7 @@ function newPage(folder, cursor, last) {
     size: 0, // Number of entries, even if they are forgotten.
     rows: 1, // Height in rows, including open folders. 1 before the page is loaded.
     open: NONE_OPEN, // Maps the names of entries to open Folders.
-    refreshes: 0, // Number of requested refreshes.
+    refreshes: 0, // Number of calls to `refreshPage`.
     fresh: 0, // The value of `refreshes` when the last successful load began.
     failed: false, // A failed page is not loaded again until the next refresh.
     loading: false,
@@ -83,7 +83,7 @@ export function forget(page) {
   page.entries = null;
 }
 
-/** Marks a page as outdated, even if a load is in flight. The page is reloaded when it is visible. */
+/** Makes a page reload when it is visible. A load that is already in flight does not count. */
 export function refreshPage(page) {
   page.refreshes += 1;
   page.failed = false;
@@ -130,7 +130,6 @@ async function search({ folder, refreshes }, list) {
   return found;
 }
 
-/** Returns the keys and folders in a response, in the order of keys. */
 function entriesOf(response) {
   const items = response.items.map((item) => ({ name: item.key, isFolder: false, size: item.size_bytes }));
   const folders = (response.prefixes ?? []).map(({ prefix, count }) => ({ name: prefix, isFolder: true, count }));
@@ -170,7 +169,7 @@ function grow(folder, change) {
   if (folder.parentPage !== null) resize(folder.parentPage, change);
 }
 
-/** Yields each page of a folder and of its open folders, with its first row. */
+/** Yields each page and the index of its first row. Includes open subfolders. */
 export function* everyPage(folder, start = 0) {
   let row = start;
   for (const page of folder.pages) {
@@ -196,7 +195,7 @@ function* everyPageBelow(page, start) {
   }
 }
 
-/** Returns the row at `index` as {page, entry, position}. `entry` is null if not loaded. `position` counts from 1 in its folder. */
+/** Returns the row at `index` as {page, entry, position}. `entry` is null if not loaded. `position` is 1 for a folder's first entry. */
 export function rowAt(folder, index) {
   let before = 0;
   for (const page of folder.pages) {
@@ -220,7 +219,7 @@ function rowOfPage(page, index, before) {
   return null;
 }
 
-/** Yields all loaded rows of a folder and of its open folders: {row, entry, folder}. */
+/** Yields all loaded rows, including those in open subfolders. */
 export function* loadedRows(folder, start = 0) {
   let first = start;
   for (const page of folder.pages) {

@@ -13,7 +13,7 @@ let step = 0;
 let locked = false;
 
 export function startPanel() {
-  // Locked buttons use aria-disabled, because a disabled button loses the focus. So their clicks must be blocked here.
+  // Blocks clicks on locked buttons. They have only aria-disabled, because `disabled` would take their focus away.
   const stop = (event) => {
     if (event.target.closest("[aria-disabled=true]") === null) return;
     event.preventDefault();
@@ -28,7 +28,7 @@ export function nextStep() {
   return currentStep();
 }
 
-/** Returns a function that returns true until the next step begins. */
+/** Like `nextStep`, but does not begin a new step. */
 export function currentStep() {
   const current = step;
   return () => current === step;

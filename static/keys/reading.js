@@ -29,7 +29,7 @@ export async function readAgain() {
   else currentItem().isOutdated = true;
 }
 
-/** Reads a key and shows it, unless a new step has begun. If `byUser`, also selects the key and brings the panel into view. */
+/** Reads a key and shows it, unless the panel has moved on (see panel.js). `byUser` also selects the key and reveals the panel. */
 export async function read(key, byUser = true) {
   let isCurrent = nextStep();
   last = { key, byUser, isWaiting: () => isCurrent() };

@@ -1,10 +1,10 @@
-// Finds the row of a linked key by opening folders.
+// Finds the row of the key in the URL.
 
 import { openFolder, rowAt, rowOf } from "./pages.js";
 
 /**
  * Opens the loaded folders on the path to `key`. Returns {row, isFound}, or null if `key` is not in a loaded page.
- * If `isFound` is false, a folder at `row` must load first. Call again when it has loaded.
+ * If `isFound` is false, `row` is in a folder that has not loaded yet. Call again when it has.
  */
 export function openPath(root, key) {
   const row = rowOf(root, key, false);

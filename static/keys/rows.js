@@ -25,7 +25,6 @@ export function makeRow(entry) {
   return row;
 }
 
-/** `state` is {row, open, active, selected, waitingText}. */
 export function showRow(row, { page, entry, position }, state) {
   row.dataset.row = state.row;
   if (entry === null) {

@@ -10,7 +10,7 @@ import { everyPage, forget, rowAt, rowOf } from "./pages.js";
 export const ROW_PX = 30;
 /** Height limit of the tree's element. Firefox allows 17.9 million pixels, other browsers 33.5 million. */
 const MAX_HEIGHT_PX = 15_000_000;
-/** Pages this far from the visible rows drop their entries. */
+/** A page drops its entries once it is this many rows out of view. */
 const FORGET_ROWS = 2000;
 
 /**
@@ -43,7 +43,7 @@ export function showRowAt(row, rows) {
   else if (lower > top * stretch) scrollTo(lower, rows);
 }
 
-/** Calls `change` and keeps the visible rows in place, unless the tree is scrolled to the top. */
+/** Calls `change`, then scrolls so that the visible rows stay in place. A tree scrolled to the top stays there. */
 export function keepPosition(root, change) {
   const { first, count, top, stretch } = viewport(root.rows);
   const anchors = [];

@@ -15,13 +15,13 @@ const AGE_PERIOD_MS = 1000;
 
 /** The prefix of the shown keys; null before the first search. */
 let prefix = null;
-/** The text that the shown keys contain; empty in a search by prefix. */
+/** The search text if "Anywhere in the key" is checked, else empty. */
 let contains = "";
 /** The number of keys with the prefix, {count, revision}, or null. */
 let total = null;
 let counting = new AbortController();
 let typingTimer = 0;
-/** Whether the watch keeps the tree up to date. */
+/** Whether watch.js keeps the tree up to date. */
 let isFollowing = false;
 
 export function startSearch() {
@@ -128,7 +128,7 @@ export function setFollowing(now) {
   showAge();
 }
 
-/** Shows the age of the visible rows, unless the watch keeps them up to date. */
+/** Shows how long ago the visible rows were read. */
 export function showAge() {
   if ($("keys").hidden) return;
   if (isFollowing) return setText("tree-age", "Updated automatically");

@@ -2,7 +2,7 @@
 
 /** Type-ahead starts over after a pause this long. */
 export const TYPED_TOGETHER_MS = 700;
-/** Limit on type-ahead text: the maximum length of a stored key. */
+/** Limit on type-ahead text. No stored key is longer. */
 const MAX_TYPED = 1024;
 
 let typed = "";
@@ -32,10 +32,9 @@ const ACTIONS = {
   },
 };
 
-/** Handles a "keydown" event. Ignores unknown keys, and keys with Ctrl, Alt or Meta. */
 export function onKeyDown(event, controls) {
   const action = ACTIONS[event.key] ?? (isCharacter(event.key) ? typeAhead : undefined);
-  // Some characters need AltGr, which Windows reports as Ctrl+Alt.
+  // Windows reports AltGr as Ctrl+Alt, but AltGr types a character.
   const isCommand = (event.ctrlKey || event.altKey || event.metaKey) && !event.getModifierState("AltGraph");
   if (action === undefined || isCommand) return;
   if (event.key === "/" && typed === "") return; // search.js handles "/".

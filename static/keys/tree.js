@@ -13,7 +13,7 @@ import { onKeyDown } from "./tree-keyboard.js";
 const MARGIN_ROWS = 12;
 /** Limit on concurrent page loads. Browsers allow only six connections per host. */
 const MAX_LOADS = 2;
-/** Limit on pages loaded to reach a distant row. Pressing End again loads more. */
+/** How many pages one key press, such as End, may load to reach its target row. */
 const MAX_FOLLOWED = 10;
 
 let root = new Folder("", "/");
@@ -45,7 +45,7 @@ export function startTree(callbacks) {
     if (row !== null) act(Number(row.dataset.row));
   });
   tree.addEventListener("keydown", (event) => onKeyDown(event, controls));
-  // A row focused with Tab must become active. Otherwise, scrolling away would remove it and lose the focus.
+  // Records a row that Tab has focused. Unless it is `active`, scrolling away would remove the row and lose the focus.
   tree.addEventListener("focusin", ({ target }) => {
     const entry = rowAt(root, Number(target.dataset.row))?.entry;
     if (entry) active = { name: entry.name, isFolder: entry.isFolder };
@@ -67,7 +67,7 @@ export function browse(prefix, delimiter, contains = "") {
   draw();
 }
 
-/** Returns the root folder and `oldest`, the visible page that was loaded longest ago (or null). */
+/** `oldest` is the visible page that was loaded longest ago, or null. */
 export function treeState() {
   return { root, oldest: oldestVisiblePage(root) };
 }
@@ -78,7 +78,6 @@ export function refresh() {
   draw();
 }
 
-/** Calls `change(root)` and keeps the visible rows in place. */
 export function changeTree(change) {
   keepPosition(root, () => change(root));
   draw();
@@ -210,12 +209,12 @@ function updateRows(rows, view) {
 
 function loadVisible(rows) {
   const pages = new Set([...rows.filter((row) => row.visible), ...rows].map((row) => row.page));
-  if (root.rows === 0) root.pages.forEach((page) => pages.add(page)); // An empty tree can be refreshed, too.
+  if (root.rows === 0) root.pages.forEach((page) => pages.add(page)); // Keys may have been added since.
   for (const page of pages) if (needsLoading(page) && requests.count < MAX_LOADS) loadPage(page);
 }
 
 async function loadPage(page) {
-  const started = requests; // `browse` aborts and replaces `requests`.
+  const started = requests; // A new search may replace `requests` while we wait.
   const { refreshes } = page;
   countRequest(started, page, 1);
   try {
@@ -249,7 +248,7 @@ function onLoaded() {
 
 // User actions
 
-/** Scrolls to row `index` (at most the last row), and focuses it once it is loaded. */
+/** Scrolls to row `index`, and focuses it once it is loaded. Infinity means the last row. */
 function moveTo(index, followed = 0) {
   let row = Math.max(0, Math.min(index, root.rows - 1));
   if (followed >= MAX_FOLLOWED) row = lastLoaded(row);

@@ -17,7 +17,6 @@ const FORMATS = ["text", "json", "hex"];
 let current = null;
 let formats = null;
 
-/** `showMessage(level, text)` reports what was copied. */
 export function startValue(showMessage) {
   for (const format of FORMATS) $(`as-${format}`).addEventListener("change", () => showAs(format));
   const copy = async (text, message) => {

@@ -1,4 +1,4 @@
-// The Keys view: the tree and the search beside the panel.
+// The Keys view: a tree of keys, and a panel for one key.
 
 import { setStaleReads } from "../api.js";
 import { $, onClick, setText } from "../dom.js";
@@ -75,7 +75,7 @@ async function choose(key) {
   else linkTo(openKey());
 }
 
-/** Closes the editor, unless there are unsaved changes that the user wants to keep. */
+/** Closes the editor and returns true, unless a write is in progress or the user wants to keep editing. */
 async function mayLeaveEditor() {
   if (isLocked()) {
     showAtValue("warn", "Wait until the current change has finished.");

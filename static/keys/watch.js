@@ -11,19 +11,19 @@ const RETRY_MS = 10_000;
 /** Limit on characters per second (about 10,000 small changes). A faster stream is closed, to limit the CPU load. */
 const MAX_CHARACTERS = 2_000_000;
 
-/** The id of the last event, or null to receive only new changes. Undefined until `watchFrom` is called. */
+/** The event id after which the next stream starts. Null means "now". Undefined until `watchFrom` is called. */
 let position;
-/** Whether the last stream failed. Reads may have failed too, so reconnecting reloads the keys. */
+/** Whether the last stream failed. If so, we reload the keys after reconnecting: reads may have failed too. */
 let hasFailed = false;
 /** The latest stream's AbortController, or null while the Keys view is hidden. */
 let stream = null;
-/** Ends a silent stream, or opens the next one. */
+/** The timer that closes a silent stream or opens the next one. */
 let timer = 0;
 let handlers = null;
 
 /**
- * Calls `onChange({key, revision, name, isUpdate})` for each change, `onGap()` if changes may be missing, and `onFollowing(isFollowing)`.
- * `name` is "put", "delete" or "expire". For `isUpdate`, see `refreshAfter`.
+ * Calls `onChange({key, revision, name, isUpdate})` for each change. `name` is the event type. For `isUpdate`, see `refreshAfter`.
+ * Calls `onGap()` if changes may be missing. `onFollowing` is told whether a stream is working.
  */
 export function startWatch(callbacks) {
   handlers = callbacks;

@@ -18,7 +18,7 @@ import { count } from "../text.js";
 /** How many writes with an unknown outcome are remembered. */
 const MAX_UNKNOWN = 20;
 
-/** The stored key in the current conflict, or null if it does not exist. */
+/** During a conflict, the key as the node has it. Null if it does not exist. */
 let theirs = null;
 /** For each key, the bytes of the last write whose outcome is unknown. Null stands for a delete. */
 const unknownWrites = new Map();
@@ -53,7 +53,7 @@ function rememberUnknown(key, bytes) {
   if (unknownWrites.size > MAX_UNKNOWN) unknownWrites.delete(unknownWrites.keys().next().value);
 }
 
-/** Whether `stored` matches our entry in `unknownWrites`. `stored` is null if the key does not exist. */
+/** Whether `stored` may be the result of our write in `unknownWrites`. `stored` is null for a missing key. */
 function mayBeOwn(key, stored) {
   const bytes = unknownWrites.get(key);
   if (bytes === undefined) return false;
@@ -67,7 +67,6 @@ export async function save() {
   await withEdited((mine) => put(mine, mine.base));
 }
 
-/** Calls `act` with the editor's content, or shows a validation error. */
 async function withEdited(act) {
   if (isLocked()) return;
   let mine;
@@ -130,7 +129,7 @@ async function compare() {
 async function handleConflict(mine, message) {
   const stored = await readStored(mine.key, "Not saved");
   if (stored === undefined) return;
-  // The expiry must match too: another client may have stored the same value with a different expiry.
+  // There is no conflict if the node already has our value, with the expiry that we chose.
   const expiresAsChosen = mine.ttlMs === null ? stored?.expiresAt === null : stored?.expiresAt && mayBeOwn(mine.key, stored);
   if (stored !== null && isEqual(stored.bytes, mine.bytes) && (mine.keepsExpiry || expiresAsChosen)) {
     showStored(stored);

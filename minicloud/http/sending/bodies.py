@@ -51,7 +51,7 @@ def reject_body(response: IResponse) -> None:
 
 @implementer(IBodyProducer)
 class WholeBody:
-    """A request's body in memory, written at once. treq would write it in pieces, with timers of the global reactor."""
+    """A request body that is written at once. Given plain bytes, treq would write them in pieces, using the global reactor's timers."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data

@@ -27,8 +27,8 @@ from zope.interface import implementer
 from minicloud.http.sending.handshakes import HANDSHAKE_TIMEOUT_S, TlsEndpoint
 
 NEXT_ADDRESS_AFTER_S: Final = 0.05
-"""Delay before trying a host's next address, in seconds. Twisted waits even if the previous address refused the connection at once,
-so its default of 0.3 s would make commands noticeably slow. The minimum is 10 ms (RFC 8305, section 5)."""
+"""Delay before trying a host's next address, in seconds. Twisted waits this long even if the previous address refused at once.
+Its default of 0.3 s would make ``cloudctl`` noticeably slow. RFC 8305 (section 5) requires at least 10 ms."""
 
 _SIO_TCP_INITIAL_RTO = 0x98000011
 _NO_RETRANSMISSION = struct.pack("HBx", 0xFFFF, 0xFE)
@@ -68,7 +68,7 @@ class HttpEndpoints:
         raise SchemeNotSupported(f"expected http or https, not {uri.scheme!r}")
 
     def _connection_creator(self, uri: URI) -> Any:
-        host = uri.host.partition(b"%")[0]  # Certificates contain no zones.
+        host = uri.host.partition(b"%")[0]  # Certificates contain no IPv6 zone ids.
         try:
             return self.policy.creatorForNetloc(host, uri.port)
         except UnicodeError as error:
@@ -88,8 +88,9 @@ class HttpEndpoints:
 class _PunctualEndpoint:
     """Closes a connection that was established after its timeout, so that no request is sent on it.
 
-    When a suspended process resumes, the reactor often reports the connection before it fires the overdue timeout. The nodes
-    detect duplicate writes only for a limited time, so a retry that is sent this late could be applied twice.
+    Suppose that the process is suspended while it connects to retry a write. When it resumes, the reactor often reports the
+    connection before it fires the overdue timeout. By then, the nodes may have forgotten the first attempt, and would apply
+    the write twice.
     """
 
     reactor: Any
@@ -164,8 +165,8 @@ class _FixedNameReactor:
 class PromptReactor:
     """For Windows: a reactor wrapper that makes connections to closed local ports fail at once.
 
-    Windows retries a refused connection for two seconds. A starting node would see a timeout instead of a refusal. It could not tell
-    that the other nodes are down, so it would never bootstrap a cluster.
+    Windows retries a refused connection for two seconds, so the caller gets a timeout instead of a refusal. A timeout does not
+    prove that the other nodes are down. A starting node would keep waiting for them, and never bootstrap a cluster.
     """
 
     def __init__(self, reactor: Any) -> None:
@@ -213,7 +214,7 @@ def _too_slow(_outcome: object, _timeout_s: float) -> NoReturn:
 
 
 def _ip_version(host: str) -> int | None:
-    """Return 4 or 6, or None for a host name. ``fe80::1%eth0`` must count as an address: a name lookup would drop its zone."""
+    """Return 4 or 6, or None for a host name. ``fe80::1%eth0`` must count as an address: a name lookup would drop the ``%eth0``."""
     try:
         return ipaddress.ip_address(host).version
     except ValueError:

@@ -1,7 +1,7 @@
 """Connects over TLS, and sends a request only after the handshake.
 
-Twisted's own ``wrapClientTLS`` returns a connection before the handshake. If the handshake then fails, it is unknown whether the server has
-received anything.
+Twisted's own ``wrapClientTLS`` returns a connection before the handshake. A failed handshake then looks like any lost connection,
+so the caller cannot tell whether the request was sent.
 """
 
 from __future__ import annotations

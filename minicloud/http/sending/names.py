@@ -14,11 +14,11 @@ from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
 _MAX_LOOKUPS = 10
-"""Concurrent lookups; Twisted's own limit is the same."""
+"""Limit on concurrent lookups, the same as Twisted's default."""
 
 _MAX_WAITING = 1000
-"""How many callers may wait for one name. A node or ``cloudctl bench`` opens fewer connections than this at once. Beyond the limit, the
-oldest caller is dropped; it has probably timed out."""
+"""How many callers may wait for one lookup. Beyond this, the oldest caller is dropped. It has probably timed out already: neither a
+node nor ``cloudctl bench`` opens this many connections at once."""
 
 
 def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:
@@ -39,8 +39,8 @@ def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:
 class SharedLookups:
     """Runs at most one lookup for each name, and gives its result to all callers.
 
-    A node connects to a peer every few seconds. If the name server does not respond, each attempt would add another lookup, until one
-    name occupies all threads.
+    A node retries an unreachable peer every few seconds. If DNS hangs, each attempt would otherwise block another thread, until
+    none is left for other names.
     """
 
     def __init__(self, resolver: IHostnameResolver) -> None:

@@ -1,4 +1,4 @@
-"""Sends requests with treq, with timeouts and without retries or redirects."""
+"""Sends requests with treq. Enforces timeouts, and never retries or follows a redirect."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from minicloud.http.sending.streams import PieceReader
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
 CONNECTIONS_PER_SERVER = 128
-"""Idle connections kept to each server: enough for all concurrent requests of a busy follower or program."""
+"""How many idle connections to each server stay open: enough for all concurrent requests of a busy follower or client."""
 
 _twisted_web: Any = web_client
 """Typed ``Any`` because most of ``twisted.web.client`` lacks annotations."""
@@ -305,7 +305,7 @@ class _NoCookies(CookieJar):
 
 
 def _with_host(headers: Headers, url: str) -> Headers:
-    """Return the headers. If the URL's host is an address with a zone, add a ``Host`` without the zone.
+    """Return the headers. If the URL's host is an IPv6 address with a zone (``%eth0``), add a ``Host`` header without the zone.
 
     An IPv6 zone names a local network interface, and means nothing to the server (RFC 6874, section 4).
     """

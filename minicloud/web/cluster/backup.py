@@ -62,7 +62,7 @@ class BackupKeys:
 
     def __init__(self) -> None:
         self._backup = BackupReader()
-        # The backup may have larger values than this node accepts today.
+        # Ignore this node's ``max_value_bytes``: it may have been higher when the backup was made.
         self._key_lines = KeyLines(MAX_VALUE_BYTES_LIMIT)
         self.max_line_bytes = self._key_lines.max_line_bytes
         self._last_key = ""

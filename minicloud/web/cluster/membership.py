@@ -30,7 +30,7 @@ class ChangeOptions(ClusterOptions):
     problems: ClassVar = ("409 change_in_progress", "409 change_refused", *CHANGE_PROBLEMS)
 
     forward: bool = option(FLAG, "Ignored: these requests are always forwarded to the leader.", False)
-    """Accepted so that a client can add ``?forward`` to all writes and admin requests."""
+    """Has no effect. It exists so that a client that always adds ``?forward`` does not get a 400 here."""
 
 
 # (?!\n) rejects a trailing newline, which Python's $ would accept. \Z would do the same, but JSON Schema does not support it.
@@ -113,7 +113,8 @@ def raft_transfer(site: Services, request: KvRequest) -> Deferred[Response]:
 
 def _on_leader(site: Services, request: KvRequest, act: Callable[[float], Deferred[None]]) -> Deferred[Response]:
     """Carry out a request on the leader: here, or by forwarding it."""
-    site.node.check_age()  # a request delayed by a pause of this process could undo newer changes
+    # If this process was just paused, the request may be old and could undo newer membership changes.
+    site.node.check_age()
     timeout_s = request.options.timeout_s
 
     def failed(failure: Failure) -> Response | Deferred[Response] | Failure:

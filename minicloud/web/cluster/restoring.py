@@ -1,7 +1,9 @@
 """``POST /raft/restore``: replaces all keys by those of a backup.
 
-The leader checks the backup as it arrives, and proposes the keys in batches. Every member stages them outside its store. If the
-checksum is right, the staged keys replace the store. A follower streams the body to the leader.
+The leader checks the backup as it arrives, and proposes the keys in batches. Every member stages the keys: it collects them outside its
+store. If the backup's checksum is right, the staged keys replace the store.
+
+A follower that receives this request streams the body to the leader.
 """
 
 from __future__ import annotations
@@ -86,7 +88,7 @@ class _RestoreRequest:
 
 
 def _ignore_node_error(failure: Failure) -> None:
-    """Ignore a NodeError. The leader drops the staged keys anyway, after a timeout."""
+    """Ignore a NodeError from proposing Abandon. The leader drops the staged keys anyway, after a timeout."""
     failure.trap(NodeError)
 
 
@@ -97,8 +99,9 @@ def _begin(site: Services, request: KvRequest) -> None:
         raise bad_request("A restore takes no Idempotency-Key: to repeat it, send the same backup again.")
     if site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
-    site.node.check_age()  # a restore delayed by a pause of this process could overwrite newer writes
-    # Setting on_body makes the server stream the body. The real callback is set before the first piece arrives.
+    # If this process was just paused, the request may be old and could overwrite newer writes.
+    site.node.check_age()
+    # Setting on_body makes the server stream the body. The route's function replaces this placeholder before the first piece arrives.
     request.on_body = request.add_to_body
 
 

@@ -22,7 +22,7 @@ class ClusterChange(msgspec.Struct, frozen=True):
     """One change."""
 
     number: int
-    """Counts up from 1. Starts again after a restart."""
+    """Sequence number. It begins at 1 each time the node starts."""
     at: float
     """Seconds since the epoch."""
     kind: str
@@ -63,7 +63,7 @@ class _Reachability:
         if healthy is not None:
             self.healthy = healthy
         elif responds:
-            self.healthy = None  # the leader's last report is outdated
+            self.healthy = None  # Forget the old ``healthy``: the successful HTTP poll is newer.
         if responds is not None:
             self.responds = responds
 
@@ -71,7 +71,7 @@ class _Reachability:
 class ChangeLog:
     """Checks a node for changes, and keeps the newest ones.
 
-    ``responds`` returns whether another member responds, or None if uncertain. ``wall_clock`` returns Unix time.
+    The callback ``responds`` tells whether a member responds over HTTP; None means uncertain. ``wall_clock`` returns Unix time.
     """
 
     def __init__(

@@ -45,7 +45,7 @@ class Overview:
         }
 
     def signature(self) -> Hashable:
-        """Return the important parts of the overview. If they change, clients get the new overview at once."""
+        """Return a value for detecting important changes, such as a new leader. When it changes, clients get a new overview at once."""
         status = self._node.status()
         return (
             status.state,
@@ -68,7 +68,8 @@ def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
 def _is_up(status: MemberStatus, polled: PollResult) -> bool | None:
     """Return whether a member is up; None if unknown.
 
-    "Up" means in contact with the leader, because only such members form a quorum. The HTTP poll is only a fallback.
+    "Up" means in contact with the leader, because only such members count towards a quorum.
+    If this node does not know whether the member is in contact, use the result of the HTTP poll.
     """
     return polled.responds if status.healthy is None else status.healthy
 

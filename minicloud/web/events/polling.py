@@ -1,4 +1,4 @@
-"""Polls the status of the other members over HTTP, as long as a client is watching."""
+"""Polls the status of the other members over HTTP, as long as a client uses ``/events``."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class PollResult:
     response_age_ms: int | None = None
     """Age of its last response, in milliseconds."""
     status: PolledStatus | None = None
-    """Its last status; None after STATUS_FRESH_S."""
+    """Its last status; None once that status is STATUS_FRESH_S old."""
 
 
 @define
@@ -55,7 +55,7 @@ class _LastPoll:
     http_addr: str
     responds: bool
     is_certain: bool = True
-    """False after a single timeout, because the member may only be waiting for its disk."""
+    """Whether ``responds`` can be trusted. False after a single timeout, because the member may just be waiting for its disk."""
     responded_at: float | None = None
     status: PolledStatus | None = None
 

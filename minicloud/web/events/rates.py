@@ -14,18 +14,18 @@ from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE
 
 _REDIRECTED = 307
 _NO_WORK = frozenset((CLIENT_GONE, _REDIRECTED))
-"""Statuses that are not counted as operations. A disconnected client got no response. A redirected write is counted on the leader."""
+"""Statuses left out of the rates and latencies: a disconnected client got no response, and the leader will count a redirected write."""
 
 
 class Sample(msgspec.Struct, frozen=True):
     """This node's rates and latencies in one second. A latency is None if there was no such request."""
 
     number: int
-    """Counts up from 1. Starts again after a restart."""
+    """Sequence number. It begins at 1 each time the node starts."""
     at: float
     """The end of that second, in seconds since the epoch."""
     writes_applied_per_s: float
-    """Commands applied to this node's store: the writes of the whole cluster."""
+    """Commands applied to this node's store per second. Every node applies every write, so this is the whole cluster's write rate."""
     puts_per_s: float
     gets_per_s: float
     """Includes HEAD of a key."""
@@ -59,7 +59,7 @@ class Rates:
         self._by_method = {"PUT": self._puts, "GET": self._gets, "HEAD": self._gets, "DELETE": self._deletes}
 
     def requests_finished(self, method: str, route: str, status: int, seconds: Sequence[float]) -> None:
-        """Count requests of one kind. ``seconds`` contains the latency of each."""
+        """Count requests with the same method, route and status. ``seconds`` contains the latency of each."""
         if route == KEY_TEMPLATE:
             latencies = self._by_method.get(method)
             if latencies is not None and status not in _NO_WORK:

@@ -1,7 +1,9 @@
 """``GET /events``: live information about the cluster, as server-sent events (the HTML standard, section 9.2) or as a single JSON document.
 
-There is no queue per client. Each stream remembers its position in the samples and the changes, and continues when the client reads.
-While the client does not read, ``cluster`` events are skipped, because only the newest one matters.
+There are three kinds of event: ``cluster`` (an overview), ``rates`` (samples of the request rates) and ``changes`` (such as elections).
+
+There is no queue per client. Each stream remembers the last sample and the last change that it sent. A slow client gets the later ones
+when it reads again. It misses the ``cluster`` events in between, because only the newest one matters.
 """
 
 from __future__ import annotations
@@ -51,7 +53,8 @@ class _Watcher:
 class Events:
     """Serves ``/events``. One task checks the node for changes, another samples the rates.
 
-    The tasks run even without clients, so that a newly opened page has something to show. ``report_requests`` updates the rates.
+    The tasks run even without clients, so that a newly opened page has something to show.
+    The callback ``report_requests`` makes the HTTP server pass its recently finished requests to ``rates``.
     """
 
     def __init__(
@@ -144,7 +147,7 @@ class Events:
                 self._send(watcher, cluster_event)
 
     def _due_cluster_event(self) -> bytes:
-        """Return a ``cluster`` event if the cluster has changed or the last event is old; otherwise nothing."""
+        """Return a ``cluster`` event if the cluster has changed or CLUSTER_INTERVAL_S has passed; otherwise empty bytes."""
         signature, now = self._overview.signature(), self._now()
         # Allow for timer jitter: a check that runs slightly too early must still send the event.
         if (
@@ -221,5 +224,5 @@ def get_events(site: HasEvents, request: KvRequest) -> Response:
 
 
 def _after(number: int, newest: Newest[T]) -> list[T]:
-    """Return the items after ``number``. If ``number`` is too high, the node has restarted: return all items."""
+    """Return the items after ``number``. A number beyond the newest item dates from before a restart, so return all items then."""
     return newest.after(number if number <= newest.count else 0)

@@ -20,7 +20,10 @@ _ID = re.compile(ID_PATTERN)
 
 
 def event_id(position: Position) -> bytes:
-    """Return the id of a position: ``<revision>``, or ``<revision>.<number>`` if more changes of that revision may follow."""
+    """Return the event id for a position.
+
+    ``17`` means after all changes of revision 17. ``17.2`` means after its second change; more may follow.
+    """
     return b"%d" % position.revision if position.ends_revision else b"%d.%d" % position
 
 

@@ -64,7 +64,7 @@ def not_modified(headers: Headers, revision: int) -> bool:
 
 
 def mismatched(headers: Headers, revision: int | None) -> bool:
-    """Return whether ``If-Match`` of a GET fails, which is a 412. ``revision`` is None if the key does not exist."""
+    """Return whether a GET must get a 412 because of its ``If-Match``. ``revision`` is None if the key does not exist."""
     values = headers.get(b"if-match")
     if values is None:
         return False

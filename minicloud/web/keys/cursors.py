@@ -1,8 +1,9 @@
 """Cursors: opaque strings that say where the next page of a listing starts.
 
-A cursor contains the page's last entry (see ``Place``) and the length of the listing's prefix. Nodes keep no state, so a cursor works on
-any node, even if that entry has been deleted. A checksum detects accidents, such as truncation. Forging a cursor is harmless: the listing
-just starts at another key.
+A cursor contains the page's last entry (see ``Place``) and the length of the listing's prefix. Nodes keep no state for a listing,
+so a cursor works on any node. It also works after that entry has been deleted.
+
+A checksum detects accidents, such as truncation. Forging a cursor is harmless: the listing just starts at another key.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from minicloud.kv.commands import key_problem
 from minicloud.web.problems import bad_parameter
 
 _AFTER_KEY, _AFTER_ROLLED_UP = b"\x01", b"\x02"
-"""The first byte: whether the listing continues after a key or after a rolled-up prefix. A new format would use another byte."""
+"""Values of a cursor's first byte: the listing continues after a key, or after a rolled-up prefix. A new format would use a new value."""
 _LENGTH_BYTES = 2
 _CHECKSUM_BYTES = 4
 
@@ -27,7 +28,7 @@ class Place:
     """The last entry of a page. The listing continues after it."""
 
     name: str
-    """A key, or a rolled-up prefix (see ``rollup``)."""
+    """A key, or a rolled-up prefix: one entry, such as ``users/``, that stands for many keys (see ``rollup``)."""
     rolled_up: bool = False
     """Whether the name is a rolled-up prefix. The listing then continues after all keys that begin with it."""
 

@@ -1,4 +1,4 @@
-"""Export: every matching key as a line of JSON, all at one revision, at the client's pace."""
+"""Export: streams every matching key as a line of JSON. All lines show the same revision, however slowly the client reads."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ def export(site: Services, keys: KeyRange, contains: str, keys_only: bool, heade
 def stream_lines(site: Services, freeze: Callable[[], Pieces], header_lines: bytes) -> Response:
     """Return a stream of lines of JSON. Raises Problem (503).
 
-    ``freeze`` returns the lines. It runs in the reactor turn that sends the header, so header and lines have the same revision.
+    ``freeze`` captures the store's current state and returns its lines. It is called in the reactor turn that sends the response
+    header, so the lines match the header's ``Minicloud-Revision``.
     """
     if site.exports >= MAX_EXPORTS:
         raise overloaded(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")

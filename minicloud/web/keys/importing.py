@@ -67,14 +67,14 @@ class _Import:
 
     async def _write(self, batch: list[bytes]) -> Response | None:
         """Write a batch. Return a response only if the client must send the import to another node."""
-        # If this process was paused, the client may have retried the import meanwhile.
+        # If this process was paused, the client may have retried elsewhere. This old batch could then overwrite newer writes.
         self._site.node.check_age(has_begun=True)
         command = PutMany(tuple(self._parse(batch)), self._options.fence)
 
         def send_to_leader(failure: Failure) -> Response | Deferred[Response] | Failure:
             part = copy(self._request)
             part.add_to_body(b"\n".join(batch))
-            # Redirect only before the first write, because a redirected client resends the whole import.
+            # Once keys have been written, always forward: after a redirect, the client would resend the whole import.
             forward = self._written > 0 or forwards(self._site, self._request)
             return self._site.forwarder.try_leader(failure, part, forward, self._options.timeout_s)
 
@@ -123,8 +123,9 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     reject_conditions(request.headers)
     if b"idempotency-key" in request.headers:
         raise bad_request("An import takes no Idempotency-Key: to repeat it, send the same lines again.")
-    site.node.check_age()  # an import delayed by a pause of this process could overwrite newer writes
-    # Setting on_body makes the server stream the body. The real callback is set before the first piece arrives.
+    # If this process was just paused, the request may be old and could overwrite newer writes.
+    site.node.check_age()
+    # Setting on_body makes the server stream the body. BodyLines replaces this placeholder before the first piece arrives.
     request.on_body = request.add_to_body
     response = begin_write(site, request)
     if response is None and site.imports >= MAX_IMPORTS:

@@ -45,7 +45,7 @@ class KeyLines:
     def __init__(self, max_value_bytes: int) -> None:
         self._max_value_bytes = max_value_bytes
         self.max_line_bytes = max_value_bytes * LONGEST_ESCAPE + MAX_LINE_FRAME_BYTES
-        """A longer line cannot be valid."""
+        """Length of the longest valid line, in bytes."""
 
     def parse(self, text: bytes) -> tuple[str, bytes, int]:
         """Return the key, the value and the ``ttl_ms`` of a line. Raises BadLine."""

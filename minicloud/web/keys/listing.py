@@ -136,7 +136,7 @@ def _respond(site: Services, options: ListOptions, keys: KeyRange, header_lines:
 
 
 def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
-    """Build the page. The store may have changed since the read was confirmed; a newer state is just as consistent."""
+    """Build the page. The store may have applied more writes since ``read`` allowed this read. That does not weaken its consistency."""
     store = site.node.store
     if options.counts:
         return json_line(CountDocument(store.count(keys), store.applied_index))
@@ -146,8 +146,9 @@ def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
 def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocument:
     """Return a page.
 
-    The loop looks one entry ahead, so that the last page has no cursor. With ``contains``, a page ends after MAX_SEARCHED_KEYS keys,
-    even if none matched. ``searched`` counts the keys that the page covers, matching or not.
+    A full page gets a cursor only if another entry follows, so the loop looks one entry ahead.
+    With ``contains``, a page ends after MAX_SEARCHED_KEYS keys, even if none matched. The page's ``searched`` field counts the keys
+    that were searched, matching or not.
     """
     store, limit = node.store, options.limit or DEFAULT_PAGE_ITEMS
     items: list[Any] = []

@@ -1,4 +1,4 @@
-"""``DELETE /kv?prefix=``: deletes all keys with a prefix, in commands of limited size."""
+"""``DELETE /kv?prefix=``: deletes all keys with a prefix. Each command deletes a limited number of keys, so several may be needed."""
 
 from __future__ import annotations
 

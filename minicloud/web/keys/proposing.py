@@ -80,7 +80,7 @@ class WriteOptions(ClusterOptions):
 
 
 def begin_write(site: Services, request: KvRequest) -> Response | None:
-    """Redirect a write before its body is read, if another node leads."""
+    """Redirect a write before its body is read. Return None if no other node is known to lead, or if the write is to be forwarded."""
     if request.method == b"PUT":
         request.max_body_bytes = site.settings.max_value_bytes
     leader = site.forwarder.other_leader()
@@ -124,7 +124,7 @@ def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> Once
     idempotency_key = request.headers[b"idempotency-key"]
     if not _IDEMPOTENCY_KEY_PATTERN.fullmatch(idempotency_key):
         raise bad_request("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
-    # A header cannot contain a newline, so a key with this suffix never collides with a client's Idempotency-Key.
+    # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
     fingerprint = blake2b(_encode(command), digest_size=_FINGERPRINT_BYTES).digest()
     return Keyed(idempotency_key.decode("ascii") + suffix, fingerprint, command)

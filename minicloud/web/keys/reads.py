@@ -44,7 +44,8 @@ class GetOptions(ReadOptions):
 _NOT_HERE_YET = (
     "This node does not have the key, but it has not heard from a leader since it started: the key may exist."
 )
-"""The 404 message of a stale read after a restart. Until a leader makes contact, the node cannot tell which entries are committed."""
+"""The 404 message of a stale read after a restart. Until a leader makes contact, the node cannot tell which log entries are committed.
+So the key may be in an entry that the node has not applied yet."""
 
 
 @route(

@@ -1,4 +1,4 @@
-"""``GET /watch`` streams changes of keys as server-sent events. Long polls are reads that wait until a key changes.
+"""``GET /watch``, which streams changes of keys as server-sent events, and long polls (``GET /kv/{key}?wait=30s``).
 
 Event ids are the same on all nodes, so a client can resume on any node. There is no buffer per client. A slow client catches up from
 the node's history of changes, and is disconnected if the history no longer reaches back far enough.
@@ -96,7 +96,7 @@ def watch_keys(site: Services, request: KvRequest) -> Result:
 def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> ReadOptions:
     """Return the read options for a client that resumes after ``revision``.
 
-    If this node has applied ``revision``, it need not ask the leader. Otherwise, a linearizable read makes the node catch up first.
+    If this node has applied ``revision``, it need not ask the leader. Otherwise, use a linearizable read, which makes the node catch up.
     If the node is still behind after that, this cluster has never reached ``revision``: the client got it from another cluster.
     """
     if revision <= node.store.applied_index:
@@ -105,7 +105,10 @@ def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> 
 
 
 def _last_event(headers: Headers) -> Position | None:
-    """Return the position in ``Last-Event-ID``, or None. It overrides ``from``, because a browser reconnects with its original URL."""
+    """Return the position in ``Last-Event-ID``, or None.
+
+    The header overrides ``?from=``: a browser reconnects with its original URL, so that parameter is outdated.
+    """
     text = headers.get(b"last-event-id", b"").decode("latin-1")
     return convert("Last-Event-ID", _POSITION, text) if text else None
 
@@ -134,12 +137,12 @@ def _check_room(site: Services) -> None:
 
 
 def _id_block(position: Position) -> bytes:
-    """Return an ``id`` line and the blank line that ends a block. The client gets no event, but can resume from this id."""
+    """Return an event that has an ``id`` but no data. A client does not report such an event, but can resume from its id."""
     return b"id: %b\n\n" % event_id(position)
 
 
 def _send_changes(site: Services, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
-    """Send the changes after the position ``after``; None means from now on."""
+    """Send the changes that follow the position ``after``. If it is None, send only future changes."""
     stream.write(RETRY_LINE + _id_block(after or Position(site.node.store.applied_index)))
     _ChangeSender(site, keys, after, stream)
 
@@ -191,10 +194,11 @@ class _ChangeSender:
 
     def _beat(self) -> None:
         self._heartbeat = self._site.reactor.callLater(HEARTBEAT_S, self._beat)
-        self._stream.turns.run(self._send_heartbeat)  # thousands of heartbeats may be due at once
+        # Thousands of heartbeats may be due at once. ``turns`` spreads them over several reactor turns.
+        self._stream.turns.run(self._send_heartbeat)
 
     def _send_heartbeat(self) -> None:
-        """Send a heartbeat. A node that has no leader or is suspended stays silent, so that clients switch to another node."""
+        """Send a heartbeat, unless this node has no leader or rejects requests. The silence makes clients switch to another node."""
         node = self._site.node
         if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().problem:
             self._stream.write(b": heartbeat\n" + _id_block(self._watch.position))
@@ -219,7 +223,7 @@ def _few_records(store: StoreInterface, keys: WatchedKeys) -> dict[str, Record] 
 
 
 def _send_current(site: Services, keys: WatchedKeys, stream: Stream) -> None:
-    """Send the watched keys as they are now, then ``synced``, then their changes."""
+    """Send the watched keys as they are now, then a ``synced`` event, then all later changes."""
     stream.write(RETRY_LINE + b"\n")
     current = _CurrentKeys(site, keys)
 
@@ -281,7 +285,7 @@ def read_change(
     Any change after the revision ``after`` counts. If ``after`` is None, wait for the next change.
     """
     # By default, the read is linearizable, so that a partitioned node cannot report that nothing has changed.
-    # ``stale`` and ``min_revision`` skip the leader, so this node may be behind ``after``. If so, it must catch up first.
+    # With ``stale`` or ``min_revision``, this node may not have applied the revision ``after`` yet. If so, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
     return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
@@ -317,7 +321,7 @@ def _wait_for_change(
 def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:
     """Return whether a key has changed after the revision ``after``. If in doubt, return True.
 
-    A missing key may have been deleted, so the history is searched.
+    If the key does not exist, search the history: the key may have been deleted since that revision.
     Return True if ``after`` is ahead of this node: such a revision comes from another cluster (see ``_options_after``).
     """
     if after > node.store.applied_index:
