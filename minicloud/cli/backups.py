@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from minicloud.client.results import RestoreResult
 
 PIECE_BYTES = 1024 * 1024
-"""Read size for checking a backup."""
+"""Size of each read while a backup is checked."""
 
 _LINES_WITHOUT_KEYS = 2
 """A backup's first and last lines hold no key."""

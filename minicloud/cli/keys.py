@@ -209,7 +209,7 @@ def add(ctx: click.Context, key: str, number: int, ttl: float | None, fence: str
 @shared_options
 @click.pass_context
 def txn(ctx: click.Context, file: str, fence: str | None) -> int:
-    """Carry out the transaction in FILE, or - for stdin, and print its results as JSON.
+    """Carry out the transaction in FILE, and print its results as JSON. If FILE is -, read stdin.
 
     If all conditions in "if" hold, the operations in "then" are carried out. Otherwise, those in "else" are carried out, and the exit
     status is 4. No other write comes in between.

@@ -44,7 +44,7 @@ class Job:
         if sys.platform == "win32":
             self._process = _start(program, variables)
             return
-        # Ignore Ctrl+Z. The job inherits this setting. Otherwise, it could be suspended while cloudctl keeps renewing its lock.
+        # Ignore Ctrl+Z, which would suspend the job while cloudctl keeps renewing its lock. The job inherits this setting.
         signal.signal(signal.SIGTSTP, signal.SIG_IGN)
         self._process = _start(program, variables, process_group=0)
         with suppress(OSError):  # stdin is not a terminal.

@@ -13,7 +13,7 @@ from typing import Any
 
 
 def make_ready() -> None:
-    """Replace closed streams, and escape characters that a stream cannot encode.
+    """Replace closed streams. Make both streams escape any character that they cannot encode.
 
     Writing to a closed stdout then raises OSError. Messages to a closed stderr are dropped.
     """

@@ -79,8 +79,8 @@ class AsyncClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use = asyncio.Lock()
-        """Makes tasks that share this object enter the block one at a time. The object has only one ``fence``. If a second task
-        acquired the lock after the first had lost it, the first could keep writing with the new ``fence``."""
+        """Makes tasks that share this object enter the block one at a time, because they also share its ``fence``.
+        Otherwise, a task that has lost the lock could keep writing with the next task's ``fence``."""
         self._renewing: asyncio.Task[None] | None = None
         self._cancellations = 0
         """The task's ``cancelling()`` count on entering the block."""

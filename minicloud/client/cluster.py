@@ -44,7 +44,7 @@ class ClusterQuery:
         self._deadline = now() + timeout_s
 
     async def members(self) -> ClusterMembers:
-        """Return the members as the leader sees them. If the leader is unreachable, use the list of the first server that responds."""
+        """Return the members as the leader sees them. If the leader is unreachable, use the first response from another server."""
         response = await self._router.call(MEMBERS, self._remaining_s())
         found = responses.members(response)
         self._router.remember_members(response.server, found)

@@ -132,7 +132,7 @@ class TwistedClient(Keys):
             raise Unavailable((broken,), timed_out=False)
 
     async def import_lines(self, lines: bytes, *, fence: str | None = None) -> int:
-        """Write the keys in ``lines``, which :meth:`export` returned, and return their number.
+        """Store the keys in ``lines``, and return how many were written. The format is that of :meth:`export`.
 
         ``fence``: a lock that must stay held. Raises LockLost if the lock is lost; some keys may already be written.
 
@@ -171,7 +171,7 @@ class TwistedClient(Keys):
     async def members(self) -> ClusterMembers:
         """Return the members as the leader sees them.
 
-        If the leader is unreachable, use the list of the first server that responds. Fields that only the leader knows are then None.
+        If the leader is unreachable, use the first response from another server. Fields that only the leader knows are then None.
         """
         return await self._cluster().members()
 

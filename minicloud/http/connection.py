@@ -45,7 +45,7 @@ class Connection(Protocol):
     """An HTTP/1.1 connection.
 
     At its connection limit, the server still accepts a few reserved connections. Each serves one vital request, such as a health
-    check, and then closes. Only cluster members may use a reserved connection like a regular one.
+    check, and then closes. Only cluster members may keep a reserved connection open, and send any request on it.
 
     Connections are numbered from 1 in the order they are accepted.
     """
@@ -390,7 +390,7 @@ class Connection(Protocol):
         cast(Any, self.transport).abortConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Cancel the current request. A write continues if its whole body is already in memory."""
+        """Cancel the current request. A write request is still executed if its whole body is already in memory."""
         self._is_lost = True
         self._server.forget(self)
         request = self._request

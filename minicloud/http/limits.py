@@ -24,7 +24,7 @@ MAX_REQUEST_ID_BYTES = 128
 """Longest ``X-Request-ID`` that is echoed."""
 
 MAX_UNREAD_BYTES = 64 * 1024
-"""How many more bytes are buffered for a client while its request is in progress. Beyond this, the server pauses reading."""
+"""Limit on the bytes received from a client but not yet parsed, such as pipelined requests. Beyond it, the server pauses reading."""
 
 FEED_BYTES = 16 * 1024
 """Largest piece of a chunked body that is parsed at once. TURN_BUDGET_S is checked between pieces. In the worst case (one-byte

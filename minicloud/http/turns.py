@@ -11,10 +11,9 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Seconds of work that ``Turns`` may carry over into later turns.
+"""``Turns.run`` starts the timer that resets the spent time only after this many seconds of work.
 
-Resetting the spent time needs a timer, and a timer for every short request would be wasteful. So ``Turns.run`` starts the timer only
-once the spent time reaches this value."""
+A timer for every short request would be wasteful. Until the reset, the spent time also counts against later turns."""
 
 
 class Turns:

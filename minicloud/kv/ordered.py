@@ -20,8 +20,8 @@ from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
 
 MAX_BLOCK_KEYS = 681
-"""Limit on the keys in a block. One more key splits the block into two of 341 keys. That exactly fills a CPython dict with 512 slots,
-so the new blocks waste no memory."""
+"""Limit on the keys in a block. One more key splits the block into two of 341 keys. A CPython dict with 512 slots holds at most
+341 keys, so the new blocks waste no memory."""
 
 Block: TypeAlias = dict[str, Record]
 

@@ -57,7 +57,7 @@ class Membership:
         self._formats: dict[str, int] = {}
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
-        """The instance id that each peer has reported, if the configuration has a different one."""
+        """Peers whose instance id differs from the configured one, and the id that each reported."""
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
         """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
@@ -82,7 +82,8 @@ class Membership:
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
-            # The node's cluster may be the real one: ours may have been founded by mistake during an outage.
+            # Never take over a node from another cluster. Our cluster may have been founded by mistake during an
+            # outage, and the other one may hold the real data.
             raise ChangeRejected(
                 f"The data folder of {request.node_id} belongs to cluster {request.cluster_id}, but this is cluster {own_cluster}. "
                 "To add the node here, start it with an empty data folder."

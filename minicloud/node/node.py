@@ -41,7 +41,7 @@ HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. After that, it is faster to stop and let the others hold an election."""
 
 LONG_PAUSE_S = 5.0
-"""Length of a process pause after which the node briefly rejects requests with an ``Idempotency-Key``.
+"""After a process pause longer than this, the node briefly rejects requests with an ``Idempotency-Key``.
 
 A process pauses when its machine is suspended, for example. A request may then wait in a socket while its client retries through
 another node. If the cluster has forgotten the retry's outcome when the pause ends, the write would be applied twice.
@@ -49,7 +49,7 @@ another node. If the cluster has forgotten the retry's outcome when the pause en
 Clients retry for 50 s, and outcomes are remembered for 60 s. So a request may safely be up to 10 s late, and this limit must be lower."""
 
 SHORT_PAUSE_S = 1.5
-"""Length of a process pause after which the node briefly rejects new imports, restores and membership changes.
+"""After a process pause longer than this, the node briefly rejects new imports, restores and membership changes.
 
 These requests have no ``Idempotency-Key``. If the client has retried through another node meanwhile, the delayed original would run
 too, and could undo newer changes. Clients may retry after 2 s without a response, so this limit must be below 2 s."""
@@ -325,7 +325,7 @@ class Node:
 
         Args:
             keys: the keys.
-            on_changes: called when Watch.take has changes to return or an error to raise. The callback need not call it at once.
+            on_changes: called when Watch.take has changes to return or an error to raise. The watcher may call Watch.take later.
             after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`).
                 If None, the watch begins at the current position.
         """

@@ -198,8 +198,8 @@ class PeerLinks:
     def _tell_members(self, link: Link) -> None:
         """Send our newest configuration to a peer.
 
-        A lagging peer may not know that the leader is a member, and would otherwise reject the leader's link. We send the
-        configuration even after our own removal, because we may be the only node that the peer knows.
+        A lagging peer may not know that the leader is a member. It accepts the leader's link once we report a newer configuration
+        that lists the leader. We send the configuration even after our own removal, because we may be the only node that the peer knows.
         """
         admission, local = self._admission, self._local
         configuration_index = local.configuration_index()

@@ -38,8 +38,8 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link. A new measurement replaces it if it is shorter, or if nothing else was in flight."""
         self._is_draining = False
-        """Whether sending is paused until all expected confirmations have arrived. Set after a long delay with little in flight:
-        the link itself may have become slower, so we let it drain and measure ``_idle_s`` again."""
+        """Whether sending is paused until all expected confirmations have arrived. We pause if a confirmation is late although little
+        was in flight. The link itself may have become slower, so we let it drain and measure ``_idle_s`` again."""
 
     @property
     def has_room(self) -> bool:

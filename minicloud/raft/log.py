@@ -57,7 +57,7 @@ class RaftLog:
             (snapshot.configuration_index, snapshot.configuration) if snapshot else (0, Configuration())
         ]
         if entries and entries[0].index <= self.base_index:
-            # These entries overlap the snapshot. The term before the oldest entry is unknown, so that entry serves as the base.
+            # These entries overlap the snapshot. The oldest one becomes the base, because the term before it is unknown.
             self.base_index, self.base_term = entries[0].index, entries[0].term
             entries = entries[1:]
         self.last_index = self.base_index

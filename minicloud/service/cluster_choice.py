@@ -94,8 +94,8 @@ def decide(
 ) -> Decision:
     """Decide which cluster this node belongs to.
 
-    ``has_announced``: whether this node set ``founding`` in its status before it collected ``reports``. A node may create a cluster only
-    if it did. So if two nodes want to create one at the same time, at least one of them sees the other's flag.
+    ``has_announced``: whether this node set ``founding`` in its status before it collected ``reports``. A node must set that flag and
+    then ask the members before it creates a cluster. So if two nodes try at the same time, at least one of them sees the other's flag.
 
     ``claim``: set if a node of another cluster has dialled us and lists us as a member. That node may be outdated, such as a machine
     that was replaced long ago. So we ignore the claim if any report comes from our own cluster. The exception is a claim from a

@@ -48,7 +48,7 @@ GC_THRESHOLDS = (10_000, 10, 10)
 defaults would cost a tenth of the throughput."""
 
 LARGE_BLOCK_BYTES = 256 * 1024
-"""The size from which glibc returns freed memory blocks to the system at once. Unless we set this threshold, glibc raises it over
+"""glibc returns a freed block of at least this size to the system at once. Unless we set this threshold, glibc raises it over
 time. The process would then hold tens of megabytes of freed memory after many key listings."""
 _M_MMAP_THRESHOLD = -3
 """A constant of ``malloc.h``."""

@@ -187,8 +187,8 @@ class Participation:
     def _is_new(self) -> bool:
         """Whether this node is in no cluster, or has founded one but has not become its leader yet.
 
-        Until the founder becomes leader, its log holds only entry 1, the founding configuration. But the log looks the same if the
-        founder has lost its disk, rejoined, and received only entry 1 so far. In that case, the entry has our old instance id.
+        Until the founder becomes leader, its log holds only entry 1, the founding configuration. We also check the instance id in that
+        entry. A founder that has lost its disk and is rejoining may hold only entry 1, too, but the entry names its old instance id.
         """
         status = self._node.status()
         founder = status.configuration.get(self._settings.node_id)

@@ -173,8 +173,8 @@ class Storage:
         this object still uses the old identity and log. The next start removes the old content.
 
         Args:
-            cluster_id: the new cluster's id, made by ``identity.recovered_id``. If a crash interrupts this call, the next start
-                sees that the snapshot's id extends the old cluster id, and skips the snapshot.
+            cluster_id: the new cluster's id, made by ``identity.recovered_id``. It is the old id plus a suffix.
+                If a crash interrupts this call, the next start recognizes the new snapshot by that suffix, and skips it.
             meta: the snapshot's metadata. Its index must be higher than the log's last index.
             payloads: see SnapshotWriter.write.
 

@@ -34,14 +34,14 @@ MAX_EXPORTS = 8
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that ``/watch`` streams may use. A full server closes idle connections to make room, but never streams."""
+"""Share of all connections that ``/watch`` streams may use. A full server can close an idle connection to make room, but not a stream."""
 
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""Limit on how much of the history a long poll searches to find out whether a missing key was deleted. The unit is parts of the history,
-each with up to 1,000 changes. Searching this many parts takes about a millisecond."""
+"""How many parts of the history a long poll may search for the deletion of its key. A part has up to 1,000 changes.
+Searching this many parts takes about a millisecond."""
 
 # Transactions
 

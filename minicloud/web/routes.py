@@ -52,7 +52,7 @@ class Header:
 
 @frozen
 class Declaration:
-    """Declares the function for one HTTP method and path. The function is called with the ``app.Site`` and the request.
+    """Declares the function for one HTTP method and path. The function is called with the ``Site`` and the request.
 
     ``/openapi.json`` describes each route with its declaration and the first line of the function's docstring.
     """

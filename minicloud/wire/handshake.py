@@ -68,8 +68,8 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     format: Positive = FIRST_FORMAT
     """The dialler's FORMAT."""
     to_instance_id: OptionalId = ""
-    """The instance id that the dialler expects the acceptor to have, see PeerAddress. An acceptor that has lost its disk learns
-    from this field that it was a member of the dialler's cluster."""
+    """The instance id that the dialler expects the acceptor to have, see PeerAddress. Set only if the dialler lists the acceptor
+    as a member. So an acceptor that has lost its disk learns that it belonged to the dialler's cluster."""
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):

@@ -51,8 +51,8 @@ _FRAME_BYTES = 1024
 MAX_COMMAND_BYTES = (
     base64_bytes(MAX_VALUE_BYTES_LIMIT) + 4 * MAX_KEY_BYTES + MAX_REVISIONS * REVISION_BYTES + _FRAME_BYTES
 )
-"""Longest encoded single-key command. The factor 4 allows for two keys: the command's own, and the lock key in its Fence.
-JSON escaping at most doubles each key, because keys contain no control characters."""
+"""Longest encoded single-key command. It has up to two keys: its own, and the lock key in its Fence.
+Keys contain no control characters, so JSON escaping at most doubles each one. That makes ``4 * MAX_KEY_BYTES``."""
 
 MAX_MANY_BYTES = MAX_LINE_BYTES - 16 * 1024
 """Longest encoded multi-key command. It leaves 16 KiB of the line for the request id and for the entry's other fields."""

@@ -8,7 +8,7 @@ import { startMembers } from "./members.js";
 import { startPlots } from "./plots.js";
 import { age } from "../text.js";
 
-/** Returns the callbacks for `startFeed`, plus `onStale`. For its argument, see `showStaleNote`. */
+/** Returns the callbacks for `startFeed`, plus `onStale(since)`. See `showStaleNote` for `since`. */
 export function startCluster() {
   const plots = startPlots();
   const changes = startChanges();

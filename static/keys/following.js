@@ -14,7 +14,7 @@ import { startWatch } from "./watch.js";
 /** How long changes are collected before they are shown, so that a burst needs only one reload. */
 const PAUSE_MS = 250;
 /**
- * Each reload repeats the current search, so we wait an extra 1 ms per this many searched keys.
+ * Each reload repeats the current search, so a large search gets a longer pause: 1 ms more for every 100 keys searched.
  * The node searches 2,000 keys per ms, so it spends at most 5 % of its time on our searches.
  */
 const SEARCHED_PER_MS = 100;

@@ -7,7 +7,7 @@ import { compareKeys } from "./names.js";
 
 /** Entries per page. They fill a few screens, and the node lists them in a few milliseconds. */
 const PAGE_ROWS = 200;
-/** Limit on requests to reload a page that has grown. Any remaining entries become a new page. */
+/** A page that has grown may need several requests to reload. After this many, its remaining entries become a new page. */
 const MAX_REQUESTS = 4;
 /** A search ends after this many matches. */
 const MAX_FOUND = 1000;
@@ -83,7 +83,7 @@ export function forget(page) {
   page.entries = null;
 }
 
-/** Makes a page reload when it is visible. A load that is already in flight does not count. */
+/** Marks a page as outdated. It reloads when it is visible, even if an earlier load is still in flight now. */
 export function refreshPage(page) {
   page.refreshes += 1;
   page.failed = false;

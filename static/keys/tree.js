@@ -45,7 +45,7 @@ export function startTree(callbacks) {
     if (row !== null) act(Number(row.dataset.row));
   });
   tree.addEventListener("keydown", (event) => onKeyDown(event, controls));
-  // Records a row that Tab has focused. Unless it is `active`, scrolling away would remove the row and lose the focus.
+  // Makes a row `active` when Tab focuses it. Otherwise, scrolling away would remove the row and lose the focus.
   tree.addEventListener("focusin", ({ target }) => {
     const entry = rowAt(root, Number(target.dataset.row))?.entry;
     if (entry) active = { name: entry.name, isFolder: entry.isFolder };
@@ -209,7 +209,8 @@ function updateRows(rows, view) {
 
 function loadVisible(rows) {
   const pages = new Set([...rows.filter((row) => row.visible), ...rows].map((row) => row.page));
-  if (root.rows === 0) root.pages.forEach((page) => pages.add(page)); // Keys may have been added since.
+  // An empty tree has no visible rows, but must still reload to find new keys.
+  if (root.rows === 0) root.pages.forEach((page) => pages.add(page));
   for (const page of pages) if (needsLoading(page) && requests.count < MAX_LOADS) loadPage(page);
 }
 

@@ -89,8 +89,8 @@ class _PunctualEndpoint:
     """Closes a connection that was established after its timeout, so that no request is sent on it.
 
     Suppose that the process is suspended while it connects to retry a write. When it resumes, the reactor often reports the
-    connection before it fires the overdue timeout. By then, the nodes may have forgotten the first attempt, and would apply
-    the write twice.
+    connection before it fires the overdue timeout. By then, the nodes may have forgotten the write's Idempotency-Key, and
+    would apply the write twice.
     """
 
     reactor: Any
@@ -165,8 +165,8 @@ class _FixedNameReactor:
 class PromptReactor:
     """For Windows: a reactor wrapper that makes connections to closed local ports fail at once.
 
-    Windows retries a refused connection for two seconds, so the caller gets a timeout instead of a refusal. A timeout does not
-    prove that the other nodes are down. A starting node would keep waiting for them, and never bootstrap a cluster.
+    Windows retries a refused connection for two seconds, so the caller gets a timeout instead of a refusal. A starting node
+    needs the refusal to know that its peers are down. Without it, the node would keep waiting, and never bootstrap a cluster.
     """
 
     def __init__(self, reactor: Any) -> None:

@@ -17,8 +17,8 @@ _MAX_LOOKUPS = 10
 """Limit on concurrent lookups, the same as Twisted's default."""
 
 _MAX_WAITING = 1000
-"""How many callers may wait for one lookup. Beyond this, the oldest caller is dropped. It has probably timed out already: neither a
-node nor ``cloudctl bench`` opens this many connections at once."""
+"""How many callers may wait for one lookup. Beyond this, the oldest caller is dropped. That caller has probably timed out
+already, because a node or ``cloudctl bench`` never has this many live connection attempts."""
 
 
 def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:

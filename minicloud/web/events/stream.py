@@ -224,5 +224,5 @@ def get_events(site: HasEvents, request: KvRequest) -> Response:
 
 
 def _after(number: int, newest: Newest[T]) -> list[T]:
-    """Return the items after ``number``. A number beyond the newest item dates from before a restart, so return all items then."""
+    """Return the items after ``number``. If ``number`` is too high, this node must have restarted: return all items."""
     return newest.after(number if number <= newest.count else 0)

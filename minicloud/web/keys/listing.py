@@ -136,7 +136,7 @@ def _respond(site: Services, options: ListOptions, keys: KeyRange, header_lines:
 
 
 def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
-    """Build the page. The store may have applied more writes since ``read`` allowed this read. That does not weaken its consistency."""
+    """Build the page. The store may have applied more writes since the consistency check; a newer state is just as valid."""
     store = site.node.store
     if options.counts:
         return json_line(CountDocument(store.count(keys), store.applied_index))

@@ -198,7 +198,7 @@ class _ChangeSender:
         self._stream.turns.run(self._send_heartbeat)
 
     def _send_heartbeat(self) -> None:
-        """Send a heartbeat, unless this node has no leader or rejects requests. The silence makes clients switch to another node."""
+        """Send a heartbeat. Skip it if this node has no leader or rejects requests, so that the client switches to another node."""
         node = self._site.node
         if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().problem:
             self._stream.write(b": heartbeat\n" + _id_block(self._watch.position))
