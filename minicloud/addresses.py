@@ -66,7 +66,7 @@ class Address:
 def parse_address(text: str) -> Address:
     """Parse ``host:port``; IPv6 hosts are in brackets.
 
-    Raises ValueError. Its message continues the sentence "expected …", for example with "a valid IP address before the port".
+    Raises ValueError. The message names only what was expected, such as "a valid IP address before the port".
     """
     host, colon, port = text.rpartition(":")
     if not colon or not host:

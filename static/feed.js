@@ -16,7 +16,7 @@ const RETRY_STREAM_MS = 30_000;
  * Calls `listener` while the tab is visible. A hidden tab disconnects, because browsers allow only six connections per host.
  *
  * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data arrived. `isAll`: it is the whole history.
- * - `onResponse(pollingReason)`: follows those calls. The argument says why no stream works: "refused", "delayed" or null.
+ * - `onResponse(pollingReason)`: called after each event or successful poll. The reason for polling is "refused", "delayed" or null.
  * - `onFailure()`: a stream could not be opened, or a poll failed. Not called when an open stream ends.
  * - `onPause()`, `onResume()`: the tab was hidden, or is visible again.
  */

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from minicloud.client import TwistedClient
 
 FENCE_VARIABLE = "CLOUDCTL_FENCE"
-"""Environment variable with the default for ``--fence``. ``cloudctl lock`` sets it for the program that it runs. If the lock is lost,
-the program's own ``cloudctl`` writes then fail."""
+"""Environment variable with the default for ``--fence``. ``cloudctl lock`` sets it for the program that it runs. If that program
+runs ``cloudctl put`` or another write after the lock is lost, the write fails."""
 
 
 def check_text(ctx: click.Context, param: click.Parameter, text: str) -> str:

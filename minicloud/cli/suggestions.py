@@ -38,8 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # Tab inserts the common start of all suggestions. Keys on later pages may not share that start.
-        # So add ``prefix`` as a suggestion: Tab then inserts only ``prefix``.
+        # More keys match than fit on this page. Tab inserts the text that all suggestions begin with, which could
+        # rule out the keys on later pages. Suggest ``prefix`` too, so that Tab adds nothing beyond it.
         return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)

@@ -45,7 +45,7 @@ class Connection(Protocol):
     """An HTTP/1.1 connection.
 
     At its connection limit, the server still accepts a few reserved connections. Each serves one vital request, such as a health
-    check, and then closes. Only cluster members may keep a reserved connection open, and send any request on it.
+    check, and then closes. Cluster members are exempt: they may send any request, and keep the connection open.
 
     Connections are numbered from 1 in the order they are accepted.
     """

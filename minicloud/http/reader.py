@@ -18,8 +18,8 @@ _HEAD_END_BYTES = len(_HEAD_END)
 _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]+) HTTP/1\.([01])\r\n")
 """Method, target and version (RFC 9112, section 3). Clients may send an empty line first (section 2.2)."""
 _COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
-"""The usual request lines. Only requests that match use ``_header_cache``. A cache hit skips the MAX_HEAD_BYTES check, so this pattern
-limits the length of the target."""
+"""The usual request lines. ``_header_cache`` is used only if the request line matches. The pattern limits the length of the target,
+because a cache hit skips the MAX_HEAD_BYTES check."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
 """A valid Content-Length. Leading zeros are rejected because some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)
@@ -60,7 +60,7 @@ class Reader:
         """Bytes of chunk headers and trailers since the last byte of content. MAX_HEAD_BYTES limits them, because the parser keeps
         trailer lines in memory."""
         self._parser: HttpRequestParser
-        """The parser of a chunked body. Other parsers are not kept, because each would form a reference cycle with this object."""
+        """Each request gets a new parser. It is stored here only for a chunked body, because storing it creates a reference cycle."""
 
     def add(self, data: bytes) -> None:
         """Add bytes from the client."""

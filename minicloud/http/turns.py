@@ -11,9 +11,9 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""``Turns.run`` starts the timer that resets the spent time only after this many seconds of work.
+"""Work shorter than this many seconds in total is carried over, and counts against the next turn's budget.
 
-A timer for every short request would be wasteful. Until the reset, the spent time also counts against later turns."""
+Resetting the budget takes a timer, and a timer for every short request would be wasteful."""
 
 
 class Turns:

@@ -129,8 +129,8 @@ class Membership:
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's old instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
 
-        The old instance is the node whose instance id is in the configuration. While it runs, a join request must not replace it,
-        because the request may be outdated.
+        The old instance is the node whose instance id is in the configuration. The join request may be outdated, so it must not
+        replace an instance that is still running.
 
         A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
         """

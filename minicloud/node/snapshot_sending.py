@@ -39,7 +39,7 @@ class _OutgoingTransfer:
     def chunk(self, term: int) -> InstallSnapshot:
         """Return the next chunk. Raises Damaged.
 
-        Once the follower has everything, the chunk is just the last byte again. The response tells whether the snapshot is installed.
+        Once the follower has the whole snapshot, we resend the last byte to ask whether it has installed the snapshot.
         """
         total = self.source.total_bytes
         offset = min(self.offset, total - 1)

@@ -79,7 +79,7 @@ class LineProtocol(Protocol):
 
     def connectionMade(self) -> None:
         """Prepare to send."""
-        # Typed Any: every transport supports these calls.
+        # Typed Any: we call methods that our transports have but ITransport lacks, such as registerProducer.
         self._connection = cast(Any, self.transport)
         self._socket = _plain_socket(self.transport)
         self._is_producer = True

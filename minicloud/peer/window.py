@@ -36,10 +36,10 @@ class Window:
         self._expected: deque[tuple[float, int, int]] = deque()
         """For each expected confirmation: (send time, bytes to confirm, other bytes in flight at the send time)."""
         self._idle_s = float("inf")
-        """The round-trip time of the idle link. A new measurement replaces it if it is shorter, or if nothing else was in flight."""
+        """The round-trip time of the idle link. Updated when a round trip is shorter, or when nothing else was in flight."""
         self._is_draining = False
-        """Whether sending is paused until all expected confirmations have arrived. We pause if a confirmation is late although little
-        was in flight. The link itself may have become slower, so we let it drain and measure ``_idle_s`` again."""
+        """Whether sending is paused until all expected confirmations have arrived. If few bytes were in flight, our own data cannot
+        explain a late confirmation: the link may have become slower. So we let it drain, and measure ``_idle_s`` again."""
 
     @property
     def has_room(self) -> bool:

@@ -34,8 +34,9 @@ def may_campaign(raft: State) -> bool:
     The ``instance_id`` must match, too. A server that lost its disk receives the log again from the start. Partway through, its log
     may end with an old configuration in which it was the only voter. Without this check, it could then elect itself.
 
-    A leader may remove itself and then lose its leadership before the removal is committed. It must still campaign, because it may
-    be the only server that can win. The others may need its vote, and it does not vote for a shorter log (thesis, section 4.2.2).
+    A leader may remove itself and then lose its leadership before the removal is committed. It must still campaign (thesis,
+    section 4.2.2). Servers that lack the removal entry may need its vote to win. It rejects them because their logs are shorter, so
+    it may be the only server that can win.
     """
     return not raft.is_removal_claimed and any(
         configuration.is_voter(raft.node_id) and configuration.names_instance(raft.node_id, raft.instance_id)

@@ -68,5 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index at which ``configuration`` took effect. There is a configuration entry at that index, unless this is the first
-    configuration of a cluster that began with a snapshot."""
+    """Log index at which ``configuration`` took effect. Usually, this is the index of its log entry. If a cluster began
+    with a snapshot, its first configuration has no entry."""

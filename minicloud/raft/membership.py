@@ -67,8 +67,8 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     Each round begins with the leader's last index as its target. It ends when the learner reaches that index. If the round took less
     than an election timeout, the learner has caught up, and promoting it will not stall commits.
 
-    A learner that has the whole log has also caught up. This rule is for idle clusters. There, a round lasts until the next write,
-    because only an acknowledgement can end it. Even a fast learner would look slow.
+    A learner that has the whole log has also caught up. Without this rule, even a fast learner would look slow in an idle cluster.
+    Only an acknowledgement ends a round, and the learner has nothing to acknowledge until the next write.
     """
     if progress.match_index < progress.catch_up_target:
         return

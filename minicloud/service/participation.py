@@ -318,7 +318,7 @@ class Participation:
     def _is_settled(self, has_asked: bool) -> bool:
         """Return whether this node can stop asking to join.
 
-        It can if the configuration lists it with its current addresses. A suspended or removed node also stops asking. Only an
+        A node stops when the configuration lists it with its current addresses. A suspended or removed node also stops. Only an
         operator may add a removed node again.
 
         After a join request, we check the committed configuration, because an uncommitted one may be lost if the leader fails.

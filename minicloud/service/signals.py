@@ -61,7 +61,7 @@ class EndingSignals:
         self._is_stopping = False
 
     def install(self) -> None:
-        """Install the handlers. Call this in the main thread, and only once the reactor runs: a starting reactor installs its own."""
+        """Install the handlers. Call this in the main thread after the reactor has started, or the reactor would overwrite them."""
         for number in _ENDING_SIGNALS:
             signal.signal(number, self.received)
 

@@ -20,8 +20,8 @@ class Garbage:
     A failed removal is retried later, because Windows refuses to remove a file while a virus scanner or a backup tool reads it.
     After a restart, the node finds the remaining obsolete files again.
 
-    With ``in_slices``, a large file is truncated step by step. Also, after a failed removal, that file goes to the end of the queue.
-    Both are safe only for snapshots: after a crash, a truncated log segment or a gap in the log would look like damage.
+    With ``in_slices``, large files are truncated step by step, and any file that cannot be removed goes to the end of the queue.
+    Use it only for snapshots: after a crash, a truncated log segment or a gap in the log would look like damage.
     """
 
     def __init__(self, files: Files, *, in_slices: bool) -> None:

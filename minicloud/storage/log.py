@@ -67,7 +67,7 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """How much of the newest segment a restart would know to be on disk. It lags ``_synced`` until the next record is written."""
+        """The value of ``_synced`` when the last record was written. A restart trusts only this many bytes to be on disk."""
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None

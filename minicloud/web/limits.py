@@ -34,7 +34,7 @@ MAX_EXPORTS = 8
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that ``/watch`` streams may use. A full server can close an idle connection to make room, but not a stream."""
+"""Share of all connections that ``/watch`` streams may use. A full server closes idle connections, but never closes streams."""
 
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
@@ -71,7 +71,7 @@ MAX_LINES_AHEAD_BYTES = 2 * MAX_IMPORTED_BYTES
 # Forwarding
 
 FORWARD_MARGIN_S = 2.0
-"""How much longer than the request's timeout a forwarding follower waits. If the leader times out, its error still arrives in time."""
+"""Added to the timeout of a forwarded request. If the leader times out, the follower is still waiting and can relay the error."""
 
 MAX_FORWARD_RESPONSE_BYTES = 64 * 1024 * 1024
 """Longest response that a follower relays from the leader. A transaction may read 8 MiB of values, and JSON escapes can make them six

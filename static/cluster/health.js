@@ -34,7 +34,7 @@ export function quorumSummary(status, cluster) {
   return summary(...withLeader(status, cluster, voters, down));
 }
 
-/** Whether the serving node follows a live leader. If so, a quorum exists, or that leader would have stepped down. */
+/** Whether the serving node follows a live leader. That implies a quorum, because a leader without one steps down. */
 function hearsLeader(status, voters) {
   if (status.leader_id === status.node_id) return false;
   return voters.some((voter) => voter.node_id === status.leader_id && voter.healthy === true);

@@ -2,7 +2,10 @@
 
 /** Limit on compared lines. Equal lines at the start and end do not count. */
 const MAX_LINES = 5000;
-/** Limit on the product of both line counts. At this size, a diff takes 20 MB and 50 ms. Larger texts are not aligned. */
+/**
+ * Limit on the product of both line counts. At this size, a diff takes 20 MB and 50 ms.
+ * Above it, lines are simply paired by position.
+ */
 const MAX_COMPARED = 5_000_000;
 
 /** Returns rows of {theirs, mine, same}. A missing line is null. A row {cut: n} stands for n rows that were not compared. */

@@ -83,7 +83,7 @@ export function forget(page) {
   page.entries = null;
 }
 
-/** Marks a page as outdated. It reloads when it is visible, even if an earlier load is still in flight now. */
+/** Marks a page as outdated, so that it reloads when it is visible. A load that is already in flight does not clear the mark. */
 export function refreshPage(page) {
   page.refreshes += 1;
   page.failed = false;

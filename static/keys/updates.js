@@ -23,7 +23,7 @@ export function refreshFor(key) {
   refreshAfter([{ key, revision: Infinity }]);
 }
 
-/** Yields the page that covers `key` in each open folder on its path, from the root down. */
+/** Walks from the root towards `key`. In each open folder, yields the page that lists the key or the next subfolder. */
 function* pagesWith(key, root) {
   let folder = key.startsWith(root.prefix) && key.includes(root.contains) ? root : undefined;
   while (folder !== undefined) {

@@ -53,7 +53,7 @@ function rememberUnknown(key, bytes) {
   if (unknownWrites.size > MAX_UNKNOWN) unknownWrites.delete(unknownWrites.keys().next().value);
 }
 
-/** Whether `stored` may be the result of our write in `unknownWrites`. `stored` is null for a missing key. */
+/** Whether `stored` matches our earlier write whose outcome is unknown. `stored` is null for a missing key. */
 function mayBeOwn(key, stored) {
   const bytes = unknownWrites.get(key);
   if (bytes === undefined) return false;

@@ -52,7 +52,7 @@ class _Reachability:
         was_down = self.is_down
         if responds is None and healthy is not None and healthy is not self.healthy:
             if self.healthy:
-                was_down = False  # The leader was in contact until now, so this is a new outage.
+                was_down = False  # The leader has just lost contact with the member, so this is a new outage.
             self.responds = None  # Forget the last HTTP poll: ``healthy`` has changed since then.
         self._store(healthy, responds)
         if self.is_down == was_down:

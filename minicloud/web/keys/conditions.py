@@ -77,7 +77,7 @@ def _revisions(text: bytes) -> tuple[int, ...]:
         tag = _REVISION_TAG.fullmatch(part.strip(b" \t"))
         if tag is None or int(tag[1]) > MAX_INT:
             raise _bad_condition(
-                f'expected * or up to {MAX_CONDITION_TAGS} quoted revisions, such as "7" or "7", "9"; weak tags never match'
+                f'expected * or up to {MAX_CONDITION_TAGS} quoted revisions, separated by commas ("7", "9"); weak tags never match'
             )
         revisions.append(int(tag[1]))
     return tuple(revisions)
@@ -91,7 +91,7 @@ def _matches(text: bytes, revision: int, allow_weak: bool) -> bool:
     while position < len(text):
         element = _ENTITY_TAG.match(text, position)
         if element is None or element.end() == position:
-            raise _bad_condition('expected * or entity tags, such as "7" or "7", "9"')
+            raise _bad_condition('expected * or entity tags, separated by commas ("7", "9")')
         found = found or (element[2] == wanted and (allow_weak or not element[1]))
         position = element.end()
     return found

@@ -81,7 +81,9 @@ class ListOptions(ReadOptions):
     keys_only: bool = option(FLAG, "Sizes instead of values.", False)
     counts: bool = option(FLAG, "Only the number of keys.", False, name="count")
     contains: str = option(PART_OF_KEY, "Only keys with this text anywhere in them.", "")
-    delimiter: str = option(_DELIMITER, "Group keys by what comes before this text, like folders.", "")
+    delimiter: str = option(
+        _DELIMITER, "Group keys like folders. With `/`, the keys `a/b` and `a/c` appear as one prefix, `a/`.", ""
+    )
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()

@@ -282,7 +282,7 @@ def read_change(
 ) -> Result:
     """Wait up to ``wait_s`` for the key to change, then respond. Return a 304 if it does not change.
 
-    Any change after the revision ``after`` counts. If ``after`` is None, wait for the next change.
+    ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change.
     """
     # By default, the read is linearizable, so that a partitioned node cannot report that nothing has changed.
     # With ``stale`` or ``min_revision``, this node may not have applied the revision ``after`` yet. If so, it must catch up first.
