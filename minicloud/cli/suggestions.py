@@ -38,8 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # More keys match than fit on this page. Tab inserts the text that all suggestions begin with, which could
-        # rule out the keys on later pages. Suggest ``prefix`` too, so that Tab adds nothing beyond it.
+        # There are more pages. If every key on this page begins with "a", Tab would insert "a", although a later
+        # page may have "b". To prevent that, we also suggest ``prefix`` itself.
         return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)

@@ -44,8 +44,8 @@ _OUTCOMES = (Response, Failure)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
-    At its connection limit, the server still accepts a few reserved connections. Each serves one vital request, such as a health
-    check, and then closes. Cluster members are exempt: they may send any request, and keep the connection open.
+    At its connection limit, the server still accepts a few reserved connections. A client may send one vital request on such a
+    connection, for example a health check. A cluster member may send any number of requests, of any kind.
 
     Connections are numbered from 1 in the order they are accepted.
     """

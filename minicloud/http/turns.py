@@ -11,9 +11,7 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Work shorter than this many seconds in total is carried over, and counts against the next turn's budget.
-
-Resetting the budget takes a timer, and a timer for every short request would be wasteful."""
+"""How much of the budget must be spent before we reset it, in seconds. A reset needs a timer, which is too costly for each request."""
 
 
 class Turns:

@@ -38,8 +38,7 @@ class Window:
         self._idle_s = float("inf")
         """The round-trip time of the idle link. Updated when a round trip is shorter, or when nothing else was in flight."""
         self._is_draining = False
-        """Whether sending is paused until all expected confirmations have arrived. If few bytes were in flight, our own data cannot
-        explain a late confirmation: the link may have become slower. So we let it drain, and measure ``_idle_s`` again."""
+        """Whether sending is paused until all expected confirmations have arrived."""
 
     @property
     def has_room(self) -> bool:
@@ -75,5 +74,7 @@ class Window:
         growth = max(-0.5, 1 - (took_s - self._idle_s) / MAX_DELAY_S)
         if was_full or growth < 0:
             self.bytes = min(MAX_BYTES, max(FIRST_BYTES, self.bytes + int(growth * size_bytes)))
+        # If the delay is long although we sent little, the link itself may have become slower.
+        # Let it drain, so that we can measure ``_idle_s`` again.
         self._is_draining = growth < 0 and others < FIRST_BYTES
         return True

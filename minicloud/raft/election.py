@@ -34,9 +34,8 @@ def may_campaign(raft: State) -> bool:
     The ``instance_id`` must match, too. A server that lost its disk receives the log again from the start. Partway through, its log
     may end with an old configuration in which it was the only voter. Without this check, it could then elect itself.
 
-    A leader may remove itself and then lose its leadership before the removal is committed. It must still campaign (thesis,
-    section 4.2.2). Servers that lack the removal entry may need its vote to win. It rejects them because their logs are shorter, so
-    it may be the only server that can win.
+    A server may still campaign while its removal is uncommitted (thesis, section 4.2.2). For example, A and B are the only voters.
+    A appends its own removal, and crashes before B receives it. B cannot win: it needs A's vote, but A's log is longer. So A must run.
     """
     return not raft.is_removal_claimed and any(
         configuration.is_voter(raft.node_id) and configuration.names_instance(raft.node_id, raft.instance_id)

@@ -67,8 +67,7 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     Each round begins with the leader's last index as its target. It ends when the learner reaches that index. If the round took less
     than an election timeout, the learner has caught up, and promoting it will not stall commits.
 
-    A learner that has the whole log has also caught up. Without this rule, even a fast learner would look slow in an idle cluster.
-    Only an acknowledgement ends a round, and the learner has nothing to acknowledge until the next write.
+    A learner that has the whole log is caught up, however long the round took.
     """
     if progress.match_index < progress.catch_up_target:
         return

@@ -20,8 +20,8 @@ class Garbage:
     A failed removal is retried later, because Windows refuses to remove a file while a virus scanner or a backup tool reads it.
     After a restart, the node finds the remaining obsolete files again.
 
-    With ``in_slices``, large files are truncated step by step, and any file that cannot be removed goes to the end of the queue.
-    Use it only for snapshots: after a crash, a truncated log segment or a gap in the log would look like damage.
+    Set ``in_slices`` only for snapshots. It truncates large files step by step, and may remove files out of order.
+    Log segments must be removed whole and in order. Otherwise, the log would look damaged after a crash.
     """
 
     def __init__(self, files: Files, *, in_slices: bool) -> None:

@@ -88,9 +88,8 @@ class HttpEndpoints:
 class _PunctualEndpoint:
     """Closes a connection that was established after its timeout, so that no request is sent on it.
 
-    Suppose that a client retries a write, and its process is suspended while connecting. When it resumes, the reactor often
-    reports the connection before it fires the overdue timeout. By then, the nodes may have forgotten the write's Idempotency-Key,
-    and would apply the write twice.
+    That can happen if our process is suspended while it connects. Nodes remember an Idempotency-Key for only a minute, so a retry
+    that is sent too late could apply a write twice.
     """
 
     reactor: Any
