@@ -26,7 +26,7 @@ PROMPT: Final = "minicloud> "
 HISTORY_LINES: Final = 1000
 
 _LASTING: Final = frozenset({"bench", "lock", "shell", "watch", "--watch"})
-"""Words that make a command line run in its own process. These commands handle Ctrl+C themselves or start programs."""
+"""If a line contains one of these words, it runs in a subprocess. These commands handle Ctrl+C themselves or start programs."""
 
 
 @cli.command(short_help="Enter commands at a prompt.")

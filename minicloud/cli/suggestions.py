@@ -38,8 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # There are more pages. If every key on this page begins with "a", Tab would insert "a", although a later
-        # page may have "b". To prevent that, we also suggest ``prefix`` itself.
+        # A shell inserts the common beginning of all suggestions. Keys on later pages may begin differently.
+        # Suggest ``prefix`` too, so that the shell inserts nothing beyond it.
         return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)

@@ -108,7 +108,7 @@ class _Call:
             self.request = self.request.without_idempotency_key()
 
     def finish(self, response: NodeResponse) -> NodeResponse:
-        """Return the final response. Raise OutcomeUnknown if a retry was rejected, but an earlier attempt may have taken effect."""
+        """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""
         # With an Idempotency-Key, a 409 or 412 proves that no attempt took effect. If one had, the node would have
         # responded to the retry with that attempt's result.
         is_outcome = response.status in (409, 412) and not self.request.overwrites

@@ -114,7 +114,7 @@ connection limit. The other reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0
 """How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.
-Our own clients close an idle connection after IDLE_CONNECTION_S, which is shorter, so the server never closes it first."""
+This is longer than IDLE_CONNECTION_S, so our own clients close their idle connections before the server does."""
 
 MAX_HANDSHAKES = 200
 """Limit on concurrent TLS handshakes, which need 50 kB each. Beyond it, the oldest is aborted: its client has probably stalled."""

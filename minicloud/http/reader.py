@@ -60,7 +60,7 @@ class Reader:
         """Bytes of chunk headers and trailers since the last byte of content. MAX_HEAD_BYTES limits them, because the parser keeps
         trailer lines in memory."""
         self._parser: HttpRequestParser
-        """Each request gets a new parser. It is stored here only for a chunked body, because storing it creates a reference cycle."""
+        """The parser of a chunked request. Other requests do not keep their parser, which avoids a reference cycle."""
 
     def add(self, data: bytes) -> None:
         """Add bytes from the client."""

@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""How much of the budget must be spent before we reset it, in seconds. A reset needs a timer, which is too costly for each request."""
+"""Once this many seconds of the budget are spent, a timer resets it in the next turn. A timer for every request would cost too much."""
 
 
 class Turns:

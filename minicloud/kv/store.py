@@ -79,7 +79,7 @@ class Store:
     """Index of the newest Restore that this object applied, or 0. The node detects a Restore by this index, because a Restore adds
     nothing to ``changes``."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
-    """Iterators that each free old data in steps, for example after a Restore. The node runs the iterators and empties this list."""
+    """Pending cleanups, for example after a Restore. Each iterator frees old data in steps. The node runs them and empties this list."""
     _next_number: int = field(default=0, init=False)
     """The next ``Change.number`` during a command that may change several keys; 0 at other times."""
 

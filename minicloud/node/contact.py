@@ -26,8 +26,8 @@ class LeaderContact:
         """Record the time of any new contact. Called after each tick."""
         tick = self._newest_tick()
         if tick > self._contact_tick:
-            # Date the contact to the previous update(), not to now. If this process was paused in between, the peer's
-            # message may be old: it waited in the socket.
+            # Use the time of the previous update(), not the current time. If this process was paused in between, the
+            # peer's message may be old: it waited in the socket.
             self._contact_tick, self._contact_s = tick, self._updated_s
         self._updated_s = self._now()
 

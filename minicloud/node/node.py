@@ -44,7 +44,7 @@ LONG_PAUSE_S = 5.0
 """After a process pause longer than this, the node briefly rejects requests with an ``Idempotency-Key``.
 
 A process pauses when its machine is suspended, for example. A request may then wait in a socket while its client retries through
-another node. If the cluster has forgotten the retry's outcome when the pause ends, the write would be applied twice.
+another node. After a long pause, the cluster may have forgotten that retry. It would then apply the write a second time.
 
 Clients retry for 50 s, and outcomes are remembered for 60 s. So a request may safely be up to 10 s late, and this limit must be lower."""
 
@@ -433,7 +433,7 @@ class Node:
         self.on_claimed(node_id, cluster_id)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. Our cluster is obsolete if ``cloudctl recover`` has created the peer's cluster to replace it."""
+        """See PeerEvents. If the peer's cluster was recovered from ours (``cloudctl recover``), ours is obsolete."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id)
 

@@ -98,7 +98,7 @@ class Reads:
         self._heap: list[int] = []
         """A heap of the keys of ``_confirmed``. It may also hold keys that were deleted."""
         self._next_deadline_s = math.inf
-        """No read times out before this time. The value may be too early, because it is not updated when a read completes."""
+        """Earliest deadline of the waiting reads. It may be too early, because it is not updated when a read completes."""
 
     def add(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """See Node.begin_read."""

@@ -2,7 +2,7 @@
 
 ::
 
-    dialler                 acceptor                        the receiver of the line then …
+    dialler                 acceptor                        what the receiver does next
     awaits Challenge        awaits Hello
               Hello  →                                      checks version, ids and cluster; proves the secret
                      ←  Challenge                           checks the proof, cluster and instance; proves the secret
@@ -288,7 +288,9 @@ def _secret_problem(claimed: str, secret: bytes) -> str:
 
 
 def _instance_problem(expected: str, actual: str) -> str:
-    return f"another data folder is in use: its instance is {actual}, but the configuration names {expected}"
+    return (
+        f"the dialled node uses another data folder: its instance is {actual}, but the configuration names {expected}"
+    )
 
 
 def _reject(cause: Cause, detail: str, remote: RemotePeer | None = None, configuration_index: int = 0) -> Failed:

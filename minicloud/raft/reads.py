@@ -69,7 +69,7 @@ def begin_round(raft: State) -> None:
 
 
 def send_heartbeat(raft: State, node_id: str) -> None:
-    """Send a heartbeat with the newest round. It tells the follower to commit only entries that it is known to hold."""
+    """Send a heartbeat with the newest round. Its commit index covers only entries that the follower is known to hold."""
     progress = raft.progress[node_id]
     commit_index = 0 if progress.may_lack_entries else min(raft.commit_index, progress.match_index)
     progress.commit_sent = max(progress.commit_sent, commit_index)

@@ -25,7 +25,7 @@ class ReceivedChunk(Struct, frozen=True, gc=False):
 
 
 class Ready(Struct, frozen=True):
-    """One set of effects. Effects that need the disk never share a Ready with effects that can happen at once.
+    """One set of effects. Either all of them need the disk, or none do.
 
     The driver sends, saves and applies in the order of these fields. Then it calls ``advance``, or ``retract`` if the disk
     is full. After ``advance``, it deals with the reads and with ``snapshots_wanted``.

@@ -19,7 +19,7 @@ _STARTED = b"0"
 
 
 def start_in_background(parent: Any, reactor: Any) -> None:
-    """Fork, and continue in the child process with twistd's ``nodaemon`` option set.
+    """Fork, and continue in the child process. Set twistd's ``nodaemon`` option, so that twistd does not fork again.
 
     The original process waits until the child's reactor runs, and then exits with status 0. If the child exits earlier, the original
     process exits with the child's status.

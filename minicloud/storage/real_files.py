@@ -72,7 +72,7 @@ class _Descriptors:
         """Like :meth:`open`, but block while the whole system is out of descriptors.
 
         Use it halfway through a change that cannot be undone, where an error would stop the node. To the cluster, the wait looks
-        like a hung disk. If only this process is out of descriptors, the reserve is used instead.
+        like a hung disk. It does not wait at the per-process limit: the reserve covers that case.
         """
         while True:
             try:

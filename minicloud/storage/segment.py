@@ -20,8 +20,8 @@ If a later record has a proven offset above X, the record at X was synced, so it
 later ones were part of one sync that may not have finished. The disk writes sectors in any order, so an unfinished sync can leave
 holes: unwritten sectors, which still hold zeros. There are two cases:
 
-- A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is torn. If there is none, the disk
-  wrote the whole record at X, so it is damaged.
+- A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is torn. Without a hole, it was
+  written completely and must have been damaged later.
 - No valid record follows. The record at X is treated as torn, although it may be damaged. To make such damage detectable, a
   clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records.
 

@@ -225,7 +225,7 @@ class SnapshotSource:
             self._folder.note_damage(self._snapshot)
             if isinstance(error, Damaged):
                 raise
-            # A newer version cannot have written the file: this process wrote it or has checked it. So it is damaged.
+            # This process wrote the file or checked it earlier, so an unknown format means damage.
             raise Damaged(self._name, 0, str(error)) from None
 
     def records(self) -> Iterator[bytes]:

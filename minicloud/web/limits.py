@@ -34,14 +34,14 @@ MAX_EXPORTS = 8
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that ``/watch`` streams may use. A full server closes idle connections, but never closes streams."""
+"""Share of all connections that ``/watch`` streams may use. Without this limit, they could fill the server and lock out other clients."""
 
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""How many parts of the history a long poll may search for the deletion of its key. A part has up to 1,000 changes.
-Searching this many parts takes about a millisecond."""
+"""If a long poll's key does not exist, the node searches the history to see whether it was deleted. The search stops after this many
+parts, of up to 1,000 changes each. That takes about a millisecond."""
 
 # Transactions
 

@@ -69,7 +69,7 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     """The dialler's FORMAT."""
     to_instance_id: OptionalId = ""
     """The instance id that the dialler expects the acceptor to have, see PeerAddress. Set only if the dialler lists the acceptor
-    as a member. If the acceptor has lost its disk, this field tells it that it was in the dialler's cluster."""
+    as a member. An acceptor that has lost its disk learns from this field that it belonged to the dialler's cluster."""
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):

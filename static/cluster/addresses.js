@@ -10,7 +10,7 @@ export function addressesOf(member) {
  * Returns the URL of a member's dashboard, or null if this browser cannot open it.
  *
  * A host name without a dot, such as a container name, resolves only inside its own network.
- * We assume that the browser is in that network if this page has such a host name too.
+ * So we link to such a name only if this page was also opened through one.
  */
 export function dashboardOf(member, here = location.hostname) {
   if (!/^[^\s/?#@\\]+:\d{1,5}$/.test(member.http_addr ?? "")) return null;

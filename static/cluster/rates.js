@@ -12,7 +12,7 @@ export function merged(kept, received) {
   return increasing(all).filter(({ at }) => at >= oldest);
 }
 
-/** If the clock was set back, drops the older samples that overlap newer ones. A plot needs increasing times. */
+/** A plot needs increasing times. If the clock was set back from 10:05 to 10:03, drops the old samples from 10:03 to 10:05. */
 function increasing(samples) {
   const kept = [];
   for (const sample of samples.toReversed()) {

@@ -14,8 +14,8 @@ import { startWatch } from "./watch.js";
 /** How long changes are collected before they are shown, so that a burst needs only one reload. */
 const PAUSE_MS = 250;
 /**
- * Each reload repeats the current search, so a large search gets a longer pause: 1 ms more for every 100 keys searched.
- * The node searches 2,000 keys per ms, so it spends at most 5 % of its time on our searches.
+ * Each reload repeats the current search. To limit the load on the node, the pause grows with the number of keys searched.
+ * For example, searching 100,000 keys takes the node 50 ms, and adds 1 s to the pause.
  */
 const SEARCHED_PER_MS = 100;
 

@@ -23,7 +23,7 @@ export function refreshFor(key) {
   refreshAfter([{ key, revision: Infinity }]);
 }
 
-/** Walks from the root towards `key`. In each open folder, yields the page that lists the key or the next subfolder. */
+/** Yields the pages on the path to `key`. For "a/b", these are the page that lists "a/" and, if "a/" is open, the one that lists "a/b". */
 function* pagesWith(key, root) {
   let folder = key.startsWith(root.prefix) && key.includes(root.contains) ? root : undefined;
   while (folder !== undefined) {

@@ -52,7 +52,7 @@ def test_a_stale_read_before_the_first_contact_to_a_leader_may_miss_a_key(script
     assert (problem["detail"], problem["retryable"]) == ("There is no such key.", False)
     scripted.follower.last_contact_ms = None
     problem = scripted.ask("GET", "/kv/a?stale", node="follower").json
-    assert ("the key may exist" in problem["detail"], problem["retryable"]) == (True, True)
+    assert ("it may exist" in problem["detail"], problem["retryable"]) == (True, True)
 
 
 def test_stale_can_be_false(world):

@@ -14,7 +14,7 @@ from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE
 
 _REDIRECTED = 307
 _NO_WORK = frozenset((CLIENT_GONE, _REDIRECTED))
-"""Statuses left out of the rates and latencies: a disconnected client got no response, and the leader will count a redirected write."""
+"""Requests with these statuses are not counted, because this node did not serve them."""
 
 
 class Sample(msgspec.Struct, frozen=True):

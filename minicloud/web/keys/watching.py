@@ -285,7 +285,7 @@ def read_change(
     ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change.
     """
     # By default, the read is linearizable, so that a partitioned node cannot report that nothing has changed.
-    # With ``stale`` or ``min_revision``, this node may not have applied the revision ``after`` yet. If so, it must catch up first.
+    # With ``stale`` or ``min_revision``, this node may be behind the client's revision. If so, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
     return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
