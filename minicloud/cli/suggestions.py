@@ -38,8 +38,8 @@ def suggest_keys(ctx: click.Context, param: click.Parameter, incomplete: str) ->
             prefix = page.prefixes[0]
         if not page.next_cursor:
             return found
-        # A shell inserts the common beginning of all suggestions. Keys on later pages may begin differently.
-        # Suggest ``prefix`` too, so that the shell inserts nothing beyond it.
+        # There are more pages. If all keys on this one begin with "user1", a shell would complete "u" to "user1",
+        # although "user2" may follow. Adding ``prefix`` ("u") as a suggestion prevents that.
         return [*found, prefix] if prefix else []
 
     return _ask(ctx, find)

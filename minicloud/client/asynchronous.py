@@ -79,7 +79,7 @@ class AsyncClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use = asyncio.Lock()
-        """Makes tasks that share this object enter the block one at a time, because they also share its ``fence``.
+        """Only one task at a time may enter the block, because this object has only one ``fence``.
         Otherwise, a task that has lost the lock could keep writing with the next task's ``fence``."""
         self._renewing: asyncio.Task[None] | None = None
         self._cancellations = 0

@@ -183,7 +183,7 @@ class ClusterLock:
     def __init__(self, state: LockState) -> None:
         self._state = state
         self._in_use: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
-        """Makes threads that share this object enter the block one at a time, because they also share its ``fence``.
+        """Only one thread at a time may enter the block, because this object has only one ``fence``.
         Otherwise, a thread that has lost the lock could keep writing with the next thread's ``fence``.
 
         Keyed by process id, because a forked child may inherit a held ``threading.Lock`` that is never released."""

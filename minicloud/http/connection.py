@@ -269,7 +269,7 @@ class Connection(Protocol):
             self._pending = result
             result.addBoth(self._finish)
         elif self._request is request and self._pending is pending:
-            # If ``step`` has already called ``request.resume``, ``result`` is outdated and must not be stored.
+            # Store the placeholder, unless ``step`` has already finished the request or stored a newer one.
             self._pending = result
 
     def _finish(self, outcome: Response | Failure) -> None:

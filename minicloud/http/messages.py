@@ -71,8 +71,9 @@ class Request:
     pause_body: Callable[[bool], object] = do_nothing
     """Call with True to pause a streamed body, and with False to resume it."""
     resume: Callable[..., None] = do_nothing
-    """Continues a request for which the application has returned a ``Pending``. ``resume(step, *args)`` calls ``step(*args)`` and
-    treats its ``Result`` like a handler's. If ``step`` raises, the client gets an error response; ``resume`` itself never raises."""
+    """After returning a ``Pending``, the application continues the request with ``resume(step, *args)``.
+
+    The server calls ``step(*args)`` as a request handler. If it raises, the client gets an error response; ``resume`` never raises."""
     progress: Mapping[str, int] = _NO_PROGRESS
     """How far the application has got, such as ``{"written": 500}`` for an import. If the server rejects the request partway through
     its body, the error response includes these fields."""

@@ -19,7 +19,10 @@ class Pieces(Protocol):
 
 
 class PieceSender:
-    """Sends one body, then ends the stream or calls ``then``. If the client disconnects, the unsent data is freed."""
+    """Sends one body and ends the stream. If the client disconnects, the unsent data is freed.
+
+    If the callback ``then`` is given, it is called after the body, and the stream stays open.
+    """
 
     def __init__(self, pieces: Pieces, stream: Stream, then: Callable[[], object] | None = None) -> None:
         self._pieces = pieces

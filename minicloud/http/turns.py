@@ -11,7 +11,8 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Once this many seconds of the budget are spent, a timer resets it in the next turn. A timer for every request would cost too much."""
+"""Resetting the budget needs a timer, and a timer for every request would cost too much. So the reset is scheduled only after this
+many seconds of work."""
 
 
 class Turns:

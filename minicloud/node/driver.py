@@ -120,7 +120,7 @@ class Driver:
         self._last_leader: str | None = None
         self._last_election_term = 0
         self._links_updated_for: tuple[Configuration, int] | None = None
-        """The newest configuration and the committed configuration's index, as ``_update_links`` last saw them."""
+        """Lets ``_update_links`` skip its work if nothing has changed since its last call."""
         self._moved: dict[str, tuple[str, str]] = {}
         """Old and new Raft address of each peer whose new address is not yet in the configuration."""
         self._room_check: IDelayedCall | None = None

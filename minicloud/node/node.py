@@ -43,8 +43,8 @@ HANDOVER_TIMEOUT_S = 2.0
 LONG_PAUSE_S = 5.0
 """After a process pause longer than this, the node briefly rejects requests with an ``Idempotency-Key``.
 
-A process pauses when its machine is suspended, for example. A request may then wait in a socket while its client retries through
-another node. After a long pause, the cluster may have forgotten that retry. It would then apply the write a second time.
+A process pauses when its machine is suspended, for example. A write may then wait in a socket while its client retries through
+another node. If the cluster forgets the ``Idempotency-Key`` before the pause ends, the waiting write is applied too.
 
 Clients retry for 50 s, and outcomes are remembered for 60 s. So a request may safely be up to 10 s late, and this limit must be lower."""
 

@@ -68,5 +68,5 @@ class SnapshotMeta:
     configuration: Configuration
     """The newest configuration at or before ``index``."""
     configuration_index: int
-    """Log index at which ``configuration`` took effect. Usually, this is the index of its log entry. If a cluster began
-    with a snapshot, its first configuration has no entry."""
+    """Log index at which ``configuration`` took effect, usually the index of its entry. A cluster created from a backup or by
+    recovery has no entry for its first configuration."""

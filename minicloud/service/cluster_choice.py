@@ -136,7 +136,7 @@ def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: Member
         claims.append(claim)
     if claims:
         # Leave only if our log lists us as the sole member, because other members may need our vote.
-        # This also keeps a node that has just joined from leaving: its log is still empty.
+        # A node that has just joined does not leave either: its log is still empty, so it lists no members.
         may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
         return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
     # Do not reject our data folder while a member has not responded, because that member may be in our cluster.

@@ -43,7 +43,7 @@ _DESCRIPTOR_PAUSE_S = 0.01
 
 RESERVED_FILES = 8
 """How many file descriptors are reserved for the data folder. Without a reserve, client connections could take every descriptor.
-This many are enough for two log segments and for the snapshots that are being written, received and sent."""
+The reserve is enough for two log segments and for the snapshots that are being written, received and sent."""
 
 
 class _Descriptors:
@@ -71,8 +71,8 @@ class _Descriptors:
     def open_or_wait(self, path: Path, flags: int) -> int:
         """Like :meth:`open`, but block while the whole system is out of descriptors.
 
-        Use it halfway through a change that cannot be undone, where an error would stop the node. To the cluster, the wait looks
-        like a hung disk. It does not wait at the per-process limit: the reserve covers that case.
+        Use this method where an error would stop the node: halfway through a change that cannot be undone. To the cluster, the wait
+        looks like a hung disk. The per-process limit needs no wait, because the reserve covers it.
         """
         while True:
             try:

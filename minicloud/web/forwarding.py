@@ -112,7 +112,7 @@ class Forwarder:
             return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
         body = ArrivingBody(request.pause_body)
         request.on_body = partial(self._pass_on, body)
-        # The leader stays silent while the client pauses between two pieces of the body, so allow for that pause, too.
+        # If the client pauses its upload, the connection to the leader is idle. So add the longest allowed pause.
         silence_s = TIMEOUTS_S[Phase.BODY] + total_s
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
 

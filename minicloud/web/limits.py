@@ -29,7 +29,7 @@ MAX_PAGE_BYTES = 2 * 1024 * 1024
 A page holds a thousand values of 1 KiB, or one 1 MiB value in base64."""
 
 MAX_EXPORTS = 8
-"""Limit on concurrent exports. If keys change during an export, their old values stay in memory until it has sent them."""
+"""Limit on concurrent exports. Each export keeps its unsent values in memory, even if their keys have changed since it began."""
 
 # Watches
 
@@ -40,8 +40,8 @@ HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""If a long poll's key does not exist, the node searches the history to see whether it was deleted. The search stops after this many
-parts, of up to 1,000 changes each. That takes about a millisecond."""
+"""How many parts of the history a long poll searches to learn whether a missing key was deleted. A part holds up to 1,000 changes.
+The whole search takes about a millisecond."""
 
 # Transactions
 
@@ -111,8 +111,8 @@ FAILURE_LOG_INTERVAL_S = 60.0
 """Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
 
 WATCH_S = 5.0
-"""How long the other members are still polled after the last ``/events`` client has left. Polling must continue across a page reload,
-and from one ``format=json`` request of the dashboard to the next."""
+"""How long the other members are still polled after the last ``/events`` client has left. This keeps polling alive during a page
+reload, and between the dashboard's ``format=json`` requests."""
 
 POLL_INTERVAL_S = 0.5
 """Time between two status requests to another member, while a client is watching."""

@@ -20,7 +20,7 @@ NO_ENTRIES = Raw(b"[]")
 def _check_log_position(index: int, term: int, sender_term: int) -> None:
     """Check a log position. Its term must be 0 if and only if its index is 0, and must not exceed the sender's term."""
     if (index == 0) != (term == 0):
-        raise ValueError(f"a log position at index {index} with term {term}")
+        raise ValueError(f"a log position has index {index} and term {term}; if one is 0, the other must be 0, too")
     if term > sender_term:
         raise ValueError(f"a log position of term {term} in a message of term {sender_term}")
 

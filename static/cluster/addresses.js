@@ -10,7 +10,7 @@ export function addressesOf(member) {
  * Returns the URL of a member's dashboard, or null if this browser cannot open it.
  *
  * A host name without a dot, such as a container name, resolves only inside its own network.
- * So we link to such a name only if this page was also opened through one.
+ * So we link to such a host only if this page's own host name has no dot either.
  */
 export function dashboardOf(member, here = location.hostname) {
   if (!/^[^\s/?#@\\]+:\d{1,5}$/.test(member.http_addr ?? "")) return null;

@@ -4,7 +4,7 @@ export const SPAN_S = 300;
 /** The plot shows a gap between samples that are further apart than this. */
 const GAP_S = 2.5;
 
-/** Appends `received`, which is sorted oldest first. Where the two overlap in time, `received` replaces `kept`. */
+/** Appends `received` (oldest first) to `kept`. If their times overlap, the received samples replace the kept ones. */
 export function merged(kept, received) {
   if (received.length === 0) return kept;
   const all = [...kept.filter(({ at }) => at < received[0].at), ...received];

@@ -2,8 +2,8 @@
 
 There are three kinds of event: ``cluster`` (an overview), ``rates`` (samples of the request rates) and ``changes`` (such as elections).
 
-There is no queue per client. Each stream remembers the last sample and the last change that it sent. A slow client gets the later ones
-when it reads again. It misses the ``cluster`` events in between, because only the newest one matters.
+There is no queue per client. Each stream remembers the last sample and the last change that it sent. When a slow client reads again,
+its stream continues from there. The client gets only the newest ``cluster`` event, because older ones do not matter.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 
 _NUMBER = integer(0, 10**12 - 1)
-"""The number of a sample or change. At one a second, 12 digits last 30,000 years."""
+"""The sequence number of a sample or change. With one sample per second, 12 digits are enough for 30,000 years."""
 
 
 @define(eq=False)

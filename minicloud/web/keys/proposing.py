@@ -80,7 +80,10 @@ class WriteOptions(ClusterOptions):
 
 
 def begin_write(site: Services, request: KvRequest) -> Response | None:
-    """Redirect a write before its body is read. Return None if no other node is known to lead, or if the write is to be forwarded."""
+    """Redirect a write to the leader before its body is read.
+
+    Return None if this node leads, cannot locate the leader, or will forward the write.
+    """
     if request.method == b"PUT":
         request.max_body_bytes = site.settings.max_value_bytes
     leader = site.forwarder.other_leader()
