@@ -58,8 +58,8 @@ export function setStaleReads(isStale) {
 }
 
 /**
- * The first `countKeys` request. The watch starts at the revision that it returns.
- * Other reads wait for it. Otherwise, the page could miss a change between a read and the start of the watch.
+ * The first `countKeys` request. Its response has the revision at which the watch starts.
+ * All other reads wait for that response. An earlier read could miss a change that the watch does not report either.
  */
 let firstCount = null;
 

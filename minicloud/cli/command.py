@@ -63,7 +63,7 @@ def _report_usage_error(error: click.ClickException) -> int:
 def _report_write_error(error: OSError) -> int:
     """Report that the result could not be written.
 
-    Network errors do not get here: they become ClientError. An input file that cannot be opened raises UsageError.
+    Two other kinds of OSError never get here: a network error becomes ClientError, and a failure to open a file becomes UsageError.
     """
     if error.errno in exits.TOO_MANY_FILES:
         raise error

@@ -88,7 +88,7 @@ Register-ArgumentCompleter -Native -CommandName %(prog_name)s, %(prog_name)s.exe
 @cli.command("completion", short_help="Print a completion script for a shell.")
 @click.argument("shell", type=click.Choice(SHELLS))
 def print_script(shell: str) -> int:
-    """Print a script with which SHELL completes commands, options, keys and members.
+    """Print a completion script for SHELL. It completes commands, options, keys and members.
 
     \b
     in ~/.bashrc:                  eval "$(cloudctl completion bash)"

@@ -82,8 +82,8 @@ def write_request(
 def key_path(key: str) -> str:
     """Return the path of a key. Everything except letters, digits and ``_.-~`` is encoded, so that any key arrives unchanged.
 
-    Invalid UTF-8 from a command line (PEP 383) is sent too, and the node rejects it. Raises ValueError if the key is empty or cannot be
-    encoded.
+    A key from a command line may contain invalid UTF-8, which Python stores as surrogates (PEP 383). These bytes are sent, and the node
+    rejects them. Raises ValueError if the key is empty or contains any other surrogate.
     """
     if not key:
         raise ValueError("a key must not be empty")

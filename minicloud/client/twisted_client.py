@@ -178,7 +178,7 @@ class TwistedClient(Keys):
     async def status(self) -> _Reports:
         """Return the status of each member. For a member that does not respond, the report gives the reason.
 
-        Each member is asked at its address in ``servers``, or else at the address that it advertises.
+        If a member is one of the ``servers``, the client uses that address. Otherwise, it uses the address that the member advertises.
         """
         return await self._cluster().reports()
 

@@ -10,7 +10,7 @@ from minicloud.durations import format_ttl
 
 
 class TxnCondition(TypedDict, total=False):
-    """A condition on ``key``. It is true if all other given fields match the key's current state."""
+    """A condition on ``key``. The other fields are optional. The condition is true if each one that is set matches the stored key."""
 
     key: Required[str]
     exists: bool

@@ -109,7 +109,7 @@ RESERVED_CONNECTIONS = NEWEST_CONNECTIONS
 """Extra connections beyond the limit, for health checks, metrics and cluster members. Only members may send more than one request."""
 
 MEMBER_CONNECTIONS = 16
-"""How many reserved connections cluster members may keep open. Followers need them to forward writes when the leader is at its
+"""Limit on the reserved connections that members keep open. Followers need them to forward writes when the leader is at its
 connection limit. The other reserved connections stay free for health checks."""
 
 ACTIVE_S = 5.0

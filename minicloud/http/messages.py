@@ -181,7 +181,7 @@ class Pending(Protocol):
     """
 
     def cancel(self) -> None:
-        """If possible, stop waiting, and fail the request by passing CancelledError through ``Request.resume``."""
+        """Stop waiting if possible. The request then fails with CancelledError."""
 
 
 class Uncancellable:

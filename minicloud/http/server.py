@@ -99,7 +99,7 @@ class Server(SharedState, protocol.Factory):
         return connection
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close one of these connections: the longest idle, preferring those that have never been sent a response.
+        """Close the connection that has been idle longest. Connections that never got a response go first.
 
         The newest connections are never closed (see ``limits.NEWEST_CONNECTIONS``).
 

@@ -11,8 +11,7 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Resetting the budget needs a timer, and a timer for every request would cost too much. So the reset is scheduled only after this
-many seconds of work."""
+"""Seconds of work after which a timer is started to reset the turn's time budget. A timer for every request would cost too much."""
 
 
 class Turns:

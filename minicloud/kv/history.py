@@ -15,7 +15,7 @@ MAX_CHANGES = 200_000
 after an election. With small values, the history uses up to 60 MB."""
 
 MAX_BYTES = 64 * 1024 * 1024
-"""Limit on the keys and values in the history, in bytes. The history keeps replaced and deleted values in memory."""
+"""Limit on the keys and values in the history, in bytes. A value stays here even after its key is overwritten or deleted."""
 
 MAX_PART_CHANGES = 1000
 """Limit on the changes in one part of the history. Reading or dropping a part takes under 0.1 ms."""

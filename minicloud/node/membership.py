@@ -111,8 +111,8 @@ class Membership:
     def _gets_vote(self, request: JoinRequest) -> bool:
         """Return whether the node becomes a voter once it has caught up.
 
-        An existing member cannot change its own ``auto_promote``, because an operator may have made it a permanent learner.
-        We recognize the member's own request by its instance id: an operator's request has none.
+        When a member itself asks to join again, ``request.voter`` is ignored: an operator may have made it a permanent learner.
+        A request without an instance id comes from an operator.
         """
         present = self._raft.log.configuration.get(request.node_id)
         return request.voter if present is None or not request.instance_id else present.auto_promote

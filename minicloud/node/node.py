@@ -46,7 +46,7 @@ LONG_PAUSE_S = 5.0
 A process pauses when its machine is suspended, for example. A write may then wait in a socket while its client retries through
 another node. If the cluster forgets the ``Idempotency-Key`` before the pause ends, the waiting write is applied too.
 
-Clients retry for 50 s, and outcomes are remembered for 60 s. So a request may safely be up to 10 s late, and this limit must be lower."""
+The cluster remembers the key for 60 s, and clients stop retrying after 50 s. LONG_PAUSE_S must be less than the 10 s in between."""
 
 SHORT_PAUSE_S = 1.5
 """After a process pause longer than this, the node briefly rejects new imports, restores and membership changes.
@@ -325,7 +325,7 @@ class Node:
 
         Args:
             keys: the keys.
-            on_changes: called when Watch.take has changes to return or an error to raise. The watcher may call Watch.take later.
+            on_changes: called when Watch.take has changes to return or an error to raise. It need not call Watch.take at once.
             after: the position after which to begin. This node must have reached it (see :meth:`wait_applied`).
                 If None, the watch begins at the current position.
         """

@@ -231,8 +231,8 @@ class AcceptorHandshake:
         if problem := _certificate_problem(self._certificate_names(), hello.from_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         problem = cluster_problem(cluster_id, hello.cluster_id)
-        # Reject a dialler from another cluster now, unless it sends to_instance_id, which means that it lists us as a member.
-        # We must authenticate such a claim before we act on it (see PeerEvents.claimed), so the rejection waits for the proof.
+        # A dialler that sends to_instance_id claims us as a member. If it is from another cluster, we reject it only after its
+        # proof, because we must authenticate the claim before we act on it (see PeerEvents.claimed).
         if problem and not hello.to_instance_id:
             return _reject(Cause.WRONG_CLUSTER, problem)
         if problem := _format_problem(local, hello.format):

@@ -205,7 +205,7 @@ class State:
         )
 
     def is_healthy(self, node_id: str) -> bool | None:
-        """Return whether that member responds to this leader; None if it has not responded yet, but still has time."""
+        """Like ``is_active``, but return None while the leader waits for the member's first response and has not timed out."""
         if not self.is_active(node_id):
             return False
         return True if node_id == self.node_id or self.progress[node_id].has_responded else None

@@ -48,11 +48,11 @@ def accept_term(raft: State, sender: str, message: Message) -> bool:
 def _check_term_jump(raft: State, sender: str, term: int) -> None:
     """Raise ProtocolViolation if the term is so far ahead that no cluster can have held that many elections.
 
-    A hard limit could lock a node out. Suppose that the node accepts a false term just within the limit, and then starts an election.
-    Its new term is beyond the limit for all other nodes, so they would reject its messages for ever.
+    The limit is soft: a jump above MAX_TERM_JUMP is accepted with probability MAX_TERM_JUMP / jump. A term just beyond the limit
+    almost always passes, and a term near 2**63 almost never does.
 
-    A jump beyond the limit is therefore accepted with probability MAX_TERM_JUMP / jump. A term just beyond the limit almost always
-    passes, and a term near 2**63 almost never does.
+    A hard limit could lock a node out. Suppose that a node accepts a false term just within the limit, and then starts an election.
+    It is now more than MAX_TERM_JUMP terms ahead of the other nodes, so they would reject its messages for ever.
     """
     jump = term - raft.current_term
     if jump > MAX_TERM_JUMP and raft.random.randint(1, jump) > MAX_TERM_JUMP:

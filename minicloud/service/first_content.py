@@ -39,9 +39,9 @@ REVISION_GAP = 10**12
 def first_revision(last: int, now_s: float) -> int:
     """Return the first revision of a new cluster that is created from old data. ``last`` is the last revision of that data.
 
-    ``last + 1`` is not enough: the old cluster may have gone on writing, and so may another cluster created from the same data.
-    Clients may still hold the revisions of those writes. If we reused them, an old lock or ETag could match a different write, and
-    watchers would miss changes.
+    ``last + 1`` is not enough: the old cluster, or another one created from the same data, may have used higher revisions.
+    Clients may still hold those revisions. If we reused them, an old lock or ETag could match a different write, and watchers would
+    miss changes.
 
     So we derive the revision from ``now_s``, the Unix time. If that revision is not greater than ``last``, the clock is or was
     wrong, and we return ``last + REVISION_GAP``.

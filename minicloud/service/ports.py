@@ -51,7 +51,7 @@ _log = Logger()
 
 
 class CannotBind(Exception):
-    """We cannot listen on an address. The message, such as "a free port", is printed after the word "expected"."""
+    """We cannot listen on an address. The message completes a line such as "listen_addr: expected <message>"."""
 
 
 class LateFactory(Factory):

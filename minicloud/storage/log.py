@@ -67,7 +67,7 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """The proven offset in the newest record, see ``storage.segment``."""
+        """How much of the newest segment was on disk when its last record was written: see ``storage.segment``."""
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None

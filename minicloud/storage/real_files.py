@@ -71,7 +71,7 @@ class _Descriptors:
     def open_or_wait(self, path: Path, flags: int) -> int:
         """Like :meth:`open`, but block while the whole system is out of descriptors.
 
-        Use this method where an error would stop the node: halfway through a change that cannot be undone. To the cluster, the wait
+        Use this method during a change that cannot be undone, because an error there would stop the node. To the cluster, the wait
         looks like a hung disk. The per-process limit needs no wait, because the reserve covers it.
         """
         while True:

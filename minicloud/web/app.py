@@ -58,7 +58,7 @@ class Site(Services):
     """The application of the HTTP server (implements Application). It is passed to each route's function."""
 
     app = app
-    """The Klein app. It binds like a method: through ``self.app``, each route's function gets this Site as its first argument."""
+    """The Klein app. Use it as ``self.app``, so that Klein passes this Site to each route's function."""
     request_type = KvRequest
     events: Events
     pages: Pages

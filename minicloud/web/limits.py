@@ -40,8 +40,8 @@ HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""How many parts of the history a long poll searches to learn whether a missing key was deleted. A part holds up to 1,000 changes.
-The whole search takes about a millisecond."""
+"""If the key of a long poll does not exist, the node searches the history for its deletion. This limits the number of search steps.
+One step covers up to 1,000 changes. The whole search takes about a millisecond."""
 
 # Transactions
 

@@ -77,7 +77,7 @@ class SnapshotOutcomes:
 
 @frozen
 class SnapshotStaged:
-    """A part of the keys of a restore in progress. The first part is empty, to record ``restore_id`` even if no key is staged."""
+    """A part of the staged keys. The first part is always empty: it saves ``restore_id`` in case no key is staged yet."""
 
     restore_id: str
     records: dict[str, Record]

@@ -7,7 +7,7 @@ import { compareKeys } from "./names.js";
 
 /** Entries per page. They fill a few screens, and the node lists them in a few milliseconds. */
 const PAGE_ROWS = 200;
-/** Limit on requests to reload one page. If the page has grown too large for them, it is split. */
+/** Reloading a page takes at most this many requests. A page that needs more is split in two. */
 const MAX_REQUESTS = 4;
 /** A search ends after this many matches. */
 const MAX_FOUND = 1000;

@@ -13,7 +13,7 @@ import { onKeyDown } from "./tree-keyboard.js";
 const MARGIN_ROWS = 12;
 /** Limit on concurrent page loads. Browsers allow only six connections per host. */
 const MAX_LOADS = 2;
-/** How many pages one key press, such as End, may load to reach its target row. */
+/** Keyboard navigation, such as pressing End, loads at most this many pages to reach its target row. */
 const MAX_FOLLOWED = 10;
 
 let root = new Folder("", "/");

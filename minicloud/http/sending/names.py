@@ -17,8 +17,7 @@ _MAX_LOOKUPS = 10
 """Limit on concurrent lookups, the same as Twisted's default."""
 
 _MAX_WAITING = 1000
-"""How many callers may wait for one lookup. Beyond this, the oldest caller is dropped. That caller has probably timed out
-already, because a node or ``cloudctl bench`` never has this many live connection attempts."""
+"""How many callers may wait for one lookup. Beyond this, the oldest is dropped: it has probably timed out already."""
 
 
 def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:

@@ -47,8 +47,8 @@ class ReadOptions(ClusterOptions):
 def read(node: NodeInterface, request: Request, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
     """Respond from the node's store as soon as it is consistent enough.
 
-    ``respond`` builds the response, and may read the store at once or later. Its argument holds extra header lines.
-    The only such header is ``Minicloud-Last-Contact-Ms``. A stale read gets it if the node has heard from a leader.
+    ``respond(header_lines)`` builds the response. It may read the store at once or later.
+    For a stale read, ``header_lines`` contains ``Minicloud-Last-Contact-Ms``, if that time is known. Otherwise it is empty.
 
     Fails with the errors of the node's ``begin_read`` and ``wait_applied``.
     """
