@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 FENCE_VARIABLE = "CLOUDCTL_FENCE"
 """Environment variable with the default for ``--fence``. ``cloudctl lock`` sets it for the program that it runs. If that program
-runs ``cloudctl put`` or another write after the lock is lost, the write fails."""
+runs ``cloudctl put``, ``delete``, ``add``, ``txn`` or ``import`` after the lock is lost, the write fails."""
 
 
 def check_text(ctx: click.Context, param: click.Parameter, text: str) -> str:

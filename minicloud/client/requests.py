@@ -49,7 +49,7 @@ class ClientRequest:
     streams: bool = False
     """Whether the response is read piece by piece. The timeout of the call then does not apply to the body."""
     overwrites: bool = False
-    """Whether the request is an import or a restore. Repeating it writes the same values again, so it has no Idempotency-Key."""
+    """Whether the request is an import or a restore. Repeating it writes the same values again. Nodes reject an Idempotency-Key on it."""
 
     @property
     def can_repeat(self) -> bool:

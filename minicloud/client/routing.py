@@ -109,8 +109,8 @@ class _Call:
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""
-        # With an Idempotency-Key, a 409 or 412 proves that no attempt took effect. If one had, the node would have
-        # responded to the retry with that attempt's result.
+        # With an Idempotency-Key, a 409 or 412 proves that the write failed. If an earlier attempt had succeeded, the node would have
+        # responded to the retry with that attempt's result. A failed ``delete_prefix`` may still have deleted some keys.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)

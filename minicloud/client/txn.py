@@ -10,7 +10,7 @@ from minicloud.durations import format_ttl
 
 
 class TxnCondition(TypedDict, total=False):
-    """A condition on ``key``. The other fields are optional. The condition is true if each one that is set matches the stored key."""
+    """A condition on ``key``. Set at least one other field. The condition is true if each field that is set matches the key's state."""
 
     key: Required[str]
     exists: bool

@@ -42,7 +42,7 @@ HEARTBEATS_PER_ELECTION_TIMEOUT = 3
 election (paper, section 5.6)."""
 
 MAX_SNAPSHOT_ENTRIES = 10_000_000
-"""Upper limit on the number of log entries between two snapshots. Replaying more entries at a restart would take minutes."""
+"""Highest allowed ``snapshot_entries`` and ``snapshot_trailing_entries``. Replaying more entries at a restart would take minutes."""
 
 
 @frozen

@@ -74,8 +74,8 @@ def read_file(path: Path) -> dict[str, Sourced]:
 def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variable]) -> dict[str, Sourced]:
     """Return the settings in the environment, by key. If two variables set the same key, the later one in ``variables`` wins.
 
-    Empty variables are ignored. For example, Docker Compose passes an empty AUTH_TOKEN if the host does not set one. That must not
-    override the token in the config file.
+    Empty variables are ignored. For example, ``docker run -e AUTH_TOKEN=$AUTH_TOKEN`` passes an empty token if the host has none.
+    That must not override the token in the config file.
 
     Unknown ``MINICLOUD_*`` variables are returned too, so that the caller can reject them.
     """

@@ -45,7 +45,8 @@ class Connection(Protocol):
     """An HTTP/1.1 connection.
 
     At its connection limit, the server still accepts a few reserved connections. A client may send one vital request on such a
-    connection, for example a health check. A cluster member may send any number of requests, of any kind.
+    connection, for example a health check. A cluster member may send any number of requests, of any kind, on up to
+    ``limits.MEMBER_CONNECTIONS`` of these connections. That limit is shared by all members.
 
     Connections are numbered from 1 in the order they are accepted.
     """
@@ -56,7 +57,7 @@ class Connection(Protocol):
         self.output: Output
         self.phase = _IDLE
         self.since = 0.0
-        """When the current timeout started. Most phase changes restart it. So does sending output or receiving a streamed body."""
+        """When the current timeout started. Most phase changes restart it. So does progress on queued output or on a streamed body."""
         self.served = 0
         """Number of responses sent."""
         self.stream: Stream | None = None

@@ -95,7 +95,7 @@ DEFAULT_CONNECTIONS = 900
 """How many connections may be open, unless the application sets another limit. Leaves room below the usual limit of 1,024 open files."""
 
 SHARE_OF_ONE_ADDRESS = 0.75
-"""Share of the connection limit that one IP address may use. Beyond it, that address's longest-idle connection is closed."""
+"""Share of the connection limit that one IP address may use. Beyond it, one of that address's idle connections is closed."""
 
 ACCEPTED_PER_TURN = 16
 """Connections accepted in one reactor turn. Accepting a flood of a thousand at once would delay heartbeats and run out of

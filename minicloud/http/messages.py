@@ -181,7 +181,7 @@ class Pending(Protocol):
     """
 
     def cancel(self) -> None:
-        """Stop waiting if possible. The request then fails with CancelledError."""
+        """If possible, stop waiting and resume the request with CancelledError. Otherwise let the request finish."""
 
 
 class Uncancellable:

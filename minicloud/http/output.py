@@ -149,7 +149,7 @@ class Stream:
         self._is_chunked = is_chunked
         self._is_over = False
         self.turns = turns
-        """Code that writes to the stream must schedule its work here, to stay within the time budget of each reactor turn."""
+        """Code that writes much data to the stream should schedule its work here, to stay within the time budget of each reactor turn."""
         self.has_end = False
         """Whether the body is finite, unlike a watch. The client needs all of a finite body, so a stopping server lets it finish."""
         self.on_room: Callable[[], object] = do_nothing

@@ -213,7 +213,7 @@ def _too_large() -> Problem:
 
 
 def _in_ascii(head: bytes) -> bytes:
-    """Return the head with its target percent-encoded. Some clients, such as curl, send the path as raw UTF-8."""
+    """Return the head with its target percent-encoded. Some clients, such as curl, send the query as raw UTF-8."""
     line, end, rest = head.partition(b"\r\n")
     return b"".join(_PERCENT_ENCODED.get(byte) or b"%c" % byte for byte in line) + end + rest
 

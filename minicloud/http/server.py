@@ -99,7 +99,7 @@ class Server(SharedState, protocol.Factory):
         return connection
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close the connection that has been idle longest. Connections that never got a response go first.
+        """Close the idlest connection in a sample, if any may be closed. Connections that never got a response go first.
 
         The newest connections are never closed (see ``limits.NEWEST_CONNECTIONS``).
 

@@ -24,7 +24,8 @@ _COUNTED_TOGETHER = 1000
 """Batch size for reporting requests to the metrics. Reporting each request separately would take longer than parsing it."""
 
 RequestsFinished = Callable[[str, str, int, list[float]], None]
-"""A callback ``(method, route, status, seconds)`` for a batch of finished requests. ``seconds`` lists the duration of each request."""
+"""A callback ``(method, route, status, seconds)`` for a batch of finished requests. ``seconds`` lists each request's time from
+the arrival of its head to its response."""
 
 
 def ignore_requests(method: str, route: str, status: int, seconds: list[float]) -> None:

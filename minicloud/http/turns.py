@@ -11,7 +11,8 @@ from twisted.internet.interfaces import IDelayedCall
 from minicloud.http.limits import TURN_BUDGET_S
 
 NEGLIGIBLE_S = 0.001
-"""Seconds of work after which a timer is started to reset the turn's time budget. A timer for every request would cost too much."""
+"""Seconds of work after which a timer is started to reset the turn's time budget. The work may span several turns.
+A timer for every request would cost too much."""
 
 
 class Turns:

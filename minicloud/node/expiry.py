@@ -3,7 +3,8 @@
 Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes Expire commands.
 A timer starts after the node has applied the write, so no key expires early.
 
-A new leader restarts all timers. Otherwise, a key could expire sooner than the previous leader told its clients.
+A new leader restarts all timers, because they may be ahead of the previous leader's. Otherwise, a key could expire sooner than
+that leader told its clients.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ SAMPLE_S = 1.0
 """Shortest time between two samples of the applied index, see ``Expiry._samples``."""
 
 MAX_KEYS_PER_TICK = 1000
-"""Limit on the timers that one tick updates, and also on the keys that it expires. It keeps a tick within a few milliseconds."""
+"""Limit on the changed keys that one tick handles, and separately on the due keys. It keeps a tick within a few milliseconds."""
 
 RETRY_S = 1.0
 """Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for example."""

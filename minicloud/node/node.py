@@ -219,7 +219,7 @@ class Node:
 
     @property
     def may_be_member(self) -> bool:
-        """Whether the last committed configuration, or a later one, lists this node with its current instance id."""
+        """Whether the last committed configuration, or a later one, lists this node with its current instance id or with none yet."""
         raft = self._driver.raft
         return any(
             configuration.names_instance(self.node_id, raft.instance_id)

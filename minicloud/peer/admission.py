@@ -31,8 +31,8 @@ class Standing(enum.Enum):
 
     MEMBER = "member"
     GUEST = "guest"
-    """A peer that is not in our configuration. It may still be the leader, if our configuration is outdated. So we process its
-    messages, except those in ``_REPLIES``: a guest's votes and acknowledgements must not count."""
+    """A peer that is not in our configuration. It may still be the leader: our configuration may be outdated, or the leader may be
+    removing itself. So we process its messages, except those in ``_REPLIES``: a guest's votes and acknowledgements must not count."""
 
 
 _REPLIES = (PreVoteReply, VoteReply, AppendReply, HeartbeatReply, InstallSnapshotReply)

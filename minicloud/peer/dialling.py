@@ -21,7 +21,7 @@ RETRY_FIRST_S = 0.1
 often back within a few tenths of a second."""
 
 RETRY_MAX_S = 2.0
-"""Longest pause between attempts. It is short, so that we reconnect soon after a peer comes back."""
+"""Longest pause between attempts. It is short, so that we reconnect soon after a peer comes back. An attempt costs little."""
 
 RETRY_JITTER_S = 0.1
 """Random part of each pause, so that nodes that were started together do not dial at the same moments."""

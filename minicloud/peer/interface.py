@@ -88,7 +88,8 @@ class Network(Protocol):
         because any of them may be the leader that adds us.
 
         ``possible_members`` are the members of the last committed configuration and of all later ones. Those that are not in ``peers``
-        are accepted as guests, see :class:`minicloud.peer.admission.Standing`.
+        are accepted as guests, see :class:`minicloud.peer.admission.Standing`. A peer is also accepted as a guest if a member reports
+        a newer configuration that lists it.
         """
 
     def send(self, to: str, message: Message) -> bool:

@@ -196,7 +196,7 @@ class PeerLinks:
         return None
 
     def _tell_members(self, link: Link) -> None:
-        """Send our newest configuration to a peer.
+        """Send our newest configuration to a peer. Guests get it only while we are not a member ourselves.
 
         A lagging peer may not know that the leader is a member. It accepts the leader's link once we report a newer configuration
         that lists the leader. We send the configuration even after our own removal, because we may be the only node that the peer knows.

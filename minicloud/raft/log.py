@@ -112,7 +112,10 @@ class RaftLog:
         return self._entries[self._position(low) : self._position(high) + 1]
 
     def batch(self, low: int, max_bytes: int) -> Batch:
-        """Return a batch that starts at index ``low``, limited by ``max_bytes`` and MAX_BATCH_ENTRIES. A larger entry comes alone."""
+        """Return a batch of up to ``max_bytes`` that starts at index ``low``. A larger entry comes alone.
+
+        Only a cached batch may have more than MAX_BATCH_ENTRIES entries.
+        """
         known = self._encoded.get(low)
         if known is not None and (known.size_bytes <= max_bytes or len(known.entries) == 1):
             return known

@@ -67,7 +67,8 @@ def check_catch_up(raft: State, progress: Progress) -> None:
     Each round begins with the leader's last index as its target. It ends when the learner reaches that index. If the round took less
     than an election timeout, the learner has caught up, and promoting it will not stall commits.
 
-    A learner that has the whole log is caught up, however long the round took.
+    A learner that has the whole log is caught up, however long the round took. This rule is for idle clusters. There, a round
+    lasts until the next write, so even a fast learner would look slow.
     """
     if progress.match_index < progress.catch_up_target:
         return

@@ -48,7 +48,8 @@ class Progress:
     round_acked: int = 0
     """Newest ReadIndex round that the follower has echoed."""
     commit_sent: int = 0
-    """Highest index that the follower was told to commit."""
+    """Highest index that the follower was told to commit. An AppendEntries counts only up to its last entry, because the follower
+    commits no further."""
     snapshot_index: int = 0
     """In SNAPSHOT: index of the snapshot that is being sent."""
     catch_up_target: int = 0

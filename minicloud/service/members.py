@@ -36,7 +36,7 @@ class MemberClient:
     """Sends requests to members on behalf of a node.
 
     ``bases`` are the members' base URLs. ``http_addr`` is this node's advertised address. ``token`` is the cluster's bearer token, or
-    empty. Join requests carry the token, but status requests do not.
+    empty. Only join requests carry the token, and they go only to ``bases``.
     """
 
     def __init__(self, bases: Sequence[str], http_addr: str, token: str, exchange: Exchange) -> None:

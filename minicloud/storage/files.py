@@ -65,7 +65,7 @@ class Files(Protocol):
         """Return the path as messages show it, with the data folder in front."""
 
     def make_dir(self, path: str) -> None:
-        """Create a folder if it is missing. Only its owner can read it. Returns once the folder is on disk.
+        """Create a folder if it is missing. Only its owner can read a new folder. Returns once the folder is on disk.
 
         For the data folder (``""``), also create missing parents.
         """

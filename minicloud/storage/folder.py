@@ -135,7 +135,8 @@ def replace_folder(files: Files, new: Identity) -> str:
     """Move the damaged data aside and create a new data folder; return the path of the damaged data.
 
     The term and vote are moved first, and the identity last. If a crash interrupts the move, the next start finds an identity
-    without a term and vote. It then reports damage instead of using the remaining data.
+    without a term and vote. It then reports damage instead of using the remaining data. After a crash between the move and the
+    writing of the new identity, the next start treats the folder as new.
 
     Raises:
         FolderInUse, DiskFull, StorageFailed: see Storage.open.

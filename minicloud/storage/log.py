@@ -67,7 +67,8 @@ class Log:
         self._synced = 0
         """How much of the newest segment is on disk."""
         self._proven = 0
-        """How much of the newest segment was on disk when its last record was written: see ``storage.segment``."""
+        """The last value of ``_synced`` that the segment itself records, in its header or as a proven offset (see ``storage.segment``).
+        A restart can rely only on this value."""
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None

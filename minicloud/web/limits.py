@@ -34,7 +34,8 @@ MAX_EXPORTS = 8
 # Watches
 
 MAX_WATCHER_SHARE = 0.5
-"""Share of all connections that ``/watch`` streams may use. Without this limit, they could fill the server and lock out other clients."""
+"""Share of all connections that ``/watch`` streams may use. The server does not close a stream to make room while its client keeps
+reading. So without this limit, streams could lock out other clients."""
 
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
@@ -89,7 +90,8 @@ CHECK_INTERVAL_S = 0.2
 """How often ``/events`` checks the node for changes. The goal is to show a change within 250 ms."""
 
 CLUSTER_INTERVAL_S = 1.0
-"""Longest time between two ``cluster`` events on a stream. The dashboard treats several seconds of silence as a disconnect."""
+"""Longest time between two ``cluster`` events on a stream. Keep it well below ``STALE_MS`` in static/live.js: after that much silence,
+the dashboard shows that it is stale."""
 
 SAMPLE_INTERVAL_S = 1.0
 """Time between two samples of the rates."""

@@ -1,8 +1,8 @@
 """Log entries as a JSON array, both in log records and in AppendEntries lines.
 
 A command entry is ``{"term":3,"index":17,"data":{"type":"put",…}}``; no-op and configuration entries have a ``kind`` field.
-Commands that reach the leader in the same reactor turn are encoded as one array. The leader writes these bytes to its log and sends
-them to the followers, which write them to their logs unchanged.
+Commands that reach the leader in the same reactor turn are encoded as one array, or as several if they do not fit into one message.
+The leader writes these bytes to its log and sends them to the followers, which write them to their logs unchanged.
 """
 
 from __future__ import annotations

@@ -73,7 +73,7 @@ function onlyMine(text) {
   return text.split("\n").map((line) => ({ theirs: null, mine: line, same: false }));
 }
 
-/** Keeps the differing rows and their context. Each gap between them becomes {equal: count}. */
+/** Keeps the differing rows and their context. Each run of other rows becomes {equal: count}. */
 function withContext(rows) {
   const near = new Uint8Array(rows.length);
   rows.forEach((row, index) => {

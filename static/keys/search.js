@@ -128,7 +128,7 @@ export function setFollowing(now) {
   showAge();
 }
 
-/** Shows how long ago the visible rows were read. */
+/** Shows how long ago the visible rows were read, unless watch.js keeps them up to date. */
 export function showAge() {
   if ($("keys").hidden) return;
   if (isFollowing) return setText("tree-age", "Updated automatically");

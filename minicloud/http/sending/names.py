@@ -17,7 +17,8 @@ _MAX_LOOKUPS = 10
 """Limit on concurrent lookups, the same as Twisted's default."""
 
 _MAX_WAITING = 1000
-"""How many callers may wait for one lookup. Beyond this, the oldest is dropped: it has probably timed out already."""
+"""How many callers may wait for one lookup. A node or ``cloudctl bench`` opens fewer connections than this at once. Beyond the
+limit, the oldest caller is dropped: it has probably timed out already."""
 
 
 def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:

@@ -26,7 +26,7 @@ from minicloud.http.sending.streams import PieceReader
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
 CONNECTIONS_PER_SERVER = 128
-"""How many idle connections to each server stay open: enough for all concurrent requests of a busy follower or client."""
+"""How many idle connections to each server stay open: enough for the usual load of a busy follower or client."""
 
 _twisted_web: Any = web_client
 """Typed ``Any`` because most of ``twisted.web.client`` lacks annotations."""

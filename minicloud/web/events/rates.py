@@ -14,7 +14,7 @@ from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE
 
 _REDIRECTED = 307
 _NO_WORK = frozenset((CLIENT_GONE, _REDIRECTED))
-"""Requests with these statuses are not counted, because this node did not serve them."""
+"""Requests with these statuses are not counted. A disconnected client got no response. A redirected write is counted on the leader."""
 
 
 class Sample(msgspec.Struct, frozen=True):

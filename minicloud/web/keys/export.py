@@ -1,4 +1,4 @@
-"""Export: streams every matching key as a line of JSON. All lines show the same revision, however slowly the client reads."""
+"""Export: streams every matching key as a line of JSON. It shows the store at one revision, however slowly the client reads."""
 
 from __future__ import annotations
 

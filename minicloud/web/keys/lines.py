@@ -75,7 +75,7 @@ class BodyLines:
         self._has_ended = not has_body(request)
         """Whether no more lines will come."""
         self._more: Deferred[None] | None = None
-        """Fires when a batch is full or the body has ended."""
+        """Fires when a batch is full, the body has ended, or an unfinished line is too long."""
         request.on_body = self._receive
 
     def _receive(self, piece: bytes) -> None:

@@ -150,7 +150,7 @@ def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocu
 
     A full page gets a cursor only if another entry follows, so the loop looks one entry ahead.
     With ``contains``, a page ends after MAX_SEARCHED_KEYS keys, even if none matched. The page's ``searched`` field counts the keys
-    that were searched, matching or not.
+    that the page covers, matching or not. It leaves out keys after the cursor, even if the loop has looked at them.
     """
     store, limit = node.store, options.limit or DEFAULT_PAGE_ITEMS
     items: list[Any] = []

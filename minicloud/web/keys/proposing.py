@@ -82,7 +82,8 @@ class WriteOptions(ClusterOptions):
 def begin_write(site: Services, request: KvRequest) -> Response | None:
     """Redirect a write to the leader before its body is read.
 
-    Return None if this node leads, cannot locate the leader, or will forward the write.
+    Return None if this node leads, cannot locate the leader, or will forward the write. Also return None if the write was forwarded to
+    this node.
     """
     if request.method == b"PUT":
         request.max_body_bytes = site.settings.max_value_bytes

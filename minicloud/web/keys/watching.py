@@ -284,7 +284,7 @@ def read_change(
 
     ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change.
     """
-    # By default, the read is linearizable: a partitioned node fails instead of returning a wrong 304.
+    # By default, the read is linearizable: a node that is already partitioned fails instead of returning a wrong 304.
     # With ``stale`` or ``min_revision``, this node may be behind the client's revision. If so, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
