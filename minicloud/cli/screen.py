@@ -68,7 +68,7 @@ def widths_of(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[int
 
 
 def write_table(
-    columns: Sequence[str], rows: Sequence[Sequence[str]], styles: Sequence[str] = (), optional: Sequence[str] = ()
+    columns: Sequence[str], rows: Sequence[Sequence[str]], styles: Sequence[str], optional: Sequence[str]
 ) -> None:
     """Write a table. ``optional``: columns that a narrow terminal drops, in this order."""
     if sys.stdout.isatty():

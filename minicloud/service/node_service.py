@@ -63,8 +63,7 @@ class NodeService(Service):
     """One node.
 
     ``config`` is the config file, for messages. ``say`` prints one line for the operator. ``on_start_failed`` prints why the node cannot
-    start, and ends the process. ``observer`` becomes the log observer of the application. ``exit_process`` ends the process at once
-    with the given status.
+    start, and ends the process. ``observer`` becomes the log observer of the application.
     """
 
     name = "minicloud"
@@ -79,7 +78,6 @@ class NodeService(Service):
         say: Callable[[str], object],
         on_start_failed: Callable[[str], NoReturn],
         observer: Any | None = None,
-        exit_process: Callable[[int], object] = os._exit,
     ) -> None:
         self._settings = settings
         self._config = config
@@ -87,7 +85,6 @@ class NodeService(Service):
         self._say = say
         self._on_start_failed = on_start_failed
         self._observer = observer
-        self._exit_process = exit_process
         self._http_port: HttpPort | None = None
         self._endpoints: BoundEndpoints | None = None
         self._assembly: Assembly | None = None
@@ -114,7 +111,7 @@ class NodeService(Service):
         if self._http_port is None:  # twist does not call privilegedStartService
             self._start(self._bind)
         self._start(self._assemble)
-        self._reactor.callWhenRunning(EndingSignals(self._reactor, self._stop_reactor, self._exit_process).install)
+        self._reactor.callWhenRunning(EndingSignals(self._reactor, self._stop_reactor).install)
         self._reactor.callWhenRunning(self._take_part)
 
     def _start(self, step: Callable[[], None]) -> None:
@@ -230,7 +227,7 @@ class NodeService(Service):
             return
         self._has_failed = True
         tell()
-        self._reactor.addSystemEventTrigger("after", "shutdown", self._exit_process, FAILED)
+        self._reactor.addSystemEventTrigger("after", "shutdown", os._exit, FAILED)
         self._stop_reactor()
 
 
