@@ -10,6 +10,7 @@ The data folder::
     hard_state               term and vote
     log/<number>.log         segments of the log; those in use have consecutive numbers
     snapshots/<index>-<term>.snapshot
+    <name>.record            small facts to remember, see :mod:`minicloud.storage.records`
     *.tmp                    unfinished; removed at the next start
 
 Four rules make a crash harmless at any moment:

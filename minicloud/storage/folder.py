@@ -14,6 +14,7 @@ from minicloud.storage.hard_state import HARD_STATE_FILE, encode_hard_state, rea
 from minicloud.storage.identity import IDENTITY_FILE, Identity, read_identity, write_identity
 from minicloud.storage.log import FIRST_SEGMENT, first_segment_content, make_empty_log
 from minicloud.storage.log_reader import LogContent, read_log
+from minicloud.storage.records import record_paths
 from minicloud.storage.segment import LOG_FOLDER, segment_numbers, segment_path
 from minicloud.storage.snapshots import SNAPSHOT_FOLDER, DurableSnapshot, read_newest_snapshot, snapshot_paths
 from minicloud.storage.whole_files import TEMPORARY_SUFFIX, discard, remove_temporaries
@@ -144,7 +145,7 @@ def replace_folder(files: Files, new: Identity) -> str:
     with FailStop(files.describe("")):
         lock = lock_folder(files)
         try:
-            kept = files.set_aside((HARD_STATE_FILE, LOG_FOLDER, SNAPSHOT_FOLDER, IDENTITY_FILE))
+            kept = files.set_aside((HARD_STATE_FILE, LOG_FOLDER, SNAPSHOT_FOLDER, *record_paths(files), IDENTITY_FILE))
             make_folder(files, new.node_id, new.instance_id, new.cluster_id)
         finally:
             lock.release()

@@ -101,3 +101,21 @@ def parse_frame(data: Buffer, position: int, salt: int, offset: int) -> memoryvi
     if checksum(salt, offset, length, payload) != crc:
         return BadFrame("a record's checksum does not match")
     return payload
+
+
+def with_one_frame(kind: str, payload: bytes) -> bytes:
+    """Return the content of a small file: the first line and one record."""
+    start = magic(kind)
+    return start + frame(0, len(start), payload)
+
+
+def only_payload(data: bytes, kind: str, file: str) -> bytes:
+    """Return the payload from the result of :func:`with_one_frame`. Raises Damaged, UnsupportedFormat."""
+    start = check_magic(data, kind, file)
+    payload = parse_frame(data, start, 0, start)
+    if isinstance(payload, BadFrame):
+        raise Damaged(file, start, payload.reason)
+    end = start + HEADER_BYTES + len(payload)
+    if end != len(data):
+        raise Damaged(file, end, "something follows the record")
+    return bytes(payload)

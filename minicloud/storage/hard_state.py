@@ -7,31 +7,22 @@ import json
 from minicloud.raft.entries import HardState
 from minicloud.storage.errors import Damaged
 from minicloud.storage.files import Files, read_all
-from minicloud.storage.frames import HEADER_BYTES, BadFrame, check_magic, frame, magic, parse_frame
+from minicloud.storage.frames import only_payload, with_one_frame
 from minicloud.storage.whole_files import replace_whole
 
 HARD_STATE_FILE = "hard_state"
 _KIND = "hardstate"
-_SALT = 0
 
 
 def encode_hard_state(hard_state: HardState) -> bytes:
     """Return the file's content: the first line and one record."""
-    start = magic(_KIND)
     fields = {"current_term": hard_state.current_term, "voted_for": hard_state.voted_for}
-    return start + frame(_SALT, len(start), json.dumps(fields).encode("ascii"))
+    return with_one_frame(_KIND, json.dumps(fields).encode("ascii"))
 
 
 def decode_hard_state(data: bytes, file: str) -> HardState:
     """Return the term and the vote from the file's content. Raises Damaged, UnsupportedFormat."""
-    start = check_magic(data, _KIND, file)
-    payload = parse_frame(data, start, _SALT, start)
-    if isinstance(payload, BadFrame):
-        raise Damaged(file, start, payload.reason)
-    end = start + HEADER_BYTES + len(payload)
-    if end != len(data):
-        raise Damaged(file, end, "something follows the record")
-    fields = json.loads(bytes(payload))
+    fields = json.loads(only_payload(data, _KIND, file))
     return HardState(current_term=fields["current_term"], voted_for=fields["voted_for"])
 
 

@@ -1,0 +1,68 @@
+"""``<name>.record``: small facts that a node must remember across restarts, one in each file.
+
+minicloud 0.2 ignores these files, so a node can go back to that release. If that release rebuilds the folder, it leaves them in
+place. So each record names the instance id of its folder, and counts only for that instance.
+
+A record is a msgspec Struct. Unknown fields are ignored, so a later version may add some.
+"""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+from msgspec import Raw, Struct
+
+from minicloud.storage.errors import Damaged
+from minicloud.storage.files import Files, read_all
+from minicloud.storage.frames import only_payload, with_one_frame
+from minicloud.storage.whole_files import replace_whole
+
+RECORD_SUFFIX = ".record"
+_KIND = "record"
+
+Record = TypeVar("Record", bound=Struct)
+
+
+class _Envelope(Struct):
+    instance_id: str
+    content: Raw
+
+
+def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -> Record | None:
+    """Return a record; None if it is missing, or was written for another instance.
+
+    Raises:
+        Damaged: it differs from what was written.
+        UnsupportedFormat: a later version wrote it.
+    """
+    path = name + RECORD_SUFFIX
+    file = files.describe(path)
+    try:
+        data = read_all(files, path)
+    except FileNotFoundError:
+        return None
+    payload = only_payload(data, _KIND, file)
+    try:
+        envelope = msgspec.json.decode(payload, type=_Envelope)
+        return msgspec.json.decode(envelope.content, type=kind) if envelope.instance_id == instance_id else None
+    except msgspec.DecodeError:
+        raise Damaged(file, 0, "it holds another kind of record") from None
+
+
+def write_record(files: Files, name: str, instance_id: str, record: Struct) -> None:
+    """Write a record to disk atomically. Raises DiskFull, OSError."""
+    payload = msgspec.json.encode(_Envelope(instance_id, Raw(msgspec.json.encode(record))))
+    replace_whole(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload))
+
+
+def remove_record(files: Files, name: str) -> None:
+    """Remove a record if it exists. Returns once the change is on disk. Raises OSError."""
+    if files.exists(name + RECORD_SUFFIX):
+        files.remove(name + RECORD_SUFFIX)
+        files.sync_dir("")
+
+
+def record_paths(files: Files) -> list[str]:
+    """Return the files of all records."""
+    return [name for name in files.list("") if name.endswith(RECORD_SUFFIX)]
