@@ -24,9 +24,10 @@ from minicloud.peer.links import PeerLinks
 from minicloud.peer.proofs import member_proof, secret_from_token
 from minicloud.service.errors import StartError
 from minicloud.service.https import authority_pem
+from minicloud.service.joining import Dependencies, rebuild
 from minicloud.service.members import MemberClient
 from minicloud.service.open_files import allowance
-from minicloud.service.participation import Dependencies, Participation, rebuild
+from minicloud.service.participation import Participation
 from minicloud.service.reactor_lag import ReactorLag
 from minicloud.shipped import static_folder
 from minicloud.storage.errors import Damaged
@@ -86,7 +87,7 @@ class Assembly:
 
     @inlineCallbacks
     def rebuild(self, damage: Damaged) -> Any:
-        """Replace a damaged data folder, and open the new one. For errors, see ``participation.rebuild``."""
+        """Replace a damaged data folder, and open the new one. For errors, see ``joining.rebuild``."""
         yield Deferred.fromCoroutine(rebuild(self._settings, self._files, damage, self._dependencies))
         self.open()
 

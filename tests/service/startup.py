@@ -17,8 +17,9 @@ from minicloud.kv.commands import Put
 from minicloud.node.node import Node, NodeSettings
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
+from minicloud.service.joining import Dependencies
 from minicloud.service.members import MemberClient
-from minicloud.service.participation import Dependencies, Participation
+from minicloud.service.participation import Participation
 from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
 from tests.harness.memory_files import MachineStopped, MemoryFiles

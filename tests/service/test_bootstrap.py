@@ -42,7 +42,7 @@ def test_a_node_without_bootstrap_creates_no_cluster() -> None:
 )
 def test_a_node_without_other_nodes_in_join_url_logs_how_to_add_it(captured_log, join_url, advice) -> None:
     Startup(join_url=join_url).start()
-    assert captured_log("minicloud.service.participation") == [
+    assert captured_log("minicloud.service.joining") == [
         f"waiting for a cluster: {advice}, or run this on a member's machine: "
         "cloudctl join node1 10.0.0.1:9011 --http-addr kv.example:9001"
     ]
@@ -50,7 +50,7 @@ def test_a_node_without_other_nodes_in_join_url_logs_how_to_add_it(captured_log,
 
 def test_a_node_with_bootstrap_does_not_wait_to_be_added(captured_log) -> None:
     after_bootstrap(has_data=False, join_url=())
-    assert "waiting" not in captured_log("minicloud.service.participation")[-1]
+    assert captured_log("minicloud.service.joining") == []
 
 
 def test_51_a_node_with_bootstrap_that_lost_its_disk_joins_its_old_cluster() -> None:

@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.http.sending.sender import NoResponse
-from minicloud.service.participation import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
+from minicloud.service.joining import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
 from minicloud.storage.errors import Damaged
 from minicloud.storage.identity import IDENTITY_FILE
 from tests.service.startup import ADDED, A, B, Startup, after_bootstrap, bootstrapping, connection_refused, status

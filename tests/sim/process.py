@@ -24,8 +24,9 @@ from minicloud.raft.core import Raft
 from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import Message
 from minicloud.service.errors import StartError
+from minicloud.service.joining import Dependencies, rebuild
 from minicloud.service.members import MemberClient
-from minicloud.service.participation import Dependencies, Participation, rebuild
+from minicloud.service.participation import Participation
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.identity import IDENTITY_FILE, decode_identity
 from minicloud.storage.storage import Storage
