@@ -92,6 +92,8 @@ class Node:
         """
         self.node_id = settings.node_id
         self._reactor = reactor
+        self._store_limits: dict[str, int] = {}
+        """The largest store that each node can hold, in bytes, as it last reported; 0 for no limit."""
         self._load = partial(Driver, settings, storage, reactor, random, on_failed, instruments or NodeInstruments())
         self._tick_call: IDelayedCall | None = None
         self._tick_due_s = 0.0
@@ -386,6 +388,10 @@ class Node:
         if self._driver.is_running:
             self._driver.gate.tell(self._driver.raft.link_up, node_id, has_new_data)
             self._driver.wake()
+
+    def store_limit_reported(self, node_id: str, max_store_bytes: int) -> None:
+        """See PeerEvents."""
+        self._store_limits[node_id] = max_store_bytes
 
     def still_arriving(self, node_id: str) -> None:
         """See PeerEvents."""

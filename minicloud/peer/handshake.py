@@ -141,6 +141,7 @@ class DiallerHandshake:
             local.configuration_index(),
             local.format,
             instance_id,
+            max_store_bytes=local.max_store_bytes,
         )
         """The first line; send it at once."""
 
@@ -156,7 +157,13 @@ class DiallerHandshake:
 
     def _respond(self, challenge: Challenge) -> Step:
         hello = self.hello
-        remote = RemotePeer(hello.to_id, challenge.instance_id, challenge.cluster_id, format=challenge.format)
+        remote = RemotePeer(
+            hello.to_id,
+            challenge.instance_id,
+            challenge.cluster_id,
+            format=challenge.format,
+            max_store_bytes=challenge.max_store_bytes,
+        )
         if problem := _certificate_problem(self._certificate_names(), hello.to_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         if not is_proof(challenge.proof, self._secret, ACCEPTOR, hello, challenge):
@@ -237,7 +244,9 @@ class AcceptorHandshake:
             return _reject(Cause.WRONG_CLUSTER, problem)
         if problem := _format_problem(local, hello.format):
             return _reject(Cause.VERSION, problem)
-        unproved = Challenge(cluster_id, local.instance_id, self._nonce, "", local.format)
+        unproved = Challenge(
+            cluster_id, local.instance_id, self._nonce, "", local.format, max_store_bytes=local.max_store_bytes
+        )
         challenge = replace(unproved, proof=prove(self._secret, ACCEPTOR, hello, unproved))
         self._said = (hello, challenge)
         return Reply(challenge)
@@ -252,6 +261,7 @@ class AcceptorHandshake:
             hello.configuration_index,
             hello.format,
             hello.to_instance_id,
+            max_store_bytes=hello.max_store_bytes,
         )
         if reason := self._admit(remote):
             return _reject(reason.cause, reason.detail, remote, reason.configuration_index)

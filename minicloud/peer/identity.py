@@ -24,6 +24,8 @@ class LocalPeer:
     """The newest format that this node understands. A format is a version number for entries and messages."""
     cluster_format: Callable[[], int] = lambda: FIRST_FORMAT
     """Returns the format that the cluster uses. A peer with a lower ``format`` is rejected."""
+    max_store_bytes: int = 0
+    """The largest store that this node can hold, in bytes; 0 if it knows no limit."""
 
 
 @frozen
@@ -40,3 +42,5 @@ class RemotePeer:
     """The newest format of entries and messages that it understands."""
     expected_instance_id: str = ""
     """The instance id that a dialler expects of us; empty if it does not know."""
+    max_store_bytes: int = 0
+    """The largest store that it can hold, in bytes; 0 if it reports no limit."""

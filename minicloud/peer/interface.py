@@ -36,6 +36,9 @@ class PeerEvents(Protocol):
         Called again whenever we switch to a new connection. Messages in flight on the old connection may be lost.
         """
 
+    def store_limit_reported(self, node_id: str, max_store_bytes: int) -> None:
+        """Record the largest store that a member can hold, in bytes; 0 if it reports no limit. Called for each new link."""
+
     def still_arriving(self, node_id: str) -> None:
         """Record that the peer is still receiving our entries or snapshot chunks. There is no need to resend them yet."""
 

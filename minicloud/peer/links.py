@@ -324,6 +324,7 @@ class PeerLinks:
         assert link.remote is not None, "established"
         remote = link.remote
         self._log.info("linked with node {peer}, {direction}", peer=remote.node_id, direction=link.direction)
+        self._events.store_limit_reported(remote.node_id, remote.max_store_bytes)
         if self._route(remote.node_id) is link:
             self._events.link_up(remote.node_id, remote.instance_id, remote.format)
 

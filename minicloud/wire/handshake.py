@@ -70,6 +70,8 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     to_instance_id: OptionalId = ""
     """The instance id that the dialler expects the acceptor to have, see PeerAddress. Set only if the dialler lists the acceptor
     as a member. An acceptor that has lost its disk learns from this field that it belonged to the dialler's cluster."""
+    max_store_bytes: Count = 0
+    """The largest store that the dialler can hold, in bytes; 0 if it reports no limit."""
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):
@@ -83,6 +85,8 @@ class Challenge(HandshakeLine, frozen=True, tag="challenge"):
     """HMAC-SHA-256 in hex; empty if no secret is set."""
     format: Positive = FIRST_FORMAT
     """The acceptor's FORMAT."""
+    max_store_bytes: Count = 0
+    """The largest store that the acceptor can hold, in bytes; 0 if it reports no limit."""
 
 
 class Proof(HandshakeLine, frozen=True, tag="proof"):

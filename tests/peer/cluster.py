@@ -27,6 +27,7 @@ class Notes:
         self.all = []
         self.received = []
         self.formats = {}
+        self.store_limits = {}
         self.arriving = 0
         self.cluster_id = "c1"
         self.joins = True
@@ -45,6 +46,9 @@ class Notes:
     def link_up(self, node_id, instance_id, peer_format):
         self.formats[node_id] = peer_format
         self.note("up", node_id, instance_id)
+
+    def store_limit_reported(self, node_id, max_store_bytes):
+        self.store_limits[node_id] = max_store_bytes
 
     def still_arriving(self, node_id):
         self.arriving += 1

@@ -66,6 +66,11 @@ def test_both_sides_learn_the_others_format():
     assert (ours.remote.format, theirs.remote.format) == (2, 3)
 
 
+def test_both_sides_learn_the_others_store_limit():
+    ours, theirs, _ = shake(dialler(max_store_bytes=5000), acceptor(max_store_bytes=7000))
+    assert (ours.remote.max_store_bytes, theirs.remote.max_store_bytes) == (7000, 5000)
+
+
 def test_a_peer_of_version_0_1_neither_sends_nor_proves_a_format():
     ours, theirs, _ = shake(dialler(format=FIRST_FORMAT), acceptor())
     assert (ours.remote.format, theirs.remote.format) == (FORMAT, FIRST_FORMAT)
