@@ -74,7 +74,7 @@ def _default_raft_addr(settings: Settings) -> Address:
 
 @frozen
 class Settings:
-    """The settings of a node. Each field is a config key with the same name; ``configs/README.md`` explains them to users."""
+    """The settings of a node. Each field is a config key with the same name; ``docs/configuration.md`` explains them to users."""
 
     node_id: str = setting(NODE_ID)
     listen_addr: Address = setting(ADDRESS)

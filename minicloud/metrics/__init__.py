@@ -1,4 +1,4 @@
-"""The metrics of a node for Prometheus. ``configs/README.md`` explains them to users.
+"""The metrics of a node for Prometheus. ``docs/monitoring.md`` explains them to users.
 
 The module ``counted`` counts events and renders the page for Prometheus. ``requests`` has the HTTP metrics. ``gauges`` reads the
 current state of the node at each scrape.

@@ -48,9 +48,7 @@ class Cluster(cluster.Cluster):
 
 def example() -> str:
     """Return the first example in the client's guide."""
-    return next(
-        found.block.text for found in examples("minicloud/client/README.md") if found.block.language == "python"
-    )
+    return next(found.block.text for found in examples("docs/python.md") if found.block.language == "python")
 
 
 def run_example(cluster: Cluster) -> int:

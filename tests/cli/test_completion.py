@@ -24,7 +24,7 @@ START_UP_LINES = {
     shell: html.unescape(line)
     for shell, line in re.findall(
         r"^\| (\w+) \| .* \| (?:`|<code>)(.*cloudctl completion.*)(?:`|</code>) \|$",
-        read("minicloud/cli/README.md"),
+        read("docs/cloudctl.md"),
         re.MULTILINE,
     )
 }

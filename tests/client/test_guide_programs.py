@@ -20,7 +20,7 @@ MOST_LINES = 19
 
 PROGRAMS = {
     found.block.mark or found.place: found.block.text
-    for found in examples("minicloud/client/README.md")
+    for found in examples("docs/python.md")
     if found.block.language == "python"
 }
 """The Python programs of the guide, by their mark, such as ``cron-job``, or their place."""

@@ -101,9 +101,9 @@ def check_cloudctl(engine: Engine, found: Mapping[str, str]) -> None:
 
 
 def check_guide(engine: Engine, mark: str = "docker") -> None:
-    """Run the commands in the blocks of configs/README.md with this mark."""
+    """Run the commands in the blocks of the guides with this mark."""
     say(f"the guide: {mark}")
-    guide = (TOP / "configs" / "README.md").read_text(encoding="utf-8")
+    guide = "".join(path.read_text(encoding="utf-8") for path in sorted((TOP / "docs").glob("*.md")))
     engine.set(COMPOSE_PROJECT_NAME=engine.project)
     docker = "" if engine.name == "docker" else 'docker() { shift; podman-compose "$@"; }; '
     for commands in re.findall(rf"^```sh {mark}\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL):

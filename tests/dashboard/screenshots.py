@@ -19,7 +19,7 @@ from tests.dashboard.real_cluster import open_dashboard, traffic
 from tests.harness.processes import TOP
 from tests.process.cluster import NAMES, SHIPPED_PORTS, Cluster, nodes_in
 
-PICTURES = TOP / ".readme"
+PICTURES = TOP / "docs" / "images"
 WIDTH_PX = 1280
 CLUSTER_END = "Math.ceil(document.querySelector('.plots').getBoundingClientRect().bottom + scrollY) + 24"
 """The end of the plots."""

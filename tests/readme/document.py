@@ -13,12 +13,20 @@ from tests.harness.processes import TOP
 
 GUIDES = (
     "README.md",
-    "minicloud/web/README.md",
-    "minicloud/cli/README.md",
-    "minicloud/client/README.md",
-    "configs/README.md",
-    "minicloud/README.md",
-    "tests/README.md",
+    "docs/http.md",
+    "docs/cloudctl.md",
+    "docs/python.md",
+    "docs/dashboard.md",
+    "docs/guarantees.md",
+    "docs/configuration.md",
+    "docs/operations.md",
+    "docs/deployment.md",
+    "docs/security.md",
+    "docs/monitoring.md",
+    "docs/upgrading.md",
+    "docs/design.md",
+    "docs/testing.md",
+    "docs/benchmarks.md",
 )
 """In reading order."""
 

@@ -5,6 +5,7 @@ All guides share one session, and so one cluster. The mark after the language of
 =================  ==========================================================================
 ``stop=node1``     first stop node1 with Ctrl+C (``all``: the three nodes)
 ``start=node1``    first start node1 again
+``leader=node1``   first make node1 the leader
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
@@ -55,8 +56,9 @@ WINDOWS_ONLY = """\
 function Get-NetTCPConnection($State, $LocalPort) {
   $LocalPort | ForEach-Object { [pscustomobject]@{ OwningProcess = lsof -t -s tcp:listen -i "tcp:$_" } }
 }
+Set-Alias curl.exe curl
 """
-"""Defines for PowerShell on Linux the one command in the guides that only Windows has."""
+"""Defines for PowerShell on Linux the commands in the guides that only Windows has."""
 
 SETTLE_LIMIT_S = 60
 """Until a started node is a healthy voter, or an endless command has printed its output, on a busy machine."""
@@ -71,9 +73,13 @@ class Session:
         self._powershell = powershell
         self._unread: str | None = None
         """Output of the endless command that no example has shown yet. None if no such command runs."""
+        self._has_token = False
 
     def prepare(self) -> None:
-        """Start the cluster that the guides assume: three nodes, of which node1 leads."""
+        """Start the cluster that the guides assume: three nodes without a token, of which node1 leads."""
+        if self._has_token:
+            self._stop_or_start("stop=all")
+            self._has_token = False
         self._start(_commands([node for node in SHIPPED if not self._responds(f"configs/{node}.yaml")]))
         self._terminal.paste(
             "curl -s -X POST http://127.0.0.1:9001/raft/transfer -H 'Content-Type: application/json' "
@@ -96,7 +102,10 @@ class Session:
             return self._start_endless_command(example)
         if block.mark == "token":
             return self._run_with_token(example)
-        self._stop_or_start(block.mark)
+        if block.mark == "leader=node1":
+            self.prepare()
+        else:
+            self._stop_or_start(block.mark)
         lines = block.text.splitlines()
         if all(FOREGROUND.match(line) for line in lines):
             return self._start(lines)
@@ -123,7 +132,6 @@ class Session:
         self._stop_or_start("stop=all")
         self._start([f"AUTH_TOKEN={TOKEN} {command}" for command in _commands(SHIPPED)])
         output = self._run(example)
-        self._stop_or_start("stop=all")
         self.prepare()
         return output
 
@@ -178,6 +186,7 @@ class Session:
         for line in lines:
             found = FOREGROUND.match(line)
             assert found is not None, line
+            self._has_token |= "AUTH_TOKEN=" in line
             nodes.append(found["node"])
             configs.append(found["config"])
             # In a subshell: this shell would report the end of its own job in the middle of another output.

@@ -17,13 +17,6 @@ pytestmark = pytest.mark.thorough
 UPDATES = os.environ.get("MINICLOUD_UPDATE_GUIDES") == "1"
 """Write changed outputs into the guides. Read the diff before you commit it."""
 
-WITH_A_CLUSTER = (
-    "minicloud/web/README.md",
-    "minicloud/cli/README.md",
-    "minicloud/client/README.md",
-    "configs/README.md",
-)
-
 
 @pytest.fixture(scope="module", params=["bash", "PowerShell"])
 def session(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session]:
@@ -42,7 +35,7 @@ def _stop_endless_command(session: Session) -> Iterator[None]:
 
 @pytest.mark.parametrize("guide", document.GUIDES)
 def test_every_command_has_the_output_in_the_guide(guide: str, session: Session) -> None:
-    if guide in WITH_A_CLUSTER:
+    if guide != "README.md":
         session.prepare()
     changed = []
     for example in document.examples(guide):

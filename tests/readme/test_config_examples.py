@@ -142,7 +142,7 @@ until curl -s -H 'Host: {HOST}' http://127.0.0.1/ | grep -q '502 Bad Gateway'; d
 
 def test_the_steps_of_the_guide_load_the_example_into_nginx(tmp_path: Path) -> None:
     folder = str(Path(program("nginx")).parent)
-    steps = next(found.block.text for found in examples("configs/README.md") if found.block.mark == "nginx")
+    steps = next(found.block.text for found in examples("docs/deployment.md") if found.block.mark == "nginx")
     (tmp_path / "configs").symlink_to(CONFIGS)
     run_as_root(NGINX + steps + NGINX_SERVES, tmp_path, PATH=os.pathsep.join([folder, os.environ["PATH"]]))
 

@@ -30,8 +30,8 @@ $errors = $null
 $errors | ForEach-Object { "$($_.Extent.StartLineNumber): $($_.Message)" }
 """
 
-HTTP, CLI, CLIENT, CONFIGS = (
-    f"{place}/README.md" for place in ("minicloud/web", "minicloud/cli", "minicloud/client", "configs")
+HTTP, CLI, CLIENT, CONFIGS, METRICS = (
+    f"docs/{page}.md" for page in ("http", "cloudctl", "python", "configuration", "monitoring")
 )
 EXAMPLES = [example for guide in document.GUIDES for example in document.examples(guide)]
 CONFIG_FILES = [example for example in EXAMPLES if example.block.language == "yaml"]
@@ -68,10 +68,11 @@ def test_every_guide_has_a_table_of_contents(guide: str) -> None:
 
 
 def test_every_guide_is_one_click_from_the_readme() -> None:
+    assert {f"docs/{path.name}" for path in (TOP / "docs").glob("*.md")} == set(document.GUIDES[1:])
     assert set(document.GUIDES[1:]) <= {link.partition("#")[0] for link in document.links("README.md")}
 
 
-_PROGRAM = re.compile(r"(?<!Alias:)\b(?:curl|cloudctl|twistd) [^;|)]*")
+_PROGRAM = re.compile(r"\b(?:curl|cloudctl|twistd) [^;|)]*")
 _KILL = re.compile(r"kill|Stop-Process")
 _QUOTE = re.compile(r'[\\`]?"')
 """With the escape character of either shell."""
@@ -81,7 +82,7 @@ _JSON_ARGUMENT = re.compile(r"-d (?:'\{.*\}'|\"@-\")")
 def commands(text: str) -> list[str]:
     """Return our programs with their arguments, and kills, in order. JSON is left out: PowerShell needs it in a pipe."""
     found = []
-    for line in text.splitlines():
+    for line in text.replace("curl.exe", "curl").splitlines():
         found += [_QUOTE.sub("", _JSON_ARGUMENT.sub("-d JSON", command)).strip() for command in _PROGRAM.findall(line)]
         found += ["kill"] * (_KILL.search(line) is not None)
     return found
@@ -91,6 +92,11 @@ def commands(text: str) -> list[str]:
 def test_both_shells_have_the_same_commands(example: document.Example) -> None:
     assert example.powershell is not None
     assert commands(example.powershell.text) == commands(example.block.text)
+
+
+def test_powershell_gets_the_real_curl() -> None:
+    """In Windows PowerShell, ``curl`` is an alias for another command."""
+    assert [found.place for found in EXAMPLES if found.powershell and "curl " in found.powershell.text] == []
 
 
 @pytest.mark.parametrize("example", CONFIG_FILES, ids=place)
@@ -129,13 +135,13 @@ def test_every_setting_is_described() -> None:
 
 
 def test_every_metric_is_described() -> None:
-    described = set(re.findall(r"`(\w+)", document.read(CONFIGS)))
+    described = set(re.findall(r"`(\w+)", document.read(METRICS)))
     sources = "".join(path.read_text(encoding="utf-8") for path in (TOP / "minicloud/metrics").glob("*.py"))
     read_at_scrapes = set(re.findall(r'(?:_gauge|MetricFamily)\(\s*"(\w+)"', sources))
     own = {sample.name for family in Metrics().registry.collect() for sample in family.samples}
     for name in {re.sub(r"_(bucket|sum|count)$", "", name) for name in own} | read_at_scrapes:
         is_described = not described.isdisjoint((name, f"{name}_total", f"{name}_count"))
-        assert name.startswith(("process_", "python_gc_")) or is_described, f"{name} is missing in {CONFIGS}"
+        assert name.startswith(("process_", "python_gc_")) or is_described, f"{name} is missing in {METRICS}"
 
 
 def test_every_route_is_described() -> None:

@@ -17,7 +17,7 @@ from tests.process.cluster import Cluster, nodes_in
 from tests.readme.document import examples
 from tests.readme.terminal import run_with_systemd
 
-SHIPPED = ("minicloud", "twisted", "static", "configs", "setup.cfg", "pyproject.toml", "README.md")
+SHIPPED = ("minicloud", "twisted", "static", "configs", "setup.cfg", "pyproject.toml", "README.md", "LICENSE")
 RUN_TWISTD = "from twisted.scripts.twistd import run; run()"
 """Does the same as the script twistd, which the environment lacks: it borrows Twisted without its scripts."""
 
@@ -150,7 +150,8 @@ READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
 
 @pytest.mark.thorough
 def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path: Path) -> None:
-    blocks = {found.block.mark: found.block.text for found in examples("configs/README.md")}
+    steps_and_config = [*examples("docs/deployment.md"), *examples("docs/configuration.md")]
+    blocks = {found.block.mark: found.block.text for found in steps_and_config}
     (source / "node.yaml").write_text(blocks["node.yaml"])
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
     steps = NEW_MACHINE + blocks["systemd"] + READY + "systemctl stop minicloud\n" + blocks["systemd-recover"]
