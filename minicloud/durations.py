@@ -1,4 +1,4 @@
-"""The timeouts of requests, and durations as users write them: ``500ms``, ``30s``, ``5m``, ``2h``."""
+"""The timeouts of requests, and durations as users write them: ``30``, ``500ms``, ``1.5s``, ``1h30m``, ``1d``."""
 
 from __future__ import annotations
 
@@ -13,10 +13,17 @@ MAX_TIMEOUT_S = 300.0
 MAX_TTL_S = 1_000_000_000 * 3600.0
 """Longest ttl. Converted to milliseconds, it must fit into the ttl field of a log entry."""
 
-PATTERN = r"([0-9]{1,13}(?:\.[0-9]{1,9})?)(ms|s|m|h)?"
-"""What :func:`parse_seconds` accepts. It allows 13 digits before the decimal point, enough for MAX_TTL_S."""
+_NUMBER = r"(?:[0-9]{1,13}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})"
+_UNIT = "(?:[nNuUµμmM]?[sS]|[mMhHdD])"
+
+PATTERN = f"{_NUMBER}(?:{_UNIT}(?: ?{_NUMBER}{_UNIT}){{0,6}})?"
+"""What :func:`parse_seconds` accepts. It allows 13 digits before the decimal point, enough for MAX_TTL_S.
+
+It includes what Go prints, such as ``1m0s``, and what ``cloudctl`` shows, such as ``1h 30m``."""
 _DURATION = re.compile(PATTERN)
-_UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
+_PART = re.compile(f"({_NUMBER})({_UNIT}?)")
+_UNIT_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 0.001, "s": 1, "": 1, "m": 60, "h": 3600, "d": 86400}
+"""Go writes microseconds with the micro sign, and also reads the Greek letter."""
 
 
 def parse_ttl_ms(text: str) -> int | None:
@@ -32,5 +39,6 @@ def format_ttl(seconds: float) -> str:
 
 def parse_seconds(text: str) -> float | None:
     """Return a duration in seconds, or None if the text is invalid. A number without a unit is in seconds."""
-    match = _DURATION.fullmatch(text)
-    return float(match[1]) * _UNIT_S[match[2]] if match else None
+    if not _DURATION.fullmatch(text):
+        return None
+    return sum(float(number) * _UNIT_S[unit.lower()] for number, unit in _PART.findall(text))

@@ -143,7 +143,7 @@ def test_the_timeout_is_a_duration(network: Network, cloudctl: Cloudctl, timeout
     assert network.seen[0].uri == f"/kv/k?timeout={1000 * (seconds - RESPONSE_MARGIN_S):.0f}ms"
 
 
-@pytest.mark.parametrize("timeout", ["0", "-1", "nan", "inf", "301", "2h", "soon", "2 s", "2S"])
+@pytest.mark.parametrize("timeout", ["0", "-1", "nan", "inf", "301", "2h", "soon", "2 s", "1m30"])
 def test_an_invalid_timeout_is_rejected_with_examples(cloudctl: Cloudctl, timeout: str) -> None:
     done = cloudctl("get", "k", f"--timeout={timeout}")
     assert done.status == 2
