@@ -33,7 +33,7 @@ class OptionKind:
     """Describes valid texts in ``/openapi.json``."""
 
 
-def option(kind: OptionKind, description: str, default: Any = NOTHING, *, name: str = "") -> Any:
+def option(kind: OptionKind, description: str, default: Any = NOTHING, *, name: str = "", if_missing: str = "") -> Any:
     """Declare a field as a parameter.
 
     Args:
@@ -41,8 +41,10 @@ def option(kind: OptionKind, description: str, default: Any = NOTHING, *, name: 
         description: the text in ``/openapi.json``.
         default: the default value. A parameter without a default is required.
         name: the parameter's name, if it differs from the field's name.
+        if_missing: advice for a client that omits a required parameter.
     """
-    return field(default=default, kw_only=True, metadata={"kind": kind, "description": description, "name": name})
+    metadata = {"kind": kind, "description": description, "name": name, "if_missing": if_missing}
+    return field(default=default, kw_only=True, metadata=metadata)
 
 
 def options_of(declared: type[QueryOptions]) -> dict[str, Attribute[Any]]:
@@ -70,7 +72,8 @@ def parse_options(declared: type[QueryOptions], query: bytes) -> Any:
         values[known[name].name] = convert(name, known[name].metadata["kind"], _decode(raw_value, name))
     for name, each in known.items():
         if each.default is NOTHING and each.name not in values:
-            raise bad_parameter(f"the parameter {name!r} is missing: expected {each.metadata['kind'].expected}")
+            advice = each.metadata["if_missing"] or f"expected {each.metadata['kind'].expected}"
+            raise bad_parameter(f"the parameter {name!r} is missing: {advice}")
     return declared(**values)
 
 

@@ -48,6 +48,13 @@ def test_add_must_be_an_integer(world, node, query):
     assert world.value("n") is None
 
 
+@pytest.mark.parametrize("query", ["", "?ttl=30s"])
+def test_a_value_that_curl_posts_gets_the_advice_to_use_put(world, query):
+    response = world.ask("POST", f"/kv/n{query}", {"Content-Type": "application/x-www-form-urlencoded"}, b"bar")
+    assert (response.code, world.value("n")) == (400, None)
+    assert "curl -X PUT" in response.json["detail"]
+
+
 def test_a_counter_has_no_conditions(world):
     assert add(world, "n?add=1", headers={"If-Match": '"1"'}).problem == "bad_condition"
 

@@ -177,7 +177,9 @@ def test_a_delete_with_if_none_match_star_never_deletes_a_key(world, node):
     "headers",
     [
         {"If-Match": 'W/"4"'},
-        {"If-Match": "4"},
+        {"If-Match": "04"},
+        {"If-Match": '"4'},
+        {"If-Match": "4 5"},
         {"If-Match": "'4'"},
         {"If-Match": '"04"'},
         {"If-Match": '"abc"'},
@@ -213,6 +215,16 @@ def test_a_condition_has_a_maximum_number_of_revisions(world):
     assert world.ask("PUT", "/kv/a", {"If-Match": ", ".join(tags)}, b"new").code == 200
 
 
+def test_a_revision_needs_no_quotes_because_powershell_drops_them(world):
+    revision = world.put("a")
+    assert world.ask("GET", "/kv/a", {"If-None-Match": f"{revision}"}).code == 304
+    assert world.ask("GET", "/kv/a", {"If-Match": f"{revision + 1}"}).code == 412
+    assert world.ask("PUT", "/kv/a", {"If-Match": f"{revision + 1}"}, b"wrong").code == 412
+    revision = world.ask("PUT", "/kv/a", {"If-Match": f"{revision}"}, b"new").json["revision"]
+    assert world.value("a") == b"new"
+    assert world.ask("DELETE", "/kv/a", {"If-Match": f"1, {revision}"}).json["deleted"]
+
+
 def test_a_condition_can_have_several_headers(world):
     revision = world.put("a")
     assert world.ask("PUT", "/kv/a", [("If-Match", '"0"'), ("If-Match", f'"{revision}"')], b"new").code == 200
@@ -235,7 +247,7 @@ def test_a_read_with_another_revision_in_if_none_match_returns_the_value(world, 
     assert world.ask("GET", "/kv/a", {"If-None-Match": tag.replace("%d", str(revision))}).code == 200
 
 
-@pytest.mark.parametrize("tag", ["4", '"4', 'W"4"', '"a" "b"'])
+@pytest.mark.parametrize("tag", ["x", '"4', 'W"4"', '"a" "b"'])
 def test_an_invalid_tag_on_get_is_rejected(world, tag):
     world.put("a")
     assert world.ask("GET", "/kv/a", {"If-None-Match": tag}).problem == "bad_condition"

@@ -11,11 +11,12 @@ from minicloud.web.routes import Header
 from minicloud.wire.limits import MAX_INT
 
 _REVISION_TAG = re.compile(rb'"(0|[1-9][0-9]{0,18})"')
+_BARE_REVISION = re.compile(rb"[0-9]{1,19}")
 _ENTITY_TAG = re.compile(rb'[ \t]*(?:(W/)?"([!#-~\x80-\xff]*)"[ \t]*)?(?:,|$)')
 """One element of a list of tags, possibly an empty one (RFC 9110, sections 5.6.1 and 8.8.3). The trailing whitespace must stay inside
 the optional group. Otherwise, the regex would backtrack for seconds on a header full of spaces."""
 
-_HEADER = rf"\*|{_REVISION_TAG.pattern.decode('ascii')}", ("400 bad_condition", "412 precondition_failed")
+_HEADER = r'\*|"(0|[1-9][0-9]{0,18})"|0|[1-9][0-9]{0,18}', ("400 bad_condition", "412 precondition_failed")
 
 CONDITIONS = (
     Header("If-Match", "Only if the key is at this revision; `*`: only if it exists.", *_HEADER),
@@ -71,13 +72,21 @@ def mismatched(headers: Headers, revision: int | None) -> bool:
     return revision is None or not _matches(values, revision, allow_weak=False)
 
 
+def _quoted(text: bytes) -> bytes:
+    """Put quotes around bare revisions. Windows PowerShell drops them from the arguments of a program."""
+    if b'"' in text:
+        return text
+    parts = [part.strip(b" \t") for part in text.split(b",", MAX_CONDITION_TAGS)]
+    return b",".join(b'"%b"' % part for part in parts) if all(map(_BARE_REVISION.fullmatch, parts)) else text
+
+
 def _revisions(text: bytes) -> tuple[int, ...]:
     revisions = []
-    for part in text.split(b",", MAX_CONDITION_TAGS - 1):
+    for part in _quoted(text).split(b",", MAX_CONDITION_TAGS - 1):
         tag = _REVISION_TAG.fullmatch(part.strip(b" \t"))
         if tag is None or int(tag[1]) > MAX_INT:
             raise _bad_condition(
-                f'expected * or up to {MAX_CONDITION_TAGS} quoted revisions, separated by commas ("7", "9"); weak tags never match'
+                f'expected * or up to {MAX_CONDITION_TAGS} revisions, separated by commas ("7", "9"); weak tags never match'
             )
         revisions.append(int(tag[1]))
     return tuple(revisions)
@@ -86,7 +95,7 @@ def _revisions(text: bytes) -> tuple[int, ...]:
 def _matches(text: bytes, revision: int, allow_weak: bool) -> bool:
     if text == b"*":
         return True
-    wanted = b"%d" % revision
+    text, wanted = _quoted(text), b"%d" % revision
     position, found = 0, False
     while position < len(text):
         element = _ENTITY_TAG.match(text, position)

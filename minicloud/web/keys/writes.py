@@ -89,7 +89,12 @@ def delete_key(site: Services, request: KvRequest) -> Result:
 class AddOptions(WriteOptions):
     """The options of a POST to a key."""
 
-    by: int = option(integer(-(2**63), 2**63 - 1), "The number to add.", name="add")
+    by: int = option(
+        integer(-(2**63), 2**63 - 1),
+        "The number to add.",
+        name="add",
+        if_missing="POST adds to a counter, as in ?add=1. To store a value, use PUT (curl -X PUT).",
+    )
     ttl_ms: int = option(TTL, "If the key is new, it expires after this time.", 0, name="ttl")
 
 
