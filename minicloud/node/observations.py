@@ -6,6 +6,7 @@ from minicloud.node.driver import Driver
 from minicloud.node.settings import TICK_MS
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.raft.configuration import Member
+from minicloud.raft.progress import Mode
 from minicloud.raft.role import Role
 
 _STATES = {
@@ -70,12 +71,14 @@ def _seen_by_leader(driver: Driver, node_id: str, member: Member) -> MemberStatu
     progress = raft.progress.get(member.node_id)
     if progress is None:
         return MemberStatus(member, False, None, None, None, None, None)
+    # A new leader starts every match_index at 0. That says nothing about the member's log, unless the member needs a snapshot.
+    is_known = progress.match_index > 0 or (progress.mode is Mode.SNAPSHOT and progress.has_responded)
     return MemberStatus(
         member=member,
         is_leader=False,
         healthy=raft.is_healthy(member.node_id),
-        match_index=progress.match_index,
-        lag_entries=last_index - progress.match_index,
+        match_index=progress.match_index if is_known else None,
+        lag_entries=last_index - progress.match_index if is_known else None,
         last_contact_ms=(raft.tick_count - progress.last_contact_tick) * TICK_MS if progress.has_responded else None,
         round_trip_seconds=driver.round_trips.seconds.get(member.node_id),
     )

@@ -119,3 +119,33 @@ def test_entries_that_a_restarted_node_applies_again_are_not_counted_again(monke
     assert (sum(applied), world.store("n1").applied_index > 2) == (2, True)
     write(world)
     assert sum(applied) == 3
+
+
+def lag_of(leader, node_id):
+    found = next(each for each in leader.node.members() if each.member.node_id == node_id)
+    return found.match_index, found.lag_entries
+
+
+def test_a_new_leader_does_not_know_the_lag_of_a_dead_member_until_it_returns():
+    world = world_of()
+    old = elect(world)
+    write(world)
+    settle(world)
+    dead, other = others(world, old.node_id)
+    index = old.raft.log.last_index
+    world.kill(dead)
+    write(world)
+    assert lag_of(old, dead) == (index, 1), "this leader has seen how far it came"
+    new = elect(world, other)
+    world.run(2.0)
+    assert lag_of(new, dead) == (None, None)
+    world.start(dead)
+    world.until(lambda: lag_of(new, dead) == (new.raft.log.last_index, 0), 5.0)
+
+
+def test_a_member_that_receives_a_snapshot_lags_by_the_whole_log():
+    world = world_of(snapshot_entries=5, snapshot_trailing_entries=0)
+    leader = elect(world)
+    grow(world)
+    add(world, "n4", voter=False)
+    world.until(lambda: lag_of(leader, "n4") == (0, leader.raft.log.last_index), 5.0)
