@@ -29,6 +29,7 @@ from minicloud.service.members import MemberClient
 from minicloud.service.open_files import allowance
 from minicloud.service.participation import Participation
 from minicloud.service.reactor_lag import ReactorLag
+from minicloud.service.resources import ResourceMeter
 from minicloud.shipped import static_folder
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
@@ -141,6 +142,7 @@ class Assembly:
                 operations=self._metrics.operations,
                 on_requests=self._metrics.requests.finished,
                 rates=self._rates,
+                resources=ResourceMeter(self._settings.data_dir, self._reactor.seconds).read,
                 sender=self._sender,
             )
         except (OSError, ValueError) as error:

@@ -31,7 +31,7 @@ from minicloud.web.problems import explain, removed
 from minicloud.web.request import KEY_TEMPLATE, KvRequest
 from minicloud.web.routes import RouteTable, app, unknown_path
 from minicloud.web.services import Services
-from minicloud.web.settings import MetricsPage, Operations, WebSettings, both, no_metrics
+from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings, both, no_metrics
 from minicloud.web.targets import decode_key
 
 _MEMBER_PROOF = MEMBER_PROOF.encode("ascii")
@@ -135,6 +135,7 @@ def make_server(
     operations: Operations | None = None,
     on_requests: RequestsFinished | None = None,
     rates: Rates | None = None,
+    resources: Callable[[], Resources] = Resources,
     sender: Sender | None = None,
     request_id_prefix: str | None = None,
     wall_clock: Callable[[], float] = time.time,
@@ -146,6 +147,7 @@ def make_server(
     - ``metrics_page`` renders ``/metrics``.
     - ``operations`` and ``on_requests`` count requests for the metrics.
     - ``rates`` holds the rates that ``/events`` shows. To include applied writes, the caller must report them to ``rates.applied``.
+    - ``resources`` measures the memory and the disk space that the status shows.
     - ``sender`` sends requests to other members; by default it has its own connections.
     - ``request_id_prefix`` is the prefix of generated request ids; by default it is random.
     - ``wall_clock`` returns the time shown in the Date header and in events. It is not used for durations.
@@ -156,6 +158,7 @@ def make_server(
     sender = sender or Sender(reactor, authority=settings.tls_ca)
     forwarder = Forwarder(node, sender, settings)
     site = Site(node, settings, forwarder, operations or Operations(), reactor, wall_clock)
+    site.resources = resources
     poller = MemberPoller(node, reactor, sender, settings.scheme)
     changes = ChangeLog(node, poller.certainly_responds, wall_clock)
     server = Server(

@@ -12,7 +12,7 @@ from minicloud.node.errors import NodeStopping
 from minicloud.raft.configuration import Member
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.node_interface import NodeInterface
-from minicloud.web.settings import Operations, WebSettings
+from minicloud.web.settings import Operations, Resources, WebSettings
 
 
 class Services:
@@ -36,6 +36,8 @@ class Services:
         self.wall_clock = wall_clock
         self.started_at = self.now()
         """When this node finished loading its data."""
+        self.resources: Callable[[], Resources] = Resources
+        """Measures memory and disk."""
         self.exports = 0
         """Number of exports in progress."""
         self.imports = 0

@@ -62,6 +62,19 @@ class Operations:
     """Applied deletes, including those in transactions. A prefix delete counts each key."""
 
 
+@frozen
+class Resources:
+    """The memory and the disk space of this node. None means unknown."""
+
+    memory_bytes: int | None = None
+    """Resident memory of the process."""
+    data_dir_bytes: int | None = None
+    """Size of the files in the data folder."""
+    disk_free_bytes: int | None = None
+    """Space that this process may still use on the data folder's disk."""
+    disk_total_bytes: int | None = None
+
+
 _Arguments = ParamSpec("_Arguments")
 
 

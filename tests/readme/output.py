@@ -31,6 +31,8 @@ _VARYING = re.compile(
     | "(?:expires_in|last_contact_ms|uptime_seconds)":"?[\d.]+
     | ^Minicloud-(?:Expires-In|Last-Contact-Ms):\ .*
     | \d{4}-\d\d-\d\dT[\d:.]+Z
+    # The machine
+    | "(?:memory|data_dir|disk_free|disk_total)_bytes":\ ?\d+
     # The size of the whole store, and metrics: they depend on the guides that ran before, and on keys that expire
     | "(?:keys|restored)":\d+
     | \d+\ keys\ (?:saved|restored)

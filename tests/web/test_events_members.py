@@ -17,6 +17,7 @@ from minicloud.web.limits import (
 )
 from tests.web.event_stage import Stage
 
+RESOURCES = {"memory_bytes": 1, "data_dir_bytes": 2, "disk_free_bytes": 3, "disk_total_bytes": 4}
 REPORTED = {
     "state",
     "term",
@@ -26,6 +27,8 @@ REPORTED = {
     "leader_id",
     "uptime_seconds",
     "version",
+    "problem",
+    *RESOURCES,
 }
 
 
@@ -309,6 +312,18 @@ def test_unknown_fields_of_a_newer_version_are_ignored(stage):
     page = stage.watch()
     stage.pass_time(1.0)
     assert set(known(page)[2]) == REPORTED
+
+
+def test_memory_and_disk_of_a_member_are_passed_on_and_are_unknown_for_an_older_version(stage):
+    status = json.loads(own_status(stage, "node3", **RESOURCES))
+    stage.network.servers[stage.address("node3")] = node3 = fake_server(response(json.dumps(status).encode()))
+    page = stage.watch()
+    stage.pass_time(1.3)
+    assert {name: known(page)[2][name] for name in RESOURCES} == RESOURCES
+    node3.response = response(json.dumps({name: status[name] for name in status if name not in RESOURCES}).encode())
+    stage.pass_time(2.0)
+    assert known(page)[0] is True
+    assert {known(page)[2][name] for name in RESOURCES} == {None}
 
 
 def test_a_member_without_an_http_address_gets_no_requests(stage):

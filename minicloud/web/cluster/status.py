@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import msgspec
+from attrs import asdict
 
 from minicloud import __version__
 from minicloud.http.messages import NO_STORE, RETRY_SOON, TEXT_TYPE, Problem, Response, json_response
@@ -40,6 +41,11 @@ class RaftStatusDocument(msgspec.Struct):
     """Time since this node finished loading its data."""
     version: str
     problem: str | None
+    memory_bytes: int | None
+    """Resident memory of the process."""
+    data_dir_bytes: int | None
+    disk_free_bytes: int | None
+    disk_total_bytes: int | None
 
 
 class ServerDocument(msgspec.Struct, kw_only=True):
@@ -138,6 +144,7 @@ def raft_status_document(site: Services) -> RaftStatusDocument:
         uptime_seconds=round(site.now() - site.started_at, 3),
         version=__version__,
         problem=status.problem or None,
+        **asdict(site.resources()),
     )
 
 

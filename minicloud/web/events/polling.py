@@ -28,6 +28,12 @@ class PolledStatus(msgspec.Struct):
     leader_id: str | None
     uptime_seconds: float
     version: str
+    # Older nodes lack the following fields.
+    problem: str | None = None
+    memory_bytes: int | None = None
+    data_dir_bytes: int | None = None
+    disk_free_bytes: int | None = None
+    disk_total_bytes: int | None = None
 
 
 class _StatusSender(msgspec.Struct):
