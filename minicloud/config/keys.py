@@ -6,18 +6,36 @@ import difflib
 import os
 import re
 from collections.abc import Callable, Collection, Mapping
-from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
+import yaml
 from attrs import NOTHING, Attribute, field, fields, frozen
 
 from minicloud.addresses import parse_address
-from minicloud.config.sources import ENVIRONMENT_PREFIX, ConfigError, Form, Sourced, Variable, describe
+from minicloud.config.sources import (
+    ENVIRONMENT_PREFIX,
+    ConfigError,
+    Form,
+    Sourced,
+    Variable,
+    describe,
+    expand_home,
+    without_secrets,
+)
+from minicloud.durations import parse_seconds
+from minicloud.inputs.json_text import Literal
+from minicloud.inputs.yaml_text import Unquoted
 from minicloud.limits import MAX_TOKEN_BYTES, is_token
 from minicloud.wire.fields import is_id
 
 _VISIBLE_ASCII = re.compile(r"[!-~]*")
+
+_ESCAPED = re.compile(r"[\x00-\x1f\x85\xa0\u2028\u2029]")
+"""What YAML makes of the backslashes of a Windows path in double quotes, as in ``"D:\\temp"``."""
+
+_DECIMAL = re.compile(r"[-+]?[0-9]{1,30}")
+_YAML_INTEGER = re.compile(r"[0-9][0-9_]{0,30}|0x[0-9a-fA-F]{1,30}|0b[01]{1,64}")
 
 MIN_SIMILARITY = 0.5
 """Lowest similarity (difflib's ratio) for a "did you mean" hint. Low enough to suggest ``cert`` for ``certificate``."""
@@ -25,8 +43,9 @@ MIN_SIMILARITY = 0.5
 T = TypeVar("T")
 
 
-def _unchanged(value: Any) -> Any:
-    return value
+def _plain(value: Any) -> Any:
+    """Return the value, but a ``str`` in place of a subclass, which encoders may reject."""
+    return str(value) if isinstance(value, str) else value
 
 
 @frozen
@@ -36,11 +55,11 @@ class Kind:
     expected: str
     """What follows "expected" in an error message, such as ``true or false``."""
     is_valid: Callable[[Any], bool]
-    convert: Callable[[Any], Any] = _unchanged
+    convert: Callable[[Any], Any] = _plain
     """Converts a value that passed ``is_valid``. It can still reject the value by raising ``ValueError(expected)``.
     To reject one item of a list, it raises ``ValueError(expected, item)``."""
     form: Form = Form.YAML
-    """How to parse the value from an environment variable."""
+    """How to parse the value from an environment variable. With ``Form.YAML``, text that spells a number or a boolean becomes one."""
 
 
 def setting(kind: Kind | type, default: Any = NOTHING, *, alias: str = "", is_secret: bool = False) -> Any:
@@ -92,6 +111,9 @@ class Section:
         """Build an instance of ``declared`` from the values. Raises ConfigError if a key is unknown, missing or invalid."""
         keys = {each.name: each for each in fields(declared)}  # type: ignore[arg-type]  # attrs wants its own class type
         self._reject_unknown(keys)
+        for name, sourced in self.values.items():
+            if sourced.is_swallowed and not keys[name].repr:
+                raise self.error(name, "a value in single quotes: YAML drops text that begins with # & ! | or >")
         return declared(
             **{name: self._convert(each) for name, each in keys.items() if self.has(name) or each.default is NOTHING}
         )
@@ -111,22 +133,51 @@ class Section:
         value, kind = self.values[declared.name].value if self.has(declared.name) else "", declared.metadata["kind"]
         if isinstance(kind, type):
             return self._nested(declared.name, value).read(kind)
+        if kind.form is Form.YAML:
+            value = _typed(value, is_milliseconds=declared.name.endswith("_ms"))
+        elif _is_unquoted_boolean(value) and not declared.repr:
+            raise self.error(declared.name, "a secret, not a word for true or false; for no secret, omit the key")
         try:
             if kind.is_valid(value):
                 return kind.convert(value)
             expected, wrong = kind.expected, value
         except ValueError as error:
             expected, wrong = error.args if len(error.args) == 2 else (str(error), value)
-        raise self.error(declared.name, f"{expected}, got {describe(wrong)}" if declared.repr else expected)
+        found = f", got {describe(wrong)}" if declared.repr else ""
+        if kind in (PATH, PEM_FILE) and isinstance(wrong, str) and _ESCAPED.search(wrong):
+            found += "; put a path with backslashes in single quotes"
+        raise self.error(declared.name, expected + found)
 
     def _nested(self, name: str, value: Any) -> Section:
         if not isinstance(value, dict):
-            raise self.error(name, f"a mapping, got {describe(value)}")
-        inner = {str(each): Sourced(item, f"{self._origin(name)}.{each}") for each, item in value.items()}
+            raise self.error(name, f"a mapping, got {describe(_typed(value))}")
+        inner = {
+            str(each): Sourced(item, f"{self._origin(name)}.{without_secrets(each)}") for each, item in value.items()
+        }
         return Section(self.file, inner, f"{self.prefix}{name}.")
 
     def _origin(self, name: str) -> str:
         return self.values[name].origin if name in self.values else f"{self.file}: {self.prefix}{name}"
+
+
+def _typed(value: Any, is_milliseconds: bool = False) -> Any:
+    """Return the number or the boolean that a text spells, with or without quotes. Other values stay as they are."""
+    if isinstance(value, list):
+        return [_typed(item, is_milliseconds) if isinstance(item, str) else item for item in value]
+    if not isinstance(value, str):
+        return value
+    text = value.strip()
+    if _DECIMAL.fullmatch(text):
+        return int(text)
+    if _YAML_INTEGER.fullmatch(text):
+        return int(text.replace("_", ""), 0 if text[1] in "xb" else 10)
+    if is_milliseconds and text[-1:].isalpha() and (seconds := parse_seconds(text)) is not None:
+        return round(seconds * 1000)
+    return yaml.SafeLoader.bool_values.get(text.lower(), value)
+
+
+def _is_unquoted_boolean(value: Any) -> bool:
+    return isinstance(value, Literal | Unquoted) and isinstance(_typed(value), bool)
 
 
 # Kinds
@@ -137,7 +188,9 @@ def _is_text(value: Any) -> bool:
 
 
 def _is_path(value: Any) -> bool:
-    return isinstance(value, str) and "\0" not in value
+    if not isinstance(value, str) or _is_unquoted_boolean(value):
+        return False
+    return not _ESCAPED.search(value) or os.path.exists(value)
 
 
 def _is_node_id(value: Any) -> bool:
@@ -173,8 +226,13 @@ BOOLEAN = Kind("true or false", lambda value: isinstance(value, bool))
 TEXT = Kind("a string (quote it if it looks like something else)", _is_text, form=Form.TEXT)
 NODE_ID = Kind("a name for this node, 1 to 64 of A-Z a-z 0-9 . _ -", _is_node_id, form=Form.TEXT)
 ADDRESS = Kind("host:port, such as 127.0.0.1:9001", _is_text, parse_address, Form.TEXT)
-PATH = Kind("a path", _is_path, Path, Form.TEXT)
-PEM_FILE = Kind("the path of a PEM file that exists", lambda value: _is_path(value) and os.path.isfile(value), Path)
+PATH = Kind("a path", _is_path, expand_home, Form.TEXT)
+PEM_FILE = Kind(
+    "the path of a PEM file that exists",
+    lambda value: _is_path(value) and os.path.isfile(expand_home(value)),
+    expand_home,
+    Form.TEXT,
+)
 HOST_NAMES = Kind(
     "a host name, or several (a list, or commas between them)",
     _is_text_or_list,

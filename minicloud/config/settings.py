@@ -27,7 +27,7 @@ from minicloud.config.keys import (
     setting,
     variables_of,
 )
-from minicloud.config.sources import read_environment, read_file
+from minicloud.config.sources import read_file, with_environment
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
 
@@ -113,7 +113,7 @@ def load_settings(path: Path, environ: Mapping[str, str]) -> Settings:
 
     Raises ConfigError if a setting is invalid or a file named in ``tls`` is missing. Writes nothing.
     """
-    section = Section(str(path), read_file(path) | read_environment(environ, variables_of(Settings)))
+    section = Section(str(path), with_environment(read_file(path), environ, variables_of(Settings)))
     settings = section.read(Settings)
     _check_files(section, settings)
     _check_addresses(section, settings)

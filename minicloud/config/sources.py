@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import enum
+import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
-from attrs import frozen
+from attrs import evolve, frozen
 
-from minicloud.text import one_line
+from minicloud.inputs import yaml_text
+from minicloud.inputs.json_text import Literal
+from minicloud.inputs.text import BadInput, decode, to_utf8
+from minicloud.text import printable
 
 ENVIRONMENT_PREFIX = "MINICLOUD_"
 
@@ -25,6 +28,19 @@ _FROM_KUBERNETES = re.compile(
 MAX_FILE_BYTES = 1024 * 1024
 """Limit on the size of a config file. If the file is larger, the path is probably wrong."""
 
+MAX_VALUES = 10_000
+"""Limit on the values under one key. With aliases, a few lines of YAML can stand for billions."""
+
+_REFERENCE = re.compile(r"(\$?)\$\{([^{}]*)\}")
+_NAME_AND_DEFAULT = re.compile(r"([A-Za-z_]\w*)(?::-(.*))?")
+_REFERENCE_OF_A_SHELL = re.compile(r"\$(?:env:)?(\w+)|%(\w+)%")
+
+_SWALLOWED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!|>])")
+"""What follows a key if YAML takes the text of its value for a comment, an anchor, a tag or the header of a block."""
+
+_POSSIBLE_SECRET = re.compile(r"(?is)((?:auth.?token|cluster.?secret)[:= ]).+|(//)[^/]*(?=@)")
+"""A secret that a typing error has made part of another key or value, as in ``auth_token:abc``, or a password in a URL."""
+
 
 class ConfigError(Exception):
     """An invalid setting. The message is one line: the file or the variable, the key, and what was expected."""
@@ -37,6 +53,8 @@ class Sourced:
     value: Any
     origin: str
     """Prefix for error messages: ``configs/node1.yaml: heartbeat_ms`` or ``environment: MINICLOUD_HEARTBEAT_MS``."""
+    is_swallowed: bool = False
+    """Whether the value is empty although text follows its key, as in ``auth_token: #abc``."""
 
 
 class Form(enum.Enum):
@@ -62,13 +80,102 @@ def read_file(path: Path) -> dict[str, Sourced]:
 
     Raises ConfigError if the file is missing, unreadable or not a mapping, or if a key occurs twice.
     """
-    document = _parse(path, _read(path))
-    if not isinstance(document, dict):
-        raise ConfigError(f"{path}: expected a YAML mapping of keys to values, got {describe(document)}")
+    try:
+        text = decode(to_utf8(_read(path)))
+        document, root = yaml_text.parse(text)
+    except BadInput as error:
+        raise ConfigError(f"{path}: {without_secrets(str(error))}") from None
+    if not isinstance(document, dict) or root is None:
+        # Text is not shown: this may be the file with the token.
+        found = "text; is the space after a colon missing?" if isinstance(document, str) else describe(document)
+        raise ConfigError(f"{path}: expected a YAML mapping of keys to values, got {found}")
     for key in document:
-        if not isinstance(key, str):
-            raise ConfigError(f"{path}: expected keys that are words, got {describe(key)}")
-    return {key: Sourced(value, f"{path}: {key}") for key, value in document.items()}
+        if key.isdigit():
+            raise ConfigError(f"{path}: expected keys that are words, got {key}")
+    suspects = {key.value for key, _ in root.value if _SWALLOWED.match(text, key.end_mark.index)}
+    return {
+        key: Sourced(value, f"{path}: {without_secrets(key)}", key in suspects and value in (None, ""))
+        for key, value in document.items()
+    }
+
+
+def with_environment(
+    from_file: Mapping[str, Sourced], environ: Mapping[str, str], variables: Mapping[str, Variable]
+) -> dict[str, Sourced]:
+    """Return the values of a file with each ``${NAME}`` expanded, overridden by the settings in the environment."""
+    overrides = read_environment(environ, variables)
+    expander = _Expander(environ)
+    expanded = {key: expander.expand(each) for key, each in from_file.items() if key not in overrides}
+    # A variable that the file uses is no misspelled setting, even if its name begins with MINICLOUD_.
+    used = {f"environment: {name}" for name in expander.names if name not in variables}
+    return expanded | {key: each for key, each in overrides.items() if each.origin not in used}
+
+
+class _Expander:
+    """Replaces ``${NAME}`` and ``${NAME:-default}`` by an environment variable, and ``$${NAME}`` by the text ``${NAME}``."""
+
+    def __init__(self, environ: Mapping[str, str]) -> None:
+        self._environ = environ
+        self.names: set[str] = set()
+        """The variables that were used."""
+        self._count = 0
+
+    def expand(self, sourced: Sourced) -> Sourced:
+        """Return the value with its variables replaced. Raises ConfigError."""
+        self._count = 0
+        try:
+            return evolve(sourced, value=self._value(sourced.value))
+        except ValueError as error:
+            raise ConfigError(f"{sourced.origin}: expected {error}") from None
+
+    def _value(self, value: Any) -> Any:
+        self._count += 1
+        if self._count > MAX_VALUES:
+            raise ValueError(f"at most {MAX_VALUES} values")
+        if isinstance(value, dict):
+            return {key: self._value(item) for key, item in value.items()}
+        if isinstance(value, list):
+            return [self._value(item) for item in value]
+        if not isinstance(value, str) or _is_old_folder(value):
+            return value
+        other = _REFERENCE_OF_A_SHELL.match(value)
+        if other and (name := other[1] or other[2]) in self._environ:
+            raise ValueError(f"${{{name}}}: other ways to name a variable are not expanded")
+        return _REFERENCE.sub(self._variable, value) if "${" in value else value
+
+    def _variable(self, reference: re.Match[str]) -> str:
+        if reference[1]:
+            return reference[0][1:]
+        parts = _NAME_AND_DEFAULT.fullmatch(reference[2])
+        if parts is None:
+            raise ValueError("${NAME} or ${NAME:-default}; for the text ${ itself, write $${")
+        name, default = parts.groups()
+        self.names.add(name)
+        text = self._environ.get(name) or default
+        if text is None:
+            # A name in mixed case may be a part of a random secret.
+            shown = (
+                f"the environment variable {name}"
+                if name.isupper() or reference[0] == reference.string
+                else "the variable in ${…}"
+            )
+            raise ValueError(f"{shown} to be set and not empty; for the text ${{ itself, write $${{")
+        if not _is_unicode(text):
+            raise ValueError(f"text in UTF-8 in the environment variable {name}")
+        return text
+
+
+def _is_old_folder(text: str) -> bool:
+    """Return whether a path exists under a name that would be expanded.
+
+    Older releases expanded nothing, so they kept the data of ``data_dir: ~/data`` in a folder named ``~``. The node must find it.
+    """
+    return (text.startswith("~") or "$" in text or "%" in text) and os.path.exists(text)
+
+
+def expand_home(text: str) -> Path:
+    """Return a path with the home folder in place of a leading ``~``."""
+    return Path(text if _is_old_folder(text) else os.path.expanduser(text))
 
 
 def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variable]) -> dict[str, Sourced]:
@@ -86,7 +193,7 @@ def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variabl
             if not _is_unicode(text):
                 raise ConfigError(f"{origin}: expected text in UTF-8")
             is_yaml = variable.form is Form.YAML or (variable.form is Form.LIST and text.lstrip().startswith("["))
-            found[variable.key] = Sourced(_parse(origin, text.encode()) if is_yaml else text, origin)
+            found[variable.key] = Sourced(_parse(origin, text) if is_yaml else text, origin)
     for name, text in environ.items():
         if text and name.startswith(ENVIRONMENT_PREFIX) and name not in variables and not _is_for_others(name, text):
             # Without upper(), the misspelled MINICLOUD_heartbeat_ms would match the key heartbeat_ms and be accepted.
@@ -113,8 +220,17 @@ def describe(value: Any) -> str:
         return "a mapping"
     if isinstance(value, list):
         return "a list"
-    text = repr(value)
+    text = (
+        str(value)
+        if isinstance(value, Literal)
+        else repr(_POSSIBLE_SECRET.sub(r"\1\2…", value) if isinstance(value, str) else value)
+    )
     return text if len(text) <= _LONGEST_QUOTE else f"{text[:_LONGEST_QUOTE]}…"
+
+
+def without_secrets(text: str) -> str:
+    """Return text from a config for a message, without what may be a secret."""
+    return printable(_POSSIBLE_SECRET.sub(r"\1\2…", text))
 
 
 _LONGEST_QUOTE = 60
@@ -134,42 +250,8 @@ def _read(path: Path) -> bytes:
     return content
 
 
-def _parse(origin: Path | str, content: bytes) -> Any:
-    """Parse YAML. PyYAML decodes the bytes itself, so it also reads the UTF-16 files and byte order marks that PowerShell writes."""
+def _parse(origin: str, text: str) -> Any:
     try:
-        return yaml.load(content, Loader=_Loader)
-    except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark
-        where = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        raise ConfigError(f"{origin}: {where}expected valid YAML: {one_line(error.problem or error)}") from None
-    except (yaml.YAMLError, UnicodeDecodeError, ValueError, RecursionError) as error:
-        raise ConfigError(f"{origin}: expected valid YAML: {one_line(error)}") from None
-
-
-class _Loader(yaml.SafeLoader):
-    """A YAML 1.1 loader that rejects duplicate keys. PyYAML would silently keep the last value."""
-
-    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
-        """Construct a value. If it is invalid, such as the date 2024-01-45, the error names the line."""
-        try:
-            return super().construct_object(node, deep)
-        except ValueError as error:
-            raise yaml.constructor.ConstructorError(None, None, str(error), node.start_mark) from None
-
-
-def _construct_mapping(loader: _Loader, node: yaml.MappingNode) -> dict[Any, Any]:
-    seen: set[str] = set()
-    for key_node, _ in node.value:
-        if not isinstance(key_node, yaml.ScalarNode):
-            raise yaml.constructor.ConstructorError(
-                None, None, "a key must be a word, not a list or a mapping", key_node.start_mark
-            )
-        if key_node.value in seen:
-            raise yaml.constructor.ConstructorError(
-                None, None, f"the key {key_node.value!r} occurs twice", key_node.start_mark
-            )
-        seen.add(key_node.value)
-    return loader.construct_mapping(node, deep=True)
-
-
-_Loader.add_constructor(yaml.resolver.BaseResolver.DEFAULT_MAPPING_TAG, _construct_mapping)
+        return yaml_text.parse(text)[0]
+    except BadInput as error:
+        raise ConfigError(f"{origin}: {error}") from None

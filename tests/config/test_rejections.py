@@ -16,14 +16,14 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("heartbeat: 5\n", "heartbeat: expected a known key; did you mean heartbeat_ms?"),
         ("Bootstrap: true\n", "Bootstrap: expected a known key; did you mean bootstrap?"),
         ("bootstrap: 1\n", "bootstrap: expected true or false, got 1"),
-        ("bootstrap: 'yes'\n", "bootstrap: expected true or false, got 'yes'"),
+        ("bootstrap: 'maybe'\n", "bootstrap: expected true or false, got 'maybe'"),
         ("heartbeat_ms: fast\n", "heartbeat_ms: expected a whole number from 10 to 600000, got 'fast'"),
         ("heartbeat_ms: 9\n", "heartbeat_ms: expected a whole number from 10 to 600000, got 9"),
         ("heartbeat_ms: 50.5\n", "heartbeat_ms: expected a whole number from 10 to 600000, got 50.5"),
         ("snapshot_entries: true\n", "snapshot_entries: expected auto or a whole number from 1 to 10000000, got true"),
         ("max_value_bytes: 8388609\n", "max_value_bytes: expected a whole number from 1 to 8388608, got 8388609"),
         ("auth_token: [a]\n", "auth_token: expected a string of at most 4096 printable"),
-        ("data_dir: 5\n", "data_dir: expected a path, got 5"),
+        ("data_dir: false\n", "data_dir: expected a path, got false"),
         ("data_dir: node.yaml\n", "data_dir: expected a folder, but node.yaml is a file"),
         ('data_dir: "a\\0b"\n', "data_dir: expected a path, got 'a\\x00b'"),
         ("log_format: xml\n", "log_format: expected text or json, got 'xml'"),
@@ -57,7 +57,7 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("join_url: http://a:99999\n", "join_url: expected the HTTP address of a member"),
         ("join_url: http://me:pass@a:1\n", "join_url: expected the HTTP address of a member"),
         ("join_url: http://a:1/?x=1\n", "join_url: expected the HTTP address of a member"),
-        ("join_url: [1]\n", "join_url: expected an http:// URL, or several (a list, or commas between them)"),
+        ("join_url: [[a]]\n", "join_url: expected an http:// URL, or several (a list, or commas between them)"),
         ("allowed_hosts: {a: b}\n", "allowed_hosts: expected a host name, or several (a list, or commas"),
         ("auth_reads: true\n", "auth_token: expected a token, because auth_reads is true"),
         ("tls: yes\n", "tls: expected a mapping, got true"),
@@ -80,21 +80,20 @@ def test_the_error_names_the_key_and_what_was_expected(complaint, text: str, lin
     [
         ("", "expected a YAML mapping of keys to values, got nothing"),
         ("- a\n", "expected a YAML mapping of keys to values, got a list"),
-        ("just words\n", "expected a YAML mapping of keys to values, got 'just words'"),
+        ("just words\n", "expected a YAML mapping of keys to values, got text"),
         ("1: a\n", "expected keys that are words, got 1"),
         ("a: b: c\n", "line 1, column 5: expected valid YAML: mapping values are not allowed here"),
         ("node_id: a\nnode_id: b\n", "line 2, column 1: expected valid YAML: the key 'node_id' occurs twice"),
         ("tls: {key: a, key: b}\n", "line 1, column 15: expected valid YAML: the key 'key' occurs twice"),
         ("[a]: b\n", "line 1, column 1: expected valid YAML: a key must be a word, not a list or a mapping"),
-        ("a: !!python/object:os.system {}\n", "line 1, column 4: expected valid YAML: could not determine"),
-        ("a: &a {b: *a}\n", "line 1, column 4: expected valid YAML: found unconstructable recursive node"),
-        ("a: 2001-99-99\n", "line 1, column 4: expected valid YAML: month must be in 1..12"),
-        (b"node_id: \xff\xfe\xfd\n", "expected valid YAML: "),
-        ("listen_addr: 127.0.0.1:9001\n", "node_id: expected a name for this node, 1 to 64 of A-Z a-z 0-9 . _ -, got"),
         (
-            "node_id: 7\nlisten_addr: a:1\n",
-            "node_id: expected a name for this node, 1 to 64 of A-Z a-z 0-9 . _ -, got 7",
+            "a: !!python/object:os.system {}\n",
+            "line 1, column 4: expected valid YAML: a value that begins with ! is a tag",
         ),
+        ("a: &a {b: *a}\n", "line 1, column 4: expected valid YAML: found unconstructable recursive node"),
+        ("tls:\n\tkey: a\n", "line 2, column 1: expected valid YAML: use spaces, not tabs"),
+        (b"node_id: \xff\xfe\xfd\n", "line 1: expected text in UTF-8"),
+        ("listen_addr: 127.0.0.1:9001\n", "node_id: expected a name for this node, 1 to 64 of A-Z a-z 0-9 . _ -, got"),
         ("node_id: a b\nlisten_addr: a:1\n", "node_id: expected a name for this node"),
         (f"node_id: {'a' * 65}\nlisten_addr: a:1\n", "node_id: expected a name for this node"),
         ("node_id: ..\nlisten_addr: a:1\n", "node_id: expected a name for this node"),
@@ -121,8 +120,8 @@ def test_the_error_names_the_file_and_what_was_expected(complaint, text: str, li
 
 def test_the_error_does_not_contain_the_secret(complaint) -> None:
     assert complaint("auth_token: 'hush hush'\n").endswith("at most 4096 printable ASCII characters, without spaces")
-    assert "1234567" not in complaint("auth_token: 1234567\n")
-    assert "1234567" not in complaint("cluster_secret: 1234567\n")
+    assert "1234567" not in complaint("auth_token: 1234567 8\n")
+    assert "1234567" not in complaint("cluster_secret: [1234567]\n")
 
 
 def test_the_error_shortens_a_long_value(complaint) -> None:

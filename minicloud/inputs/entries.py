@@ -1,0 +1,111 @@
+"""Reads one key with its value, as an export has it. Nodes and ``cloudctl`` apply the same rules."""
+
+from __future__ import annotations
+
+import re
+from base64 import b64decode
+from typing import Any, TypeAlias
+
+import msgspec
+
+from minicloud.durations import parse_ttl_ms
+from minicloud.inputs import json_text
+from minicloud.inputs.json_text import as_text, describe
+from minicloud.inputs.text import BadInput, decode
+
+Entry: TypeAlias = tuple[str, bytes, int]
+"""A key, its value and its ``ttl_ms``, which is 0 for a permanent key."""
+
+MAX_KEY_BYTES = 1024
+"""The same as in the store, which ``cloudctl`` does not import."""
+
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+
+_FIELDS = ("key", "value", "value_base64", "expires_in", "ttl")
+_IGNORED_FIELDS = ("revision", "create_revision", "version", "size_bytes")
+
+
+class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    """A key with its value. The line's revisions and version are ignored: the store assigns new ones."""
+
+    key: str
+    value: str | None = None
+    value_base64: bytes | None = None
+    expires_in: str | None = None
+    revision: int = 0
+    create_revision: int = 0
+    version: int = 0
+
+
+_decode = msgspec.json.Decoder(_KeyLine).decode
+
+
+def from_line(text: bytes) -> Entry:
+    """Return the entry in a line of JSON. Raises BadInput."""
+    try:
+        line = _decode(text)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        # Not as an export has it. The slow parser accepts more, and has better messages.
+        return from_object(json_text.parse(decode(text)))
+    return _entry(line.key, line.value, line.value_base64, line.expires_in)
+
+
+def from_object(found: Any) -> Entry:
+    """Return the entry in a parsed object. Raises BadInput."""
+    if not isinstance(found, dict):
+        raise BadInput(f'expected an object such as {{"key": "a", "value": "1"}}, not {describe(found)}')
+    fields = {name.lower(): value for name, value in found.items()}  # PowerShell's objects have Key and Value.
+    if len(fields) < len(found):
+        raise BadInput("a field occurs twice, in upper and in lower case")
+    for name in fields:
+        if name not in _FIELDS and name not in _IGNORED_FIELDS:
+            raise BadInput(f"unknown field {describe(name)}; expected {', '.join(_FIELDS[:-1])} or {_FIELDS[-1]}")
+    key, value, encoded, expires_in, ttl = (_text(name, fields.get(name)) for name in _FIELDS)
+    if key is None:
+        raise BadInput("expected the field `key`")
+    if expires_in is not None and ttl is not None:
+        raise BadInput("expected either expires_in or ttl")
+    raw = None if encoded is None else from_base64("value_base64", encoded)
+    return _entry(key, value, raw, ttl if expires_in is None else expires_in)
+
+
+def _text(name: str, value: Any) -> str | None:
+    text = as_text(value)
+    if text is None and value is not None:
+        raise BadInput(f"{name}: expected text, a number, true or false, not {describe(value)}")
+    return text
+
+
+def _entry(key: str, text: str | None, raw: bytes | None, ttl: str | None) -> Entry:
+    check_key(key)
+    if (text is None) == (raw is None):
+        raise BadInput("expected either value or value_base64")
+    ttl_ms = 0 if ttl is None else parse_ttl_ms(ttl)
+    if ttl_ms is None:
+        raise BadInput(f"ttl: expected a duration such as 500ms, 30s or 5m, not {describe(ttl)}")
+    return key, raw or b"" if text is None else to_bytes(text), ttl_ms
+
+
+def check_key(key: str) -> None:
+    """Raise BadInput for an invalid key."""
+    length = len(to_bytes(key))
+    if not 1 <= length <= MAX_KEY_BYTES:
+        raise BadInput(f"a key has 1 to {MAX_KEY_BYTES} bytes, this one has {length}")
+    if _CONTROL_CHARACTER.search(key):
+        raise BadInput(f"a key must not contain control characters, but {key[:60]!r} does")
+
+
+def to_bytes(text: str) -> bytes:
+    """Return text in UTF-8. Raises BadInput."""
+    try:
+        return text.encode("utf-8")
+    except UnicodeEncodeError:
+        raise BadInput("expected Unicode text, without lone surrogates") from None
+
+
+def from_base64(name: str, text: Any) -> bytes:
+    """Decode the field ``name``. It may have line breaks, as the program ``base64`` writes them. Raises BadInput."""
+    try:
+        return b64decode("".join(text.split()), validate=True)
+    except (ValueError, AttributeError):
+        raise BadInput(f"{name}: expected base64") from None

@@ -1,0 +1,41 @@
+"""Parses ``.env`` files. They have no standard. This takes what the common dialects agree on, and expands no variables."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from minicloud.inputs.text import BadInput
+
+_SKIPPED = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
+NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
+"""The beginning of an assignment."""
+_QUOTED = re.compile(r"""[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE)
+_UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
+_COMMENT = re.compile(r"[ \t]#.*")
+_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
+
+
+def assignments(text: str) -> Iterator[tuple[int, str, str]]:
+    """Yield the line, the name and the value of each assignment. Raises BadInput, which quotes no value."""
+    position, line = 0, 1
+    while (skipped := _SKIPPED.match(text, position)) and skipped.end() < len(text):
+        line += skipped[0].count("\n")
+        name = NAME.match(text, skipped.end())
+        if name is None:
+            raise BadInput("expected NAME=value", line)
+        value = _QUOTED.match(text, name.end()) or _UNQUOTED.match(text, name.end())
+        if value is None:
+            raise BadInput("expected a closing quote, and after it at most a comment", line)
+        if value.re is _UNQUOTED:
+            yield line, name[1], _COMMENT.sub("", value[0]).strip(" \t")
+        else:
+            yield line, name[1], value[1] if value[2] is None else _unescape(value[2], line)
+        position, line = value.end(), line + value[0].count("\n")
+
+
+def _unescape(text: str, line: int) -> str:
+    is_windows_path = re.match(r"[A-Za-z]:\\[^\\]", text)
+    if is_windows_path or any(each not in _ESCAPES for each in re.findall(r"\\([\s\S])", text)):
+        raise BadInput("in double quotes, a backslash begins an escape; put the value in single quotes", line)
+    return re.sub(r"\\(.)", lambda escape: _ESCAPES[escape[1]], text)

@@ -1,0 +1,154 @@
+"""Parses JSON that people have written. Numbers stay as they are written: ``1.10`` is not ``1.1``."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from minicloud.inputs.text import BadInput
+
+_SPACE = re.compile(r"[ \t\r\n\ufeff]*")
+"""Includes the byte order mark, which is in the middle of the text if two files were joined."""
+
+_LONGEST_QUOTE = 60
+"""Error messages truncate a value to this many characters."""
+
+
+class Literal(str):
+    """A number, ``true`` or ``false``, as it is written."""
+
+    __slots__ = ()
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for name, value in pairs:
+        if name in found:
+            raise BadInput(f"the field {describe(name)} occurs twice")
+        found[name] = value
+    return found
+
+
+_decode = json.JSONDecoder(
+    object_pairs_hook=_object, parse_int=Literal, parse_float=Literal, parse_constant=Literal
+).raw_decode
+
+
+class _Cursor:
+    """A position in a text. It always skips white space."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._position = 0
+        self.line = 1
+        self._move(0)
+
+    def _move(self, position: int) -> None:
+        space = _SPACE.match(self._text, position)
+        assert space is not None
+        self.line += self._text.count("\n", self._position, space.end())
+        self._position = space.end()
+
+    @property
+    def has_ended(self) -> bool:
+        return self._position == len(self._text)
+
+    def take(self, character: str) -> bool:
+        """Pass this character if it comes next."""
+        is_next = self._text.startswith(character, self._position)
+        if is_next:
+            self._move(self._position + 1)
+        return is_next
+
+    def value(self) -> Any:
+        """Read the next value. Raises BadInput."""
+        try:
+            value, end = _decode(self._text, self._position)
+        except json.JSONDecodeError as error:
+            raise self.error(error.msg, error.pos) from None
+        except BadInput as error:
+            raise BadInput(error.reason, self.line) from None
+        except RecursionError:
+            raise BadInput("the JSON is nested too deeply", self.line) from None
+        self._move(end)
+        return value
+
+    def error(self, message: str, position: int | None = None) -> BadInput:
+        """Return the error for a message in the words of the module ``json``."""
+        position = self._position if position is None else position
+        before, rest = self._text[:position].rstrip(), self._text[position:].lstrip()
+        if not rest:
+            reason, position = "it ends too early", len(before)
+        elif rest.startswith(("//", "/*", "#")):
+            reason = "JSON has no comments"
+        elif "trailing comma" in message or (before.endswith(",") and rest[0] in "]}"):
+            reason = "expected no comma after the last item"
+        elif "escape" in message:
+            reason = "expected \\\\ for each backslash"
+        elif rest[0] in "'\u201c\u201d\u2018":
+            reason = 'expected straight double quotes (") around text'
+        else:
+            reason = message.replace("Expecting", "expected").removesuffix(" at").removesuffix(" starting").lower()
+        line, column = self._text.count("\n", 0, position) + 1, position - self._text.rfind("\n", 0, position)
+        return BadInput(f"malformed JSON: {reason}", line, column)
+
+
+def parse(text: str) -> Any:
+    """Return the one value in a text. Raises BadInput."""
+    cursor = _Cursor(text)
+    value = cursor.value()
+    if not cursor.has_ended:
+        raise cursor.error("expected nothing after the first value")
+    return value
+
+
+def items(text: str) -> Iterator[tuple[int, Any]]:
+    """Yield the values that follow each other in a text, each with its first line. An array yields its items. Raises BadInput."""
+    cursor = _Cursor(text)
+    while not cursor.has_ended:
+        if not cursor.take("["):
+            yield cursor.line, cursor.value()
+        elif not cursor.take("]"):
+            yield cursor.line, cursor.value()
+            while cursor.take(","):
+                yield cursor.line, cursor.value()
+            if not cursor.take("]"):
+                raise cursor.error("expected a comma or ]")
+
+
+def as_text(value: Any) -> str | None:
+    """Return a string, a number or a boolean as text, and None for any other value."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(value) if isinstance(value, str) else None
+
+
+def dump(value: Any) -> str:
+    """Return a parsed value as compact JSON."""
+    if isinstance(value, dict):
+        return "{" + ",".join(f"{dump(str(name))}:{dump(item)}" for name, item in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ",".join(map(dump, value)) + "]"
+    return str(value) if isinstance(value, Literal) else json.dumps(value, ensure_ascii=False)
+
+
+def quote_values(document: Any) -> Any:
+    """Return a parsed transaction in which each number or boolean in a field ``value`` or ``ttl`` has become text."""
+    if isinstance(document, list):
+        return [quote_values(item) for item in document]
+    if not isinstance(document, dict):
+        return document
+    return {
+        name: as_text(item) if name in ("value", "ttl") and isinstance(item, Literal | bool) else quote_values(item)
+        for name, item in document.items()
+    }
+
+
+def describe(value: Any) -> str:
+    """Return a short description of a parsed value, for a message."""
+    if isinstance(value, dict | list):
+        return "an object" if isinstance(value, dict) else "a list"
+    text = dump(value).encode("utf-8", "backslashreplace").decode("utf-8")
+    return text if len(text) <= _LONGEST_QUOTE else f"{text[:_LONGEST_QUOTE]}…"

@@ -1,0 +1,218 @@
+"""The one reader of text. It accepts what editors and shells save: byte order marks, UTF-16 and any kind of line end."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Iterator
+from functools import cache
+from itertools import islice
+from typing import IO
+
+PIECE_BYTES = 256 * 1024
+"""Size of each read."""
+
+MAX_TEXT_BYTES = 256 * 1024 * 1024
+"""Longest text that is kept in memory as a whole: a line, or a document that cannot be read line by line."""
+
+_BEGINNINGS = (
+    (rb"\xef\xbb\xbf", "utf-8-sig"),
+    (rb"\xff\xfe\0\0|\0\0\xfe\xff", "utf-32"),
+    (rb"\xff\xfe|\xfe\xff", "utf-16"),
+    (rb"[^\0]\0[^\0]\0", "utf-16-le"),
+    (rb"\0[^\0]\0[^\0]", "utf-16-be"),
+)
+"""How text in other encodings than plain UTF-8 begins: with a byte order mark, or with two ASCII characters."""
+_BEGINNING_BYTES = 4
+
+_WESTERN_CODE_PAGES = ("cp437", "cp850", "cp1252")
+_CODE_PAGES = (*_WESTERN_CODE_PAGES, "cp852", "cp866", "cp857", "cp737", "cp775", "cp862", "cp1250", "cp1251")
+"""The usual code pages of a Windows console that have one byte for each character."""
+
+_SAMPLE_RUNS = 20
+"""How many runs of characters outside ASCII are examined in a line. A few are enough to tell garbled text from real text."""
+
+GARBLED = "PowerShell's > or | has changed the text, by reading UTF-8 in the console's code page"
+
+
+class BadInput(ValueError):
+    """Text is not as expected. ``line`` counts from 1, and is 0 if the error is not about one line."""
+
+    def __init__(self, reason: str, line: int = 0, column: int = 0) -> None:
+        place = f"line {line}, column {column}: " if column else f"line {line}: "
+        super().__init__(place + reason if line else reason)
+        self.reason, self.line, self.column = reason, line, column
+
+
+def encoding_of(data: bytes) -> str:
+    """Return the encoding that the first bytes of a text indicate."""
+    return next((name for pattern, name in _BEGINNINGS if re.match(pattern, data)), "utf-8")
+
+
+class Recoder:
+    """Turns text that arrives in pieces into UTF-8 without a byte order mark, with ``\\n`` as the line end.
+
+    Invalid input becomes invalid UTF-8. So the error comes from the parser, which knows the line.
+    """
+
+    def __init__(self, encoding: str = "") -> None:
+        self.encoding = encoding
+        """Unless it was given, it is empty until the first bytes have arrived."""
+        self._has_cr = self._ends_with_cr = False
+        self._beginning = b""
+        self._decoder: codecs.IncrementalDecoder | None = None
+
+    @property
+    def is_resaved(self) -> bool:
+        """Whether the text so far is in another form than minicloud writes."""
+        return self._has_cr or self.encoding not in ("", "utf-8")
+
+    def add(self, piece: bytes, is_last: bool = False) -> bytes:
+        """Return the text that this piece completes."""
+        if not self.encoding:
+            piece = self._beginning = self._beginning + piece
+            if len(piece) < _BEGINNING_BYTES and not is_last:
+                return b""
+            self.encoding, self._beginning = encoding_of(piece), b""
+        if self.encoding != "utf-8":
+            piece = self._to_utf8(piece, is_last)
+        if not piece:
+            return piece
+        skipped = self._ends_with_cr and piece.startswith(b"\n")
+        self._ends_with_cr = piece.endswith(b"\r")
+        if b"\r" in piece:
+            self._has_cr = True
+            piece = piece.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+        return piece[skipped:]
+
+    def _to_utf8(self, piece: bytes, is_last: bool) -> bytes:
+        self._decoder = self._decoder or codecs.getincrementaldecoder(self.encoding)("minicloud.invalid")
+        try:
+            return self._decoder.decode(piece, is_last).encode("utf-8", "surrogatepass")
+        except UnicodeError:  # UTF-16 was demanded, and there is no byte order mark.
+            return b"\xff"
+
+
+# A lone surrogate is invalid in UTF-8. U+FFFD, which "replace" would insert, is valid, and would hide the damage.
+codecs.register_error("minicloud.invalid", lambda error: ("\udcff", getattr(error, "end", 0)))
+
+
+def to_utf8(data: bytes) -> bytes:
+    """Return a whole text as :class:`Recoder` does."""
+    return Recoder().add(data, is_last=True)
+
+
+def decode(utf8: bytes, first_line: int = 1) -> str:
+    """Decode the result of a :class:`Recoder`. Raises BadInput."""
+    try:
+        return utf8.decode("utf-8")
+    except UnicodeDecodeError as error:
+        line = first_line + utf8.count(b"\n", 0, error.start)
+        raise BadInput("expected text in UTF-8 or UTF-16, found an invalid byte; save it as UTF-8", line) from None
+
+
+class TextFile:
+    """The lines of a file. If the file is seekable, they can be read several times."""
+
+    def __init__(self, stream: IO[bytes], encoding: str = "") -> None:
+        self._stream = stream
+        self._start = stream.tell() if stream.seekable() else None
+        self._encoding = encoding
+        self._recoder = Recoder(encoding)
+        self.undone_code_page = ""
+        """If set, the lines are returned as they were before this code page garbled them."""
+
+    @property
+    def may_be_garbled(self) -> bool:
+        """Whether PowerShell may have saved what was read so far. If the user has named the encoding, the text is trusted."""
+        return self._recoder.is_resaved and not self._encoding and not self.undone_code_page
+
+    def batches(self) -> Iterator[list[bytes]]:
+        """Yield the lines in UTF-8, some at a time, without their line ends. Raises BadInput and OSError."""
+        if self._start is not None:
+            self._stream.seek(self._start)
+        self._recoder = Recoder(self._encoding)
+        read = getattr(self._stream, "read1", self._stream.read)  # read1 does not wait for a pipe to fill the buffer.
+        count, partial = 0, bytearray()
+        while True:
+            piece = read(PIECE_BYTES)
+            text = self._recoder.add(piece, is_last=not piece)
+            if not count and not partial:
+                _reject_binary(text)
+            first, *others = text.split(b"\n")
+            partial += first
+            if len(partial) > MAX_TEXT_BYTES:
+                raise BadInput(f"expected a line of at most {MAX_TEXT_BYTES} bytes", count + 1)
+            lines = [bytes(partial), *others] if others or not piece else [b""]
+            if others:
+                partial = bytearray(others[-1])
+            if piece or not lines[-1]:
+                del lines[-1]
+            if lines:
+                count += len(lines)
+                yield [_undo(line, self.undone_code_page) or line for line in lines] if self.undone_code_page else lines
+            if not piece:
+                return
+
+    def lines(self) -> Iterator[tuple[int, bytes]]:
+        """Yield each line with its number. Raises BadInput, also for a garbled line, and OSError."""
+        number = 0
+        for batch in self.batches():
+            is_suspect = self.may_be_garbled
+            for line in batch:
+                number += 1
+                if is_suspect:
+                    reject_garbled(line, number)
+                yield number, line
+
+    def text(self) -> str:
+        """Return the whole text. Raises BadInput and OSError."""
+        whole = bytearray()
+        for _, line in self.lines():
+            whole += line + b"\n"
+            if len(whole) > MAX_TEXT_BYTES:
+                raise BadInput(f"expected at most {MAX_TEXT_BYTES} bytes; only lines of JSON can have any size")
+        return decode(bytes(whole))
+
+
+def _reject_binary(beginning: bytes) -> None:
+    if beginning.startswith((b"\x1f\x8b", b"PK\x03\x04", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ")):
+        raise BadInput("expected text, found a compressed file; unpack it first", 1)
+    if b"\0" in beginning.partition(b"\n")[0]:
+        raise BadInput("expected text, found binary data", 1)
+
+
+class GarbledText(BadInput):
+    """A line is UTF-8 that was misread in a code page, such as ``caf├⌐`` for ``café``."""
+
+
+def reject_garbled(line: bytes, number: int = 0) -> None:
+    """Raise GarbledText if a line looks garbled."""
+    if code_pages := garbling_code_pages(line):
+        raise GarbledText(f"{GARBLED} (such as {code_pages[0]})", number)
+
+
+def garbling_code_pages(line: bytes) -> list[str]:
+    """Return the code pages that turn some UTF-8 into this line. Real text is almost never valid UTF-8 in a code page."""
+    if line.isascii():
+        return []
+    sample = b" ".join(run[0] for run in islice(re.finditer(rb"[\x80-\xff]+", line), _SAMPLE_RUNS))
+    # In the other code pages, some real words are valid UTF-8, such as the Czech "věž". Garbled text has symbols, too.
+    has_symbols = not sample.decode("utf-8", "replace").replace(" ", "").isalpha()
+    return [name for name in (_CODE_PAGES if has_symbols else _WESTERN_CODE_PAGES) if _undo(sample, name)]
+
+
+def _undo(garbled: bytes, code_page: str) -> bytes:
+    """Return the UTF-8 that a code page has turned into ``garbled``, or nothing if there is none."""
+    try:
+        original = codecs.charmap_encode(garbled.decode("utf-8"), "strict", _bytes_by_character(code_page))[0]
+        original.decode("utf-8")
+    except UnicodeError:
+        return b""
+    return original
+
+
+@cache
+def _bytes_by_character(code_page: str) -> dict[int, int]:
+    # Windows reads a byte that the code page lacks as the character with the same number.
+    return {ord(bytes([byte]).decode(code_page, "ignore") or chr(byte)): byte for byte in range(256)}

@@ -1,0 +1,104 @@
+"""Parses YAML without guessing types: ``007``, ``1.10`` and ``12:30`` stay as they are written.
+
+The text may hold secrets, so no error quotes a value.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import yaml
+
+from minicloud.inputs.json_text import Literal
+from minicloud.inputs.text import BadInput
+
+_JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+
+_QUOTE_IT = "put the value in single quotes"
+_REASONS = {
+    "undefined alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
+    "tag": f"a value that begins with ! is a tag; {_QUOTE_IT}",
+    "alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
+    "anchor": f"a value that begins with & is an anchor; {_QUOTE_IT}",
+    "block scalar": f"a value that begins with | or > continues on the next line; {_QUOTE_IT}",
+    "escape": f"in double quotes, a backslash begins an escape; {_QUOTE_IT}",
+    "'\\t' that cannot start": "use spaces, not tabs",
+    "cannot start any token": f"a value cannot begin with this character; {_QUOTE_IT}",
+    "another document": "expected one document, but --- begins another",
+}
+"""What to say instead of PyYAML's messages that contain these words. Most of those quote a part of the value."""
+
+
+class Unquoted(str):
+    """Text without quotes that YAML 1.1 would take for a boolean, such as ``no``."""
+
+    __slots__ = ()
+
+
+class _Refused(yaml.MarkedYAMLError):
+    """An error whose message can be shown as it is."""
+
+
+class _Loader(yaml.SafeLoader):
+    """A loader that rejects duplicate keys. PyYAML would silently keep the last value."""
+
+    def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
+        node = super().compose_mapping_node(anchor)
+        seen: set[str] = set()
+        for key, _ in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                raise _Refused(problem="a key must be a word, not a list or a mapping", problem_mark=key.start_mark)
+            if key.value in seen:
+                raise _Refused(problem=f"the key {key.value!r} occurs twice", problem_mark=key.start_mark)
+            seen.add(key.value)
+            if key.tag != "tag:yaml.org,2002:merge":
+                key.tag = "tag:yaml.org,2002:str"
+        return node
+
+
+def _as_written(loader: _Loader, node: yaml.ScalarNode) -> str:
+    text = str(loader.construct_scalar(node))
+    if _JSON_LITERAL.fullmatch(text):
+        return Literal(text)
+    return Unquoted(text) if node.tag.endswith(":bool") else text
+
+
+for _tag in ("bool", "int", "float", "timestamp", "value"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _as_written)
+for _tag in ("set", "omap", "pairs"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_undefined)
+# PyYAML's own constructors allow a mapping or a list that contains itself.
+_Loader.add_constructor("tag:yaml.org,2002:map", lambda loader, node: loader.construct_mapping(node, deep=True))
+_Loader.add_constructor("tag:yaml.org,2002:seq", lambda loader, node: loader.construct_sequence(node, deep=True))
+
+
+def parse(text: str) -> tuple[Any, yaml.Node | None]:
+    """Return the document, and its tree of nodes, which knows the positions. Raises BadInput.
+
+    The document consists of dicts, lists, None, text and, for ``!!binary``, bytes.
+    """
+    try:
+        loader = _Loader(text)
+        root = loader.get_single_node()
+        return None if root is None else loader.construct_document(root), root
+    except yaml.MarkedYAMLError as error:
+        mark = error.problem_mark
+        place = (mark.line + 1, mark.column + 1) if mark else ()
+        raise BadInput(f"expected valid YAML: {_reason(error)}", *place) from None
+    except yaml.reader.ReaderError as error:
+        raise BadInput(
+            "expected valid YAML: found a control character", text.count("\n", 0, error.position) + 1
+        ) from None
+    except (ValueError, OverflowError):  # such as the escape \Uffffffff
+        raise BadInput(f"expected valid YAML: {_REASONS['escape']}") from None
+    except RecursionError:
+        raise BadInput("expected valid YAML: it is nested too deeply") from None
+
+
+def _reason(error: yaml.MarkedYAMLError) -> str:
+    problem = error.problem or ""
+    if isinstance(error, _Refused):
+        return problem
+    message = f"{error.context} {problem}"
+    return next((reason for words, reason in _REASONS.items() if words in message), problem)
