@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from collections.abc import Iterator
@@ -65,3 +66,21 @@ def open_output(file: str) -> Iterator[BinaryIO]:
         with suppress(OSError):
             os.unlink(part)
         raise
+    _sync_folder(folder)
+
+
+def _sync_folder(folder: str) -> None:
+    """Return when the names in a folder are on disk. Until then, a power loss could undo a rename. Raises OSError."""
+    try:
+        descriptor = os.open(folder, os.O_RDONLY)
+    except (
+        PermissionError
+    ):  # Windows opens no folders; elsewhere, the user may be allowed to write to it, but not to list it
+        return
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some network file systems cannot sync a folder
+            raise
+    finally:
+        os.close(descriptor)

@@ -77,6 +77,7 @@ class Driver:
     ) -> None:
         """Load the newest snapshot and the log. Raises StorageError if the snapshot cannot be used."""
         self.storage = storage
+        storage.check_term()
         self.store = load_newest(storage)
         self.watches = Watches(self.store)
         recovered = storage.recovered

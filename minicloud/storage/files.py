@@ -127,3 +127,11 @@ def read_all(files: Files, path: str) -> bytes:
         return file.read(0, file.size())
     finally:
         file.close()
+
+
+def names_in(files: Files, folder: str) -> list[str]:
+    """Return the sorted names of the files in a folder. A missing folder has none."""
+    try:
+        return files.list(folder)
+    except FileNotFoundError:
+        return []

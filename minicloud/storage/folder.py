@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import contextlib
-
 from attrs import define
 
 from minicloud.raft.entries import Entry, HardState, SnapshotMeta
 from minicloud.storage.errors import Damaged, FolderInUse, ForeignFolder
+from minicloud.storage.extent import EXTENT_RECORD, Extent, check_extent
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import Files, Lock, read_all
 from minicloud.storage.hard_state import HARD_STATE_FILE, encode_hard_state, read_hard_state, write_hard_state
 from minicloud.storage.identity import IDENTITY_FILE, Identity, read_identity, write_identity
 from minicloud.storage.log import FIRST_SEGMENT, first_segment_content, make_empty_log
 from minicloud.storage.log_reader import LogContent, read_log
-from minicloud.storage.records import record_paths
+from minicloud.storage.records import RECORD_SUFFIX, record_paths
 from minicloud.storage.segment import LOG_FOLDER, segment_numbers, segment_path
 from minicloud.storage.snapshots import SNAPSHOT_FOLDER, DurableSnapshot, read_newest_snapshot, snapshot_paths
 from minicloud.storage.whole_files import TEMPORARY_SUFFIX, discard, remove_temporaries
@@ -31,6 +30,7 @@ class FoundFolder:
     hard_state: HardState
     snapshot: DurableSnapshot | None
     log: LogContent
+    extent: Extent | None = None
 
     @property
     def snapshot_meta(self) -> SnapshotMeta | None:
@@ -87,8 +87,9 @@ def read_folder(files: Files, node_id: str) -> FoundFolder | None:
         raise ForeignFolder(files.describe(""), identity.node_id, node_id)
     hard_state = read_hard_state(files)
     snapshot = read_newest_snapshot(files, identity.cluster_id)
-    log = read_log(files, snapshot.meta if snapshot is not None else None)
-    return FoundFolder(False, identity, hard_state, snapshot, log)
+    meta = snapshot.meta if snapshot is not None else None
+    log = read_log(files, meta)
+    return FoundFolder(False, identity, hard_state, snapshot, log, check_extent(files, identity, hard_state, meta, log))
 
 
 def _check_unused(files: Files) -> None:
@@ -98,10 +99,8 @@ def _check_unused(files: Files) -> None:
         Damaged: the folder holds state, so its identity was lost. Treating it as new would erase the node's vote and log.
     """
     used = [HARD_STATE_FILE] if not _is_missing_or_has(files, HARD_STATE_FILE, encode_hard_state(HardState())) else []
-    with contextlib.suppress(FileNotFoundError):
-        used += snapshot_paths(files)
-    with contextlib.suppress(FileNotFoundError):
-        used += [segment_path(number) for number in segment_numbers(files) if not _is_empty_log(files, number)]
+    used += snapshot_paths(files)
+    used += [segment_path(number) for number in segment_numbers(files) if not _is_empty_log(files, number)]
     if used:
         raise Damaged(files.describe(IDENTITY_FILE), 0, f"it is missing, but {used[0]} exists")
 
@@ -161,9 +160,11 @@ def tidy_folder(files: Files, found: FoundFolder) -> None:
     Raises:
         OSError: a folder could not be synced.
     """
+    if found.snapshot is None:
+        files.make_dir(SNAPSHOT_FOLDER)  # some tools leave out empty folders when they copy
     for folder in ("", LOG_FOLDER, SNAPSHOT_FOLDER):
         files.sync_dir(folder)
-    for path in (IDENTITY_FILE, HARD_STATE_FILE):
+    for path in (IDENTITY_FILE, HARD_STATE_FILE, EXTENT_RECORD + RECORD_SUFFIX):
         discard(files, path + TEMPORARY_SUFFIX)
     remove_temporaries(files, LOG_FOLDER)
     remove_temporaries(files, SNAPSHOT_FOLDER)

@@ -125,6 +125,16 @@ class Log:
         """Index of the next entry."""
         return self._terms.next_index
 
+    @property
+    def newest_number(self) -> int:
+        """Number of the newest segment."""
+        return self._segments[-1].number
+
+    @property
+    def durable_bytes(self) -> int:
+        """How much of the newest segment is known to be on disk."""
+        return self._synced if self._closed_content is None else self._closed_content.proven
+
     def holds(self, index: int, term: int) -> bool:
         """Return whether the log has, or had before compaction, an entry with that index and term."""
         return self._terms.holds(index, term)

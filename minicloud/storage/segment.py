@@ -23,7 +23,8 @@ holes: unwritten sectors, which still hold zeros. There are two cases:
 - A valid record follows, at an offset Y. If there is a hole between X and Y, the record at X is torn. Without a hole, it was
   written completely and must have been damaged later.
 - No valid record follows. The record at X is treated as torn, although it may be damaged. To make such damage detectable, a
-  clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records.
+  clean close appends a *mark*: a record without entries, whose proven offset covers all earlier records. If the mark
+  is lost together with the last records, :mod:`minicloud.storage.extent` notices that.
 
 **Zeros.** Space in the newest segment is preallocated with zeros. Most appends then leave the file size unchanged, so the sync
 need not write a new size and takes half the time. If only zeros follow the last record, nothing is torn.
@@ -45,7 +46,7 @@ import msgspec
 from attrs import Factory, define, evolve, frozen
 
 from minicloud.storage.errors import Damaged
-from minicloud.storage.files import Files, read_all
+from minicloud.storage.files import Files, names_in, read_all
 from minicloud.storage.frames import HEADER_BYTES, MAX_PAYLOAD_BYTES, BadFrame, check_magic, frame, magic, parse_frame
 from minicloud.wire.limits import MAX_MANY_BYTES
 
@@ -130,7 +131,7 @@ def segment_path(number: int) -> str:
 
 def segment_numbers(files: Files) -> list[int]:
     """Return the numbers of all segments, in order. Other files are ignored."""
-    matches = (_NAME.fullmatch(name) for name in files.list(LOG_FOLDER))
+    matches = (_NAME.fullmatch(name) for name in names_in(files, LOG_FOLDER))
     return [int(match[1]) for match in matches if match is not None]
 
 

@@ -10,7 +10,7 @@ from attrs import frozen
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.storage.errors import Damaged, UnsupportedFormat
 from minicloud.storage.fail_stop import FailStop
-from minicloud.storage.files import Files
+from minicloud.storage.files import Files, names_in
 from minicloud.storage.garbage import SLICE_BYTES, Garbage
 from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.snapshot_format import READ_BYTES, SnapshotParser, checked_payloads, read_snapshot_header
@@ -44,7 +44,7 @@ def snapshot_path(meta: SnapshotMeta) -> str:
 
 def snapshot_paths(files: Files) -> list[str]:
     """Return the paths of all snapshots, the newest last."""
-    return [f"{SNAPSHOT_FOLDER}/{name}" for name in files.list(SNAPSHOT_FOLDER) if _NAME.fullmatch(name)]
+    return [f"{SNAPSHOT_FOLDER}/{name}" for name in names_in(files, SNAPSHOT_FOLDER) if _NAME.fullmatch(name)]
 
 
 def read_newest_snapshot(files: Files, cluster_id: str) -> DurableSnapshot | None:

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable, Sequence
 
 from attrs import evolve, frozen
 
 from minicloud.raft.entries import Entry, HardState, SnapshotMeta
-from minicloud.storage.errors import DiskFull
+from minicloud.storage.errors import Damaged, DiskFull
+from minicloud.storage.extent import EXTENT_RECORD, Extent
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import Files, Lock
 from minicloud.storage.folder import FoundFolder, lock_folder, make_folder, read_folder, tidy_folder
 from minicloud.storage.garbage import Garbage
-from minicloud.storage.hard_state import write_hard_state
+from minicloud.storage.hard_state import HARD_STATE_FILE, write_hard_state
 from minicloud.storage.identity import Identity, is_recovered_from, write_identity
 from minicloud.storage.log import Log
 from minicloud.storage.new_snapshots import IncomingSnapshot, SnapshotWriter
+from minicloud.storage.records import write_record
 from minicloud.storage.snapshots import SnapshotFolder, SnapshotSource
 from minicloud.storage.whole_files import room_for
 from minicloud.wire.entries import encode_entries
@@ -56,6 +59,9 @@ class Storage:
         self._identity = found.identity
         self._snapshots = SnapshotFolder(files, fail_stop, self._old_snapshots, found.snapshot)
         self._log = Log(files, self._old_segments, segment_bytes, found.log)
+        self._extent = found.extent
+        """The record on disk, see :mod:`minicloud.storage.extent`."""
+        self._is_closed = False
         self.is_new = found.is_new
         """Whether the data folder was created just now."""
         self.recovered = Recovered(found.hard_state, found.snapshot_meta, found.entries, found.notes)
@@ -105,6 +111,26 @@ class Storage:
             self._log.replace_at_start(found.log, found.snapshot_meta.index + 1)
         else:
             self._log.resume(found.log)
+        self._record_extent()
+
+    def _record_extent(self) -> None:
+        """Record what is on disk now. On a full disk, the older record stays. Raises OSError."""
+        newest, cluster_id = self._snapshots.newest, self._identity.cluster_id
+        # The snapshot of a recovery counts only once the identity names its cluster.
+        meta = newest.meta if newest is not None and newest.header.cluster_id == cluster_id else None
+        extent = Extent(
+            cluster_id,
+            self._hard_state.current_term,
+            self._hard_state.voted_for,
+            self._log.newest_number,
+            self._log.durable_bytes,
+            0 if meta is None else meta.index,
+            0 if meta is None else meta.term,
+        )
+        if extent != self._extent:
+            with contextlib.suppress(DiskFull):
+                write_record(self._files, EXTENT_RECORD, self._identity.instance_id, extent)
+                self._extent = extent
 
     def forget_recovered(self) -> None:
         """Drop ``self.recovered.entries``, so that their memory can be freed."""
@@ -112,8 +138,11 @@ class Storage:
 
     def close(self) -> None:
         """Close all files and unlock the folder. Unsynced writes may be lost. Closing twice does nothing."""
-        if self._fail_stop.failure is None:
+        if self._fail_stop.failure is None and not self._is_closed:
             self._log.close()
+            with contextlib.suppress(OSError):  # the older record is still true
+                self._record_extent()
+        self._is_closed = True
         self._log.abandon()
         self._lock.release()
 
@@ -138,7 +167,8 @@ class Storage:
         identity = evolve(self._identity, cluster_id=cluster_id)
         with self._fail_stop:
             write_identity(self._files, identity)
-        self._identity = identity
+            self._identity = identity
+            self._record_extent()
 
     def create_cluster(self, first: Entry, cluster_id: str) -> None:
         """Start the log of a new cluster with the entry ``first``. Returns once the change is on disk.
@@ -164,13 +194,15 @@ class Storage:
             self._identity = identity
             self._log.restart(self._log.prepare_restart(1))
         self.save_hard_state(HardState())
+        with self._fail_stop:
+            self._record_extent()
         self.recovered = Recovered(HardState(), None, (), ())
 
     def recover(self, cluster_id: str, meta: SnapshotMeta, payloads: Iterable[bytes]) -> None:
         """For ``cloudctl recover``: replace the content with the first snapshot of a new cluster, atomically.
 
         The new content takes effect with the last step, which writes and syncs the new identity. Close the folder after this call:
-        this object still uses the old identity and log. The next start removes the old content.
+        this object still uses the old log. The next start removes the old content.
 
         Args:
             cluster_id: the new cluster's id, made by ``identity.recovered_id``. It is the old id plus a suffix.
@@ -192,9 +224,24 @@ class Storage:
         finally:
             writer.abort()
         with self._fail_stop:
-            write_identity(self._files, evolve(self._identity, cluster_id=cluster_id))
+            identity = evolve(self._identity, cluster_id=cluster_id)
+            write_identity(self._files, identity)
+            self._identity = identity
 
     # Term and vote
+
+    def check_term(self) -> None:
+        """Raise Damaged if the recovered term is older than the recovered log: the node may have forgotten a vote.
+
+        A node saves a term before any entry of that term. Only the first entry of a cluster, in term 1, is written earlier.
+        """
+        found = self.recovered
+        last = found.entries[-1] if found.entries else found.snapshot
+        term = found.hard_state.current_term
+        if last is not None and last.term > max(term, 1):
+            raise Damaged(
+                self._files.describe(HARD_STATE_FILE), 0, f"it has term {term}, but the log has term {last.term}"
+            )
 
     def save_hard_state(self, hard_state: HardState) -> None:
         """Save the term and the vote, and return once they are on disk. Raises DiskFull, StorageFailed: see the class."""
@@ -248,6 +295,8 @@ class Storage:
         """Return when all appended entries are on disk. Also removes a few obsolete files. Raises StorageFailed."""
         with self._fail_stop:
             self._log.sync()
+            if self._extent is None or self._extent.segment != self._log.newest_number:
+                self._record_extent()  # before an entry in the new segment is acknowledged
             self._remove_obsolete_files()
 
     def compact(self, through_index: int) -> None:
@@ -350,6 +399,7 @@ class Storage:
             self._snapshots.replace_newest(incoming.take(), incoming.header, incoming.total_bytes)
             if restart is not None:
                 self._log.restart(restart)
+                self._record_extent()
         return True
 
     def install_first_snapshot(self, first: IncomingSnapshot) -> None:

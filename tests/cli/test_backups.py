@@ -2,6 +2,7 @@
 
 import hashlib
 import io
+import os
 import stat
 import sys
 from pathlib import Path
@@ -66,6 +67,18 @@ def test_two_backups_to_one_file_at_the_same_time_are_both_complete(tmp_path: Pa
         slow.write(b" complete")
     assert file.read_bytes() == b"not yet complete"
     assert list(tmp_path.iterdir()) == [file]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot sync a folder")
+def test_a_backup_is_synced_and_then_its_name(
+    network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network.serve(SERVER, COUNT, raw(200, BACKUP))
+    file.write_bytes(b"older")
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append((os.fstat(descriptor).st_ino, file.read_bytes())))
+    assert cloudctl("backup", str(file)).status == 0
+    assert synced == [(file.stat().st_ino, b"older"), (file.parent.stat().st_ino, BACKUP)]
 
 
 def test_backup_writes_nothing_but_the_backup_to_stdout(network: Network, cloudctl: Cloudctl) -> None:

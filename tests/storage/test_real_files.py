@@ -202,8 +202,8 @@ def test_a_file_that_another_program_has_open_for_a_moment_is_renamed_after_that
 
     monkeypatch.setattr(real_files, "_replace", replace_later)
     storage.save_hard_state(HardState(3, "n2"))
-    storage.close()
     assert attempts == ["hard_state"] * 4
+    storage.close()
     assert open_storage(RealFiles(folder)).recovered.hard_state == HardState(3, "n2")
 
 

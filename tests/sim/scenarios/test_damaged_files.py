@@ -10,6 +10,7 @@ from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
 from minicloud.storage.segment import read_header
 from minicloud.storage.snapshots import snapshot_path
+from tests.harness.memory_files import MemoryFiles
 from tests.sim.process import Process
 from tests.sim.stage import (
     ELECTION_S,
@@ -197,3 +198,47 @@ def test_43_a_leader_replaces_a_snapshot_that_was_damaged_while_the_follower_had
     flip_snapshot(leader)
     late.disk.files.capacity = None
     check_new_snapshot(world, late)
+
+
+def remove_newest_segment(files: MemoryFiles, _hard_state: bytes) -> None:
+    files.remove(f"log/{files.list('log')[-1]}")
+
+
+def zero_tail(files: MemoryFiles, _hard_state: bytes) -> None:
+    path = f"log/{files.list('log')[-1]}"
+    files.put(path, files.content(path)[:-200] + bytes(200))
+
+
+def put_older_vote(files: MemoryFiles, hard_state: bytes) -> None:
+    files.put(HARD_STATE_FILE, hard_state)
+
+
+@pytest.mark.parametrize("damage", [remove_newest_segment, zero_tail, put_older_vote])
+def test_a_node_that_lost_its_newest_data_forms_no_majority_and_is_rebuilt(damage):
+    """Only the leader and one follower have the newest writes. That follower loses them, and restarts while the leader is down."""
+    world = world_of()
+    old_leader = elect(world).node_id
+    hard_states = {each.node_id: each.disk.files.content(HARD_STATE_FILE) for each in world.up}
+    world.kill(old_leader)
+    leader = elect(world).node_id
+    (damaged,) = set(world.machines) - {old_leader, leader}
+    world.kill(damaged)
+    world.start(damaged)
+    for _ in range(5):
+        write(world)
+    world.kill(leader)
+    process = world.process(damaged)
+    process.node.stop()
+    process.storage.close()
+    world.kill(damaged)
+    machine = world.machines[damaged]
+    damage(machine.disk.files, hard_states[damaged])
+    machine.joins_through = (leader,)
+    world.start(old_leader)
+    assert world.start(damaged) is None
+    assert "is damaged" in machine.refusal
+    world.run(ELECTION_S)
+    assert world.leader is None
+    world.start(leader)
+    world.until(lambda: world.counts["rebuilt"] == 1, 30.0, "the node is rebuilt")
+    check(world)
