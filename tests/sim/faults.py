@@ -27,6 +27,7 @@ FAULTS: dict[str, Callable[[Run, Fault], Undo]] = {
         disks.sync_error,
         disks.disk_full,
         disks.flipped_bit,
+        disks.lost_tail,
         disks.wiped_disk,
         disks.wiped_founder,
         disks.exchanged_disks,

@@ -10,6 +10,7 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.storage.folder import LOCK_FILE
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
+from minicloud.storage.records import record_paths
 from tests.sim.process import Process
 
 CONNECTIONS_PER_PEER = 2
@@ -68,7 +69,7 @@ def _of_transfers(process: Process) -> dict[str, object]:
 def _of_the_disk(process: Process) -> dict[str, object]:
     storage, files = process.storage, process.disk.files
     newest = storage._snapshots.newest
-    known = {LOCK_FILE, IDENTITY_FILE, HARD_STATE_FILE}
+    known = {LOCK_FILE, IDENTITY_FILE, HARD_STATE_FILE, *record_paths(files)}
     known |= {segment.path for segment in storage._log._segments}
     known |= {*storage._old_segments._paths, *storage._old_snapshots._paths}
     known |= {newest.path} if newest is not None else set()

@@ -79,6 +79,30 @@ def _damageable(machine: Machine, proven: tuple[str, int], fault: Fault) -> tupl
     return found[int(fault.pick * 10_000) % len(found)]
 
 
+def lost_tail(run: Run, fault: Fault) -> Undo:
+    """Stop a node cleanly, then remove its newest segment or zero the end of it. The node must notice it and join again."""
+    process = target_of(run, fault)
+    if process is None or process.disk.files.capacity is not None or not run.may_lose_data(process):
+        return not_injected  # on a full disk, a node cannot record how far its log reaches
+    world, log = run.world, process.storage._log
+    path, size = log._segments[-1].path, log.durable_bytes
+    process.disk.heal()
+    process.node.stop()
+    process.storage.close()
+    world.kill(process.node_id)
+    files = process.machine.disk.files
+    if fault.amount < 0.5:
+        files.remove(path)
+    else:
+        content = files.content(path)
+        files.put(path, content[: size - 1 - int(fault.pick * 50)].ljust(len(content), b"\0"))
+    world.note("loses the end of", process.node_id, path)
+    run.lose_data(process.node_id)
+    if world.start(process.node_id) is not None:
+        world.violated("a node notices that its newest data is gone", process.node_id)
+    return None
+
+
 def wiped_disk(run: Run, fault: Fault) -> Undo:
     """Start a node with an empty folder, now or later. It must not vote, and joins as a new instance."""
     process = target_of(run, fault)
