@@ -8,14 +8,15 @@ from typing import Any, cast
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IHandshakeListener, ISSLTransport, ITCPTransport
+from twisted.internet.interfaces import IHalfCloseableProtocol, IHandshakeListener, ISSLTransport, ITCPTransport
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from minicloud.http import limits
-from minicloud.http.limits import TIMEOUTS_S, Phase
+from minicloud.http.limits import ENDED, IGNORING, READING, TIMEOUTS_S, Phase
 from minicloud.http.messages import (
+    CLIENT_GONE,
     LazyResponse,
     Pending,
     Problem,
@@ -23,6 +24,7 @@ from minicloud.http.messages import (
     Response,
     Result,
     StreamedResponse,
+    no_room,
     overloaded,
     request_timeout,
 )
@@ -30,17 +32,11 @@ from minicloud.http.output import Output, Stream
 from minicloud.http.reader import Reader
 from minicloud.http.shared import SharedState
 
-CLIENT_GONE = 499
-"""The status that the metrics record if the client disconnects before the response, as in nginx. It is never sent."""
-
 _IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RESPONDING
-_ENDED = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
-_IGNORING = (Phase.STREAMING, *_ENDED)
-"""Phases in which data from the client is ignored."""
 _OUTCOMES = (Response, Failure)
 
 
-@implementer(IHandshakeListener)
+@implementer(IHalfCloseableProtocol, IHandshakeListener)
 class Connection(Protocol):
     """An HTTP/1.1 connection.
 
@@ -67,6 +63,8 @@ class Connection(Protocol):
         self._request: Request | None = None
         self._keeps_alive = True
         self._is_lost = False
+        self.is_half_closed = False
+        """Whether the client sends no more. It may still wait for its responses (RFC 9112, section 9.6), or it may be gone."""
         self._is_shed = False
         self._is_reading_paused = False
         """Whether reading is paused, because the client has sent too much while its request is in progress."""
@@ -108,7 +106,7 @@ class Connection(Protocol):
 
     def dataReceived(self, data: bytes) -> None:
         """Receive bytes from the client."""
-        if self.phase is not _IDLE and self.phase in _IGNORING:
+        if self.phase is not _IDLE and self.phase in IGNORING:
             self._drained_bytes += len(data)
             if self._drained_bytes > limits.DRAIN_LIMIT_BYTES:
                 self.abort()
@@ -118,7 +116,7 @@ class Connection(Protocol):
             self._server.turns.run(self.serve)
         if (
             self._reader.unread_bytes > limits.MAX_UNREAD_BYTES
-            and self.phase not in _IGNORING
+            and self.phase not in IGNORING
             and not self._is_reading_paused
         ):
             self._is_reading_paused = True
@@ -128,11 +126,12 @@ class Connection(Protocol):
         """Serve buffered requests until this turn's time budget is spent or the output is blocked."""
         if self._is_serving or self._is_lost:
             return
-        self._is_serving, reader, is_first = True, self._reader, True
+        self._is_serving, reader, is_first, is_postponed = True, self._reader, True, False
         while reader.unread_bytes and not (self.output.is_blocked or self._is_body_paused):
             if self._has_built or not (is_first or self._server.turns.has_time()):
                 self._has_built = False
                 self._server.turns.do_next_turn(self.serve)
+                is_postponed = True
                 break
             is_first = False
             try:
@@ -146,6 +145,8 @@ class Connection(Protocol):
         if self._is_reading_paused and reader.unread_bytes <= limits.MAX_UNREAD_BYTES:
             self._is_reading_paused = False
             cast(Any, self.transport).resumeProducing()
+        if self.is_half_closed and not is_postponed:
+            self._close_if_done()
 
     def _read_piece(self) -> bool:
         """Read one head or one piece of a body, and return whether there may be more to read. Raises Problem."""
@@ -204,7 +205,7 @@ class Connection(Protocol):
     def _begin_body(self, request: Request) -> None:
         self._enter(_BODY)
         early = self._early_response
-        if request.headers.get(b"expect", b"").lower() == b"100-continue" and not request.is_http_1_0:
+        if b"100-continue" in request.headers.get(b"expect", b"").lower() and not request.is_http_1_0:
             if early is not None:  # the client waits for 100 Continue, and will not send its body without it
                 self.send(early)
                 self.close()
@@ -281,7 +282,7 @@ class Connection(Protocol):
         try:
             if isinstance(outcome, Failure):
                 is_cancelled = outcome.check(CancelledError)
-                self.send(_no_room().response() if is_cancelled else self._server.error_response(outcome, request))
+                self.send(no_room().response() if is_cancelled else self._server.error_response(outcome, request))
             elif isinstance(outcome, LazyResponse) and request.method != b"HEAD":
                 self._server.turns.do_costly(partial(self._build, outcome))
             else:
@@ -329,7 +330,7 @@ class Connection(Protocol):
         else:
             self.phase = Phase.DRAINING
             self._is_body_paused = False  # draining must go on even if the application paused the body
-        if reader.unread_bytes and not self._is_serving:
+        if (reader.unread_bytes or self.is_half_closed) and not self._is_serving:
             self._server.turns.run(self.serve)
 
     def _count(self, status: int) -> None:
@@ -352,6 +353,7 @@ class Connection(Protocol):
         self.stream = Stream(
             self.output, self._server.turns, self.close, self.abort, is_chunked=not request.is_http_1_0
         )
+        self.stream.filler = response.filler
         response.begin(self.stream)
 
     def reject(self, problem: Problem) -> None:
@@ -371,13 +373,31 @@ class Connection(Protocol):
 
     def close(self) -> None:
         """Close the connection once all output has been sent."""
-        if self.phase not in _ENDED:
+        if self.phase not in ENDED:
             phase = Phase.LINGERING if self._server.is_stopping else Phase.CLOSING
             is_endless = self.stream is not None and not self.stream.has_end
             self._enter(Phase.ENDING if is_endless else phase)
             self.output.close(lingers=self.phase is Phase.LINGERING)
-            if self._is_shed:
+            if self._is_shed or self.is_half_closed:
                 self._disconnect()
+
+    def readConnectionLost(self) -> None:
+        """Serve the requests that have arrived, then close the connection."""
+        self.is_half_closed = True
+        if self.phase is Phase.HANDSHAKE or self.phase in ENDED:
+            self._disconnect()
+        elif self.stream is not None:
+            self.stream.probe()
+        else:
+            self._server.turns.run(self.serve)
+
+    def writeConnectionLost(self) -> None:
+        """Do nothing: the client closes its side next."""
+
+    def _close_if_done(self) -> None:
+        """Close a half-closed connection if it only waits for more from the client."""
+        if self.phase in READING and not (self.output.is_blocked or self._is_body_paused):
+            self.close()
 
     def _disconnect(self) -> None:
         """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
@@ -422,11 +442,18 @@ class Connection(Protocol):
         timeout_s = limits.STALL_TIMEOUT_S if self.output.is_blocked else TIMEOUTS_S[self.phase]
         return self.since + timeout_s <= now
 
+    def probe(self, now: float) -> None:
+        """Write to a half-closed connection that waits for the application. Only a write shows whether the client is gone."""
+        if self.stream is not None:
+            self.stream.probe()
+        elif self.phase is _RESPONDING and self._request and self._request.started_at + limits.PROBE_AFTER_S <= now:
+            self.output.probe()
+
     def expire(self) -> None:
         """Reject the request or close the connection, because a deadline has passed."""
         if self.phase is Phase.LINGERING and not self.output.is_blocked:
             self._disconnect()
-        elif self.output.is_blocked or self.phase in (*_ENDED, Phase.HANDSHAKE):
+        elif self.output.is_blocked or self.phase in (*ENDED, Phase.HANDSHAKE):
             self.abort()
         elif self.phase in (_HEAD, _BODY):
             self.reject(request_timeout())
@@ -465,10 +492,6 @@ class Connection(Protocol):
             self._keeps_alive = False
             self._pending.cancel()
         elif self.phase in (_IDLE, _HEAD, _BODY):
-            self.reject(_no_room())
+            self.reject(no_room())
         else:
             self.abort()
-
-
-def _no_room() -> Problem:
-    return overloaded("This node has too many connections, and closes this one. Try again, or ask another node.")

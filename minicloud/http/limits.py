@@ -55,6 +55,12 @@ class Phase(enum.Enum):
     """The server is stopping, and waits for the client to close the connection."""
 
 
+READING: Final = (Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.DRAINING)
+"""Phases in which the server waits for data from the client."""
+ENDED: Final = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
+IGNORING: Final = (Phase.STREAMING, *ENDED)
+"""Phases in which data from the client is ignored."""
+
 TIMEOUTS_S: Final = {
     Phase.HANDSHAKE: 10.0,
     # For the whole head, however slowly its bytes arrive.
@@ -78,6 +84,9 @@ TIMEOUTS_S: Final = {
 
 STALL_TIMEOUT_S = 30.0
 """How long a client may stop reading its response, in seconds. Long enough for a laptop to wake up."""
+
+PROBE_AFTER_S = 1.0
+"""How long a half-closed connection waits for its response before the server checks whether the client is gone, in seconds."""
 
 DRAIN_LIMIT_BYTES = 16 * 1024 * 1024
 """How much of an unwanted body is read and discarded. This is twice the highest allowed ``max_value_bytes``."""

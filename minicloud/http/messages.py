@@ -38,6 +38,9 @@ RETRY_SOON = b"Retry-After: 1\r\n"
 UNMATCHED = "unmatched"
 """Metrics label for a request that matches no route."""
 
+CLIENT_GONE = 499
+"""The status that the metrics record if the client disconnects before the response, as in nginx. It is never sent."""
+
 _PROBLEM_TYPE_PREFIX = "urn:minicloud:problem:"
 
 _NO_PROGRESS: Mapping[str, int] = MappingProxyType({})
@@ -149,6 +152,8 @@ class StreamedResponse(Response):
 
     begin: Callable[[Stream], object] = field(kw_only=True)
     """Called once with the stream, except for a HEAD request."""
+    filler: bytes = field(default=b"", kw_only=True)
+    """See ``Stream.filler``. A stream that can be silent for long needs one."""
 
     def body_lines(self, request: Request) -> bytes:
         """Return the header lines that describe the body. For an HTTP/1.0 client, the body ends when the connection closes."""
@@ -246,6 +251,11 @@ def bad_request(detail: str, code: str = "bad_request", title: str = "Bad reques
 def overloaded(detail: str) -> Problem:
     """Return a 503: a limit is reached."""
     return Problem(503, "overloaded", "Overloaded", detail, retryable=True, header_lines=RETRY_SOON)
+
+
+def no_room() -> Problem:
+    """Return a 503 for a connection that is closed to make room for another."""
+    return overloaded("This node has too many connections, and closes this one. Try again, or ask another node.")
 
 
 def request_timeout() -> Problem:

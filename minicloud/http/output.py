@@ -12,6 +12,9 @@ from zope.interface import implementer
 from minicloud.http.limits import MAX_WRITE_BYTES
 from minicloud.http.turns import Turns
 
+_STATUS_LINE_START = b"HTTP/1.1 "
+"""Every response begins with these bytes."""
+
 
 @implementer(IPullProducer, IPushProducer)
 class Output:
@@ -39,11 +42,15 @@ class Output:
         """Function that closes the connection. None until ``close``."""
         self.is_blocked = False
         """Whether further output must wait until the client reads."""
+        self._sent_ahead = 0
+        """How many bytes of the next response ``probe`` has sent."""
         if not self._is_direct:
             transport.registerProducer(self, True)
 
     def write(self, data: bytes) -> None:
         """Send data after all earlier output."""
+        if self._sent_ahead:
+            data, self._sent_ahead = data[self._sent_ahead :], 0
         if self.is_blocked:
             self._wait(memoryview(data))
         elif self._is_direct:
@@ -53,6 +60,14 @@ class Output:
         else:
             self._wait(memoryview(data))
             self._fill_transport()
+
+    def probe(self) -> None:
+        """Send one more byte of the next response before it exists. If the client is gone, that ends the connection."""
+        count, self._sent_ahead = self._sent_ahead, 0
+        if count < len(_STATUS_LINE_START):
+            self.write(_STATUS_LINE_START[count : count + 1])
+            count += 1
+        self._sent_ahead = count
 
     def _write_at_once(self, data: bytes) -> None:
         try:
@@ -152,6 +167,8 @@ class Stream:
         """Code that writes much data to the stream should schedule its work here, to stay within the time budget of each reactor turn."""
         self.has_end = False
         """Whether the body is finite, unlike a watch. The client needs all of a finite body, so a stopping server lets it finish."""
+        self.filler = b""
+        """Bytes that mean nothing to the client, and may be sent between any two writes."""
         self.on_room: Callable[[], object] = do_nothing
         """Called when ``has_room`` is true again."""
         self.on_end: Callable[[], object] = do_nothing
@@ -167,6 +184,11 @@ class Stream:
         assert not self._is_over, "on_end was called"
         if data:
             self._output.write(b"%x\r\n%b\r\n" % (len(data), data) if self._is_chunked else data)
+
+    def probe(self) -> None:
+        """Send the filler. If the client is gone, that ends the connection."""
+        if self.has_room and not self._is_over:
+            self.write(self.filler)
 
     def end(self) -> None:
         """End the response properly; if the client is not reading, abort the connection instead."""

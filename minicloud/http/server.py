@@ -176,6 +176,8 @@ class Server(SharedState, protocol.Factory):
         now = self.now()
         for connection in [connection for connection in self.connections if connection.is_overdue(now)]:
             connection.expire()
+        for connection in [connection for connection in self.connections if connection.is_half_closed]:
+            connection.probe(now)
 
     def _sweep_again(self) -> None:
         self._sweep_call = None

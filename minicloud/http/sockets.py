@@ -9,7 +9,7 @@ import select as _select
 import sys
 from typing import Any
 
-from twisted.internet.error import ConnectionLost
+from twisted.internet.error import ConnectionDone, ConnectionLost
 from twisted.internet.interfaces import IListeningPort, IProtocolFactory, IReadDescriptor
 from twisted.internet.tcp import Port
 from twisted.logger import Logger
@@ -97,6 +97,9 @@ class Sockets:
             try:
                 if events & select.EPOLLIN:
                     error = socket.doRead()
+                    if error is not None and isinstance(error, ConnectionDone):
+                        self._end_reading(socket, error)
+                        continue
                 elif not events & select.EPOLLOUT:
                     error = ConnectionLost()
                 if error is None and events & select.EPOLLOUT:
@@ -109,6 +112,11 @@ class Sockets:
                     socket.connectionLost(Failure(error))
                 except Exception:  # if this propagated, the reactor would close the port and all other connections
                     _log.failure("a bug in minicloud")
+
+    def _end_reading(self, socket: Any, done: ConnectionDone) -> None:
+        """Tell a socket that its client sends no more. It may still write."""
+        self.removeReader(socket)
+        socket.readConnectionLost(Failure(done))
 
     def connectionLost(self, reason: Failure) -> None:
         """Close all sockets, because the reactor stops."""

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any, cast
 
 from attrs import frozen
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from OpenSSL import SSL
-from twisted.internet.interfaces import IOpenSSLServerConnectionCreator
-from twisted.protocols.tls import TLSMemoryBIOProtocol
+from twisted.internet.interfaces import IHalfCloseableProtocol, IOpenSSLServerConnectionCreator
+from twisted.protocols.tls import BufferingTLSTransport, TLSMemoryBIOProtocol
 from zope.interface import implementer
 
 from minicloud.config import TlsSettings
+from minicloud.peer.endpoints import TlsAcceptor
 from minicloud.peer.tls import tls_reason
 from minicloud.service.errors import StartError
 
@@ -25,11 +28,37 @@ class _TlsConnection(SSL.Connection):
     and leave 80 kB in a reference cycle.
     """
 
+    on_close_notify: Callable[[], object] | None = None
+    """Called when the client ends its side of the session. If it is None, Twisted ends ours, too."""
+
     def recv(self, bufsiz: int, flags: int | None = None) -> bytes:
         try:
             return super().recv(bufsiz, flags)
+        except SSL.ZeroReturnError:
+            notify, self.on_close_notify = self.on_close_notify, None
+            if notify is None:
+                raise
+            notify()
+            raise SSL.WantReadError from None
         except SSL.SysCallError:
             raise SSL.ZeroReturnError from None
+
+
+@implementer(IHalfCloseableProtocol)
+class _HalfCloseableTls(BufferingTLSTransport):
+    """Lets the server respond to a client that has closed its sending side, of TCP or of TLS."""
+
+    def readConnectionLost(self) -> None:
+        cast(Any, self.wrappedProtocol).readConnectionLost()
+
+    def writeConnectionLost(self) -> None:
+        pass
+
+
+class HttpsAcceptor(TlsAcceptor):
+    """Wraps the HTTP server's connections in TLS."""
+
+    protocol = _HalfCloseableTls
 
 
 @implementer(IOpenSSLServerConnectionCreator)
@@ -41,7 +70,10 @@ class HttpsConnections:
 
     def serverConnectionForTLS(self, tlsProtocol: TLSMemoryBIOProtocol) -> SSL.Connection:
         """Return the TLS side of a connection that was accepted."""
-        return _TlsConnection(self.context, None)
+        connection = _TlsConnection(self.context, None)
+        if isinstance(tlsProtocol, _HalfCloseableTls):
+            connection.on_close_notify = tlsProtocol.readConnectionLost
+        return connection
 
 
 def server_tls(tls: TlsSettings) -> HttpsConnections | None:
@@ -58,7 +90,10 @@ def server_tls(tls: TlsSettings) -> HttpsConnections | None:
     _load("cert", "certificates in PEM", tls.cert, context.use_certificate_chain_file)
     # Check this first, because OpenSSL would ask for a passphrase on the terminal and wait.
     _load("key", "a private key in PEM without a passphrase", tls.key, _parse_key)
-    _load("key", f"the private key of the certificate in {tls.cert}", tls.key, context.use_privatekey_file)
+    own_key = f"the private key of the certificate in {tls.cert}"
+    _load("key", own_key, tls.key, context.use_privatekey_file)
+    # So far, OpenSSL has compared the two only if they are of the same type, such as RSA.
+    _load("key", own_key, tls.key, lambda _: context.check_privatekey())
     return HttpsConnections(context)
 
 
@@ -80,7 +115,7 @@ def authority_pem(tls: TlsSettings) -> bytes:
 def _load(key: str, expected: str, path: Path, load: Callable[[str], object]) -> None:
     try:
         load(str(path))
-    except (SSL.Error, OSError, ValueError, TypeError) as error:
+    except (SSL.Error, OSError, ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise StartError(f"tls.{key}: expected {expected}, but cannot use {path} ({tls_reason(error)})") from None
 
 

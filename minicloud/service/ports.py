@@ -33,7 +33,8 @@ from twisted.python.failure import Failure
 from minicloud.addresses import Address
 from minicloud.http.limits import ACCEPTED_PER_TURN
 from minicloud.http.sockets import listen
-from minicloud.peer.endpoints import Endpoints, TlsAcceptor
+from minicloud.peer.endpoints import Endpoints
+from minicloud.service.https import HttpsAcceptor
 
 HTTP_BACKLOG = 1024
 """How many connections the system queues until we accept them, so that a burst of clients is not rejected."""
@@ -127,7 +128,7 @@ class HttpPort:
     def __init__(self, reactor: Any, addr: Address, tls: Any | None) -> None:
         self._reactor = reactor
         self._factory = LateFactory()
-        factory = self._factory if tls is None else TlsAcceptor(tls, False, self._factory, reactor)
+        factory = self._factory if tls is None else HttpsAcceptor(tls, False, self._factory, reactor)
         self._port: Any = next(bind(addr, lambda ip: listen(reactor, addr.port, factory, HTTP_BACKLOG, ip)))
         if IReadDescriptor.providedBy(self._port):  # false with the IOCP reactor, which does its own accepting
             _accept_in_parts(self._port, self._factory)

@@ -22,6 +22,7 @@ from minicloud.web.events.polling import MemberPoller
 from minicloud.web.events.rates import Rates
 from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
+from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.keys import importing, listing, prefixes, reads, transactions, watching, writes
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.openapi import Description
@@ -94,6 +95,8 @@ class Site(Services):
         if _MEMBER_PROOF in headers:
             request.is_from_member = access_control.is_member_proof(headers[_MEMBER_PROOF])
         access_control.check_access(declared.access, headers)
+        if not CHECKED_HEADERS.isdisjoint(headers):
+            check_headers(request, declared)
         if route.template == KEY_TEMPLATE:
             request.key = decode_key(request.rest)
         if declared.options is not None:

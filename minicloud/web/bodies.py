@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TypeVar
 
 import msgspec
@@ -34,9 +35,24 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
     try:
         if not request.body and may_be_empty:
             return body_type()
-        return msgspec.json.decode(request.body, type=body_type)
+        body = msgspec.json.decode(request.body, type=body_type)
+        reject_repeated_fields(request.body)
+        return body
     except BAD_JSON as error:
         raise bad_body(str(error)) from None
+
+
+def reject_repeated_fields(text: bytes) -> None:
+    """Raise Problem (400) if an object in valid JSON has a field twice. The decoder keeps the last one, so a condition would be lost."""
+    json.loads(text, object_pairs_hook=_check_names)
+
+
+def _check_names(fields: list[tuple[str, object]]) -> None:
+    names = set()
+    for name, _ in fields:
+        if name in names:
+            raise bad_body(f"the field `{name}` is given more than once")
+        names.add(name)
 
 
 def bad_body(detail: str) -> Problem:

@@ -12,6 +12,8 @@ from minicloud.web.limits import STREAM_RETRY_MS
 _LINES = NO_STORE + b"X-Accel-Buffering: no\r\n"
 """X-Accel-Buffering tells nginx not to buffer events."""
 
+_COMMENT = b":\n"
+
 EVENTS_TYPE = b"text/event-stream; charset=utf-8"
 
 RETRY_LINE = b"retry: %d\n" % STREAM_RETRY_MS
@@ -20,7 +22,9 @@ RETRY_LINE = b"retry: %d\n" % STREAM_RETRY_MS
 
 def event_stream(begin: Callable[[Stream], object], header_lines: bytes = b"") -> StreamedResponse:
     """Return a stream of events. ``begin`` is called with the stream to write to."""
-    return StreamedResponse(200, content_type=EVENTS_TYPE, header_lines=_LINES + header_lines, begin=begin)
+    return StreamedResponse(
+        200, content_type=EVENTS_TYPE, header_lines=_LINES + header_lines, begin=begin, filler=_COMMENT
+    )
 
 
 def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from math import inf
 from urllib.parse import quote
@@ -31,6 +32,10 @@ _FORWARDED_FROM = FORWARDED_FROM.lower().encode("ascii")
 _REQUEST_HEADERS = ("Accept", "Content-Type", "If-Match", "If-None-Match", "Idempotency-Key", "Authorization")
 _RESPONSE_HEADERS = ("ETag", "Retry-After", "WWW-Authenticate", "Allow", "Cache-Control")
 _IDENTITY_HEADERS = ("Minicloud-Node", "Minicloud-Leader", "Minicloud-Revision")
+
+_REWRITTEN = re.compile(r"(^|/)\.\.?(/|$)|\\")
+"""Matches a key that a client would change when it resolves a ``Location``. Clients remove the segments ``.`` and ``..`` (RFC 3986,
+section 5.2.4), and browsers turn a backslash into a slash."""
 
 
 class Forwarder:
@@ -86,7 +91,8 @@ class Forwarder:
 
     def _redirect(self, request: KvRequest, leader: Member) -> Response:
         """Return a 307, which preserves the method and body (RFC 9110, section 15.4.8)."""
-        location = self._origin(leader).encode("ascii") + request.target
+        target = _target(request).encode("ascii") if _REWRITTEN.search(request.key) else request.target
+        location = self._origin(leader).encode("ascii") + target
         document = {
             "detail": "Nothing was written. Follow the redirect to the leader (curl -L), or add ?forward.",
             "leader": leader.node_id,
@@ -191,7 +197,8 @@ class Forwarder:
 
 def _target(request: KvRequest) -> str:
     """Return path and query for the leader. The key is fully percent-encoded, so that no URL library changes it."""
-    path = "/kv/" + quote(request.key, safe="") if request.route == KEY_TEMPLATE else request.route
+    key = quote(request.key, safe="") if request.key.strip(".") else request.key.replace(".", "%2E")
+    path = "/kv/" + key if request.route == KEY_TEMPLATE else request.route
     return path + "?" + request.query.decode("ascii") if request.query else path
 
 

@@ -21,9 +21,11 @@ _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
 _SCHEMAS, _PROBLEM = "#/components/schemas/", "#/components/responses/Problem"
 
 _ALWAYS = (
+    "400 bad_condition",
     "400 bad_request",
     "408 request_timeout",
     "413 body_too_large",
+    "417 expectation_failed",
     "421 misdirected_request",
     "431 header_too_large",
     "500 internal_error",
@@ -150,6 +152,7 @@ class Description:
             yield "401 unauthorized"
         if declared.method != "GET":
             yield "403 foreign_origin"
+            yield "415 unsupported_encoding"
         if declared.options is not None:
             yield "400 bad_parameter"
             yield from declared.options.problems

@@ -79,6 +79,12 @@ class Declaration:
     defaults: Any = field(init=False)
     """The options for an empty query string, so that most requests need no parsing. None if ``options`` is None or has a required
     parameter."""
+    header_names: frozenset[bytes] = field(init=False)
+    """The names of ``headers``, in lower case."""
+
+    @header_names.default
+    def _header_names(self) -> frozenset[bytes]:
+        return frozenset(header.name.lower().encode("ascii") for header in self.headers)
 
     @defaults.default
     def _defaults(self) -> Any:

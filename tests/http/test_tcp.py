@@ -8,16 +8,15 @@ import weakref
 import pytest
 import pytest_twisted
 from twisted.internet import reactor
-from twisted.internet.defer import ensureDeferred, maybeDeferred
+from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred
 from twisted.internet.threads import deferToThread
-from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from minicloud.config.settings import TlsSettings
 from minicloud.http import limits
-from minicloud.http.messages import Response
+from minicloud.http.messages import Response, StreamedResponse
 from minicloud.http.server import Server
 from minicloud.http.sockets import listen
-from minicloud.service.https import server_tls
+from minicloud.service.https import HttpsAcceptor, server_tls
 from tests.harness.certificates import Authority
 from tests.harness.turns import turns, until
 from tests.http.memory import encode_request, parse_responses
@@ -34,7 +33,7 @@ class Port:
         self.echo = Echo()
         self.echo.routes[b"/large"] = lambda request: Response(200, LARGE)
         self.server = Server(self.echo, reactor, request_id_prefix="test")
-        factory = self.server if tls is None else TLSMemoryBIOFactory(tls, False, self.server)
+        factory = self.server if tls is None else HttpsAcceptor(tls, False, self.server)
         self.listening = listen(reactor, 0, factory, 50, "127.0.0.1")
         self.address = ("127.0.0.1", self.listening.getHost().port)
 
@@ -105,6 +104,60 @@ async def test_a_reset_connection_is_removed(port):
     await deferToThread(reset)
     await until(lambda: not port.server.connections, "the connection is closed")
     assert port.server.unsent_bytes == 0
+
+
+def half_close(client):
+    """Close the sending side of TCP. The ``shutdown`` of a TLS socket would also stop decrypting."""
+    socket.socket.shutdown(client, socket.SHUT_WR)
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_client_that_half_closes_gets_all_its_responses(port):
+    late = Deferred()
+    port.echo.routes[b"/late"] = lambda request: late
+    client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
+    with client:
+        client.sendall(encode_request("PUT", "/late", body=b"x") + encode_request("GET", "/large") * 2)
+        half_close(client)
+        await until(lambda: any(each.is_half_closed for each in port.server.connections), "the server notices it")
+        late.callback(Response(200, b"late"))
+        responses, rest = await deferToThread(read_all, client)
+        await until(lambda: not port.server.connections, "the connection is closed")
+    assert ([response.body for response in responses], rest) == ([b"late", LARGE, LARGE], b"")
+
+
+@pytest.mark.parametrize("port", ["tls"], indirect=True)
+@pytest_twisted.ensureDeferred
+async def test_a_client_that_ends_its_side_of_tls_gets_its_response(port):
+    late = Deferred()
+    port.echo.routes[b"/late"] = lambda request: late
+    client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
+    with client:
+        client.sendall(encode_request("GET", "/late"))
+        client.setblocking(False)
+        with pytest.raises(ssl.SSLWantReadError):
+            client.unwrap()  # sends close_notify
+        client.settimeout(20)
+        await until(lambda: any(each.is_half_closed for each in port.server.connections), "the server notices it")
+        late.callback(Response(200, b"late"))
+        (response,), _ = parse_responses(await deferToThread(client.recv, 65536), [])
+        await until(lambda: not port.server.connections, "the connection is closed")
+    assert response.body == b"late"
+
+
+@pytest.mark.parametrize("target", ["/waits", "/silent"])
+@pytest_twisted.ensureDeferred
+async def test_a_client_that_is_gone_is_not_mistaken_for_one_that_half_closes(port, target, monkeypatch):
+    monkeypatch.setattr(limits, "SWEEP_INTERVAL_S", 0.05)
+    monkeypatch.setattr(limits, "PROBE_AFTER_S", 0.0)
+    port.echo.routes[b"/waits"] = lambda request: Deferred()
+    port.echo.routes[b"/silent"] = lambda request: StreamedResponse(200, begin=lambda stream: None, filler=b" ")
+    client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
+    with client:
+        client.sendall(encode_request("GET", target))
+        half_close(client)
+        await deferToThread(client.recv, 65536)
+    await until(lambda: not port.server.connections, "the connection is closed")
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from OpenSSL import SSL
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.testing import StringTransport
@@ -68,6 +69,13 @@ def test_an_invalid_file_is_named_in_the_error(tmp_path: Path) -> None:
     assert error_of(TlsSettings(cert=tmp_path, key=key)).startswith("tls.cert: expected certificates in PEM, ")
     with pytest.raises(StartError, match=r"tls\.ca: expected certificates in PEM"):
         authority_pem(TlsSettings(ca=key))
+
+
+def test_a_key_of_another_type_than_the_certificate_is_rejected(tmp_path: Path) -> None:
+    cert, key = Authority(tmp_path).issue("node1")
+    pem, pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+    key.write_bytes(Ed25519PrivateKey.generate().private_bytes(pem, pkcs8, serialization.NoEncryption()))
+    assert error_of(TlsSettings(cert=cert, key=key)).startswith("tls.key: expected the private key of the")
 
 
 def test_a_key_with_a_passphrase_is_rejected_without_a_prompt(tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ def test_a_write_on_a_follower_is_redirected_to_the_leader(world, method):
 
 
 @pytest.mark.parametrize(
-    "target", ["/kv/a%2Fb//c/../d?timeout=5s&redirect", "/kv/%D0%BA?redirect=1&timeout=1s", "/kv/a;?", "/kv/a%3b;=+"]
+    "target", ["/kv/a%2Fb//c/..d?timeout=5s&redirect", "/kv/%D0%BA?redirect=1&timeout=1s", "/kv/a;?", "/kv/a%3b;=+"]
 )
 def test_the_location_has_the_unchanged_path_and_query(world, target):
     response = world.ask("PUT", target, body=b"x", node="follower")

@@ -119,6 +119,6 @@ def test_any_header_value_gets_a_valid_response(name, value):
     world.cluster.store.records.clear()
     for method in ("GET", "PUT"):
         response = world.ask(method, "/kv/a", {name: value}, b"x" if method == "PUT" else None)
-        assert response.code in (200, 400, 401, 403, 404, 412)
+        assert response.code in (200, 400, 401, 403, 404, 412, 417)
         if response.code != 200:
             assert response.problem

@@ -61,6 +61,26 @@ def test_when_the_time_is_up_the_response_is_304(world, node):
     assert world.node(node).watchers == 0
 
 
+def test_a_client_with_an_outdated_copy_gets_the_value_at_once(world, node):
+    old = {"If-None-Match": f'"{world.put("k", b"old")}"'}
+    world.put("k", b"new")
+    assert Poll(world, node=node, headers=old).response().body == b"new"
+    world.apply(Delete("k"))
+    assert Poll(world, node=node, headers=old).response().code == 404
+
+
+@pytest.mark.parametrize(
+    ("name", "is_current", "status"),
+    [("If-None-Match", True, 304), ("If-None-Match", False, 200), ("If-Match", True, 304), ("If-Match", False, 412)],
+)
+def test_when_the_time_is_up_only_a_current_copy_is_confirmed(world, name, is_current, status):
+    old, new = world.put("k", b"old"), world.put("k", b"new")
+    poll = Poll(world, f"wait=1s&after={new}", headers={name: f'"{new if is_current else old}"'})
+    assert poll.is_waiting
+    world.pass_time(1.1)
+    assert (poll.response().code, poll.response()["ETag"]) == (status, f'"{new}"')
+
+
 def test_a_change_counts_if_the_time_is_up_before_the_client_is_told(world, monkeypatch):
     """Thousands of clients are told in several turns. A 304 would name the revision of the change, and the client may continue after it."""
     poll = Poll(world, "wait=1s")

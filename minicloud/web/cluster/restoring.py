@@ -15,12 +15,11 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.backups import NDJSON_TYPE, BadBackup
-from minicloud.http.messages import Problem, Response, Result, bad_request, json_response, overloaded
+from minicloud.http.messages import Problem, Response, Result, json_response, overloaded
 from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
 from minicloud.node.errors import NodeError
 from minicloud.web.bodies import require_type
 from minicloud.web.cluster.backup import BackupKeys
-from minicloud.web.keys.conditions import reject_conditions
 from minicloud.web.keys.lines import BodyLines
 from minicloud.web.limits import MAX_IMPORTS
 from minicloud.web.options import ClusterOptions
@@ -94,9 +93,6 @@ def _ignore_node_error(failure: Failure) -> None:
 
 def _begin(site: Services, request: KvRequest) -> None:
     require_type(request, NDJSON_TYPE)
-    reject_conditions(request.headers)
-    if b"idempotency-key" in request.headers:
-        raise bad_request("A restore takes no Idempotency-Key: to repeat it, send the same backup again.")
     if site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
     # If this process was just paused, the request may be old and could overwrite newer writes.
@@ -114,7 +110,6 @@ def _begin(site: Services, request: KvRequest) -> None:
     returns=RestoreDocument,
     otherwise=(
         "400 bad_backup",
-        "400 bad_condition",
         "409 restore_lost",
         "415 unsupported_media_type",
         *CHANGE_PROBLEMS,

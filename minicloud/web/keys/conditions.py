@@ -41,10 +41,10 @@ def write_precondition(headers: Headers) -> Precondition:
     if match is None and none_match is None:
         return ALWAYS
     if match is not None and none_match is not None:
-        raise _bad_condition("If-Match and If-None-Match cannot be combined on a write")
+        raise bad_condition("If-Match and If-None-Match cannot be combined on a write")
     if none_match is not None:
         if none_match != b"*":
-            raise _bad_condition("If-None-Match on a write can only be *: the key must not exist")
+            raise bad_condition("If-None-Match on a write can only be *: the key must not exist")
         return _MUST_NOT_EXIST
     assert match is not None
     if match == b"*":
@@ -52,16 +52,16 @@ def write_precondition(headers: Headers) -> Precondition:
     return Precondition(revisions=_revisions(match))
 
 
-def reject_conditions(headers: Headers) -> None:
-    """Raise Problem (400) if the request has ``If-Match`` or ``If-None-Match``."""
-    if b"if-match" in headers or b"if-none-match" in headers:
-        raise _bad_condition("only PUT and DELETE of a single key support If-Match and If-None-Match")
-
-
 def not_modified(headers: Headers, revision: int) -> bool:
     """Return whether ``If-None-Match`` of a GET names the revision. Weak tags match, too (RFC 9110, section 13.1.2)."""
     values = headers.get(b"if-none-match")
     return values is not None and _matches(values, revision, allow_weak=True)
+
+
+def is_outdated(headers: Headers, revision: int | None) -> bool:
+    """Return whether ``If-None-Match`` of a GET names only other revisions. ``revision`` is None if the key does not exist."""
+    values = headers.get(b"if-none-match", b"*")
+    return values != b"*" and (revision is None or not _matches(values, revision, allow_weak=True))
 
 
 def mismatched(headers: Headers, revision: int | None) -> bool:
@@ -85,7 +85,7 @@ def _revisions(text: bytes) -> tuple[int, ...]:
     for part in _quoted(text).split(b",", MAX_CONDITION_TAGS - 1):
         tag = _REVISION_TAG.fullmatch(part.strip(b" \t"))
         if tag is None or int(tag[1]) > MAX_INT:
-            raise _bad_condition(
+            raise bad_condition(
                 f'expected * or up to {MAX_CONDITION_TAGS} revisions, separated by commas ("7", "9"); weak tags never match'
             )
         revisions.append(int(tag[1]))
@@ -100,11 +100,12 @@ def _matches(text: bytes, revision: int, allow_weak: bool) -> bool:
     while position < len(text):
         element = _ENTITY_TAG.match(text, position)
         if element is None or element.end() == position:
-            raise _bad_condition('expected * or entity tags, separated by commas ("7", "9")')
+            raise bad_condition('expected * or entity tags, separated by commas ("7", "9")')
         found = found or (element[2] == wanted and (allow_weak or not element[1]))
         position = element.end()
     return found
 
 
-def _bad_condition(detail: str) -> Problem:
+def bad_condition(detail: str) -> Problem:
+    """Return a 400 about a conditional header."""
     return bad_request(detail, "bad_condition", "Bad condition")

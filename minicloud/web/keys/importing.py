@@ -14,11 +14,10 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import Problem, Response, bad_request, json_response, overloaded
+from minicloud.http.messages import Problem, Response, json_response, overloaded
 from minicloud.kv.commands import PutMany, PutManyDone
 from minicloud.node.errors import NodeError
 from minicloud.web.bodies import require_type
-from minicloud.web.keys.conditions import reject_conditions
 from minicloud.web.keys.export import NDJSON_TYPE
 from minicloud.web.keys.lines import BadLine, BodyLines, KeyLines
 from minicloud.web.keys.proposing import WriteOptions, begin_write, forwards
@@ -120,9 +119,6 @@ class _Import:
 
 def _begin(site: Services, request: KvRequest) -> Response | None:
     require_type(request, NDJSON_TYPE.decode("ascii"))
-    reject_conditions(request.headers)
-    if b"idempotency-key" in request.headers:
-        raise bad_request("An import takes no Idempotency-Key: to repeat it, send the same lines again.")
     # If this process was just paused, the request may be old and could overwrite newer writes.
     site.node.check_age()
     # Setting on_body makes the server stream the body. BodyLines replaces this placeholder before the first piece arrives.

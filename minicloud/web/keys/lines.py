@@ -8,7 +8,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from minicloud.http.messages import Problem
-from minicloud.web.bodies import BAD_JSON, bad_body, has_body
+from minicloud.web.bodies import BAD_JSON, bad_body, has_body, reject_repeated_fields
 from minicloud.web.keys.items import check_key, ttl_ms, value_bytes
 from minicloud.web.limits import (
     LONGEST_ESCAPE,
@@ -53,6 +53,9 @@ class KeyLines:
             if len(text) > self.max_line_bytes:
                 raise bad_body(f"the line has more than {self.max_line_bytes} bytes")
             line = _decode(text)
+            # A second parse would slow every import down, so count first.
+            if text.count(b'"key"') > 1 or text.count(b'"value') > 1 or text.count(b'"expires_in"') > 1:
+                reject_repeated_fields(text)
             check_key(line.key)
             value = value_bytes(line.value, line.value_base64, self._max_value_bytes)
             return line.key, value, ttl_ms(line.expires_in)

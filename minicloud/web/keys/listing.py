@@ -17,6 +17,7 @@ from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, js
 from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
 from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.web.headers import prefers
 from minicloud.web.keys.consistency import ReadOptions, read
 from minicloud.web.keys.cursors import Place, make_cursor, place_of_cursor
 from minicloud.web.keys.export import NDJSON_TYPE, export
@@ -125,7 +126,7 @@ class ListOptions(ReadOptions):
 def list_keys(site: Services, request: KvRequest) -> Result:
     """List, count or export keys."""
     options: ListOptions = request.options
-    if NDJSON_TYPE in request.headers.get(b"accept", b""):
+    if prefers(request.headers, NDJSON_TYPE):
         options.reject("an export", "limit", "cursor", "delimiter", "count")
         respond = partial(export, site, options.keys, options.contains, options.keys_only)
     else:

@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred
 from minicloud.http.messages import Response, Result, json_response
 from minicloud.kv.commands import DeletePrefix, DeletePrefixDone, Outcome
 from minicloud.node.errors import NodeError
-from minicloud.web.keys.conditions import reject_conditions
 from minicloud.web.keys.proposing import IDEMPOTENCY_KEY, WriteOptions, begin_write, only_once, propose
 from minicloud.web.options import KEY, PART_OF_KEY, OptionKind, option
 from minicloud.web.problems import rejected, with_progress
@@ -51,7 +50,6 @@ class DeletePrefixOptions(WriteOptions):
 )
 def delete_keys(site: Services, request: KvRequest) -> Result:
     """Delete all keys with a prefix."""
-    reject_conditions(request.headers)
     options: DeletePrefixOptions = request.options
     command = DeletePrefix(options.prefix, options.fence)
     return propose(site, request, command, partial(_continue, request, site.now() + options.timeout_s))

@@ -68,7 +68,7 @@ _FENCE = OptionKind(
 class WriteOptions(ClusterOptions):
     """The options of all writes."""
 
-    problems: ClassVar = ("307", "400 bad_condition", "412 fence_lost", *CHANGE_PROBLEMS)
+    problems: ClassVar = ("307", "412 fence_lost", *CHANGE_PROBLEMS)
 
     forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
     redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)

@@ -28,7 +28,6 @@ from minicloud.kv.commands import (
     TransactionFailed,
 )
 from minicloud.web.bodies import bad_body, decode_json
-from minicloud.web.keys.conditions import reject_conditions
 from minicloud.web.keys.items import check_key, item, ttl_ms, value_bytes
 from minicloud.web.keys.proposing import IDEMPOTENCY_KEY, WriteOptions, begin_write, propose
 from minicloud.web.keys.writes import document
@@ -137,7 +136,6 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
 )
 def transact(site: Services, request: KvRequest) -> Result:
     """Carry out a transaction."""
-    reject_conditions(request.headers)
     body = decode_json(request, TransactionBody)
     max_value_bytes = site.settings.max_value_bytes
     command = Transaction(

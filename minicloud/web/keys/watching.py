@@ -24,6 +24,7 @@ from minicloud.kv.views import FrozenView
 from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.keys.change_events import ID_PATTERN, encode_changes, encode_current, event_id, position_of
+from minicloud.web.keys.conditions import is_outdated, mismatched
 from minicloud.web.keys.consistency import ReadOptions, read
 from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS, MAX_POLL_PARTS, MAX_WATCHER_SHARE
 from minicloud.web.node_interface import NodeInterface, StoreInterface
@@ -282,18 +283,19 @@ def read_change(
 ) -> Result:
     """Wait up to ``wait_s`` for the key to change, then respond. Return a 304 if it does not change.
 
-    ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change.
+    ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change,
+    unless ``If-None-Match`` shows that the client has missed one.
     """
     # By default, the read is linearizable: a node that is already partitioned fails instead of returning a wrong 304.
     # With ``stale`` or ``min_revision``, this node may be behind the client's revision. If so, it must catch up first.
     if after is not None and (options.stale or options.min_revision is not None):
         options = _options_after(site.node, options, after)
-    return read(site.node, request, options, partial(_wait_for_change, site, request.key, wait_s, after, respond))
+    return read(site.node, request, options, partial(_wait_for_change, site, request, wait_s, after, respond))
 
 
 def _wait_for_change(
     site: Services,
-    key: str,
+    request: KvRequest,
     wait_s: float,
     after: int | None,
     respond: Callable[[bytes], Response],
@@ -301,8 +303,14 @@ def _wait_for_change(
 ) -> Result:
     if site.is_stopping:
         raise NodeStopping
-    if after is not None and _may_have_changed(site.node, key, after):
+    key, headers = request.key, request.headers
+    record = site.node.store.get(key)
+    revision = None if record is None else record.revision
+    if is_outdated(headers, revision) if after is None else _may_have_changed(site.node, key, after):
         return respond(header_lines)
+    # A 304 tells a cache that its copy is current (RFC 9110, section 15.4.5). So the request's conditions have the last word.
+    may_be_304 = not (mismatched(headers, revision) or is_outdated(headers, revision))
+    unchanged = Response(304, header_lines=REVALIDATE + (b"" if revision is None else b'ETag: "%d"\r\n' % revision))
     changed: Deferred[bool] = Deferred()
     watch = site.node.watch(WatchedKeys(key, is_prefix=False), partial(changed.callback, True))
     site.polls[changed] = None
@@ -315,7 +323,7 @@ def _wait_for_change(
     # On timeout, check the watch once more: the notification of a change may still be pending.
     changed.addTimeout(wait_s, site.reactor, lambda *_: watch.has_more)
     changed.addBoth(end)
-    return changed.addCallback(lambda is_new: respond(b"") if is_new else Response(304, header_lines=REVALIDATE))
+    return changed.addCallback(lambda is_new: unchanged if may_be_304 and not is_new else respond(b""))
 
 
 def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:

@@ -7,7 +7,7 @@ from attrs import frozen
 
 from minicloud.http.messages import JSON_TYPE, Response, Result
 from minicloud.kv.commands import Add, AddDone, Delete, DeleteDone, Outcome, Put, PutDone
-from minicloud.web.keys.conditions import CONDITIONS, reject_conditions, write_precondition
+from minicloud.web.keys.conditions import CONDITIONS, write_precondition
 from minicloud.web.keys.items import VALUE_TYPE
 from minicloud.web.keys.proposing import IDEMPOTENCY_KEY, WriteOptions, begin_write, propose
 from minicloud.web.options import TTL, integer, option
@@ -110,7 +110,6 @@ class AddOptions(WriteOptions):
 )
 def add_to_key(site: Services, request: KvRequest) -> Result:
     """Add to the key's integer value."""
-    reject_conditions(request.headers)
     options: AddOptions = request.options
     command = Add(request.key, options.by, options.ttl_ms, options.fence)
     return propose(site, request, command, _respond)
