@@ -94,7 +94,7 @@ class Section:
     """The raw config values of the top level or of one nested mapping."""
 
     file: str
-    """Name of the file, for messages about missing keys."""
+    """Name of the file, for messages about missing keys. Empty if there is none."""
     values: Mapping[str, Sourced]
     prefix: str = ""
     """Prefix for key names in messages, such as ``tls.``."""
@@ -157,7 +157,12 @@ class Section:
         return Section(self.file, inner, f"{self.prefix}{name}.")
 
     def _origin(self, name: str) -> str:
-        return self.values[name].origin if name in self.values else f"{self.file}: {self.prefix}{name}"
+        if name in self.values:
+            return self.values[name].origin
+        if self.file:
+            return f"{self.file}: {self.prefix}{name}"
+        key, dot, inner = f"{self.prefix}{name}".partition(".")
+        return f"environment: {ENVIRONMENT_PREFIX}{key.upper()}{dot}{inner}"
 
 
 def _typed(value: Any, is_milliseconds: bool = False) -> Any:

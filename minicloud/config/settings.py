@@ -108,12 +108,15 @@ class Settings:
         return f"{'https' if self.tls.serves_https else 'http'}://{self.advertise_addr}"
 
 
-def load_settings(path: Path, environ: Mapping[str, str]) -> Settings:
+def load_settings(path: Path | None, environ: Mapping[str, str]) -> Settings:
     """Return the settings. The environment overrides the config file, and the file overrides the defaults.
+
+    ``path`` is None if there is no config file.
 
     Raises ConfigError if a setting is invalid or a file named in ``tls`` is missing. Writes nothing.
     """
-    section = Section(str(path), with_environment(read_file(path), environ, variables_of(Settings)))
+    in_file = {} if path is None else read_file(path)
+    section = Section(str(path or ""), with_environment(in_file, environ, variables_of(Settings)))
     settings = section.read(Settings)
     _check_files(section, settings)
     _check_addresses(section, settings)

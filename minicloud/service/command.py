@@ -34,13 +34,16 @@ _TWISTD_LOGFILE = "twistd.log"
 _TWIST_OBSERVER = "fileLogObserverFactory"
 """The twist option that holds the log observer factory. Only twist has this option, so we also use it to detect twist."""
 
+_REQUIRED_VARIABLES = ("MINICLOUD_NODE_ID", "MINICLOUD_LISTEN_ADDR")
+"""The settings that a node without a config file needs."""
+
 _log = Logger()
 
 
 class Options(usage.Options):
     """The options after ``minicloud`` on the command line. An error prints one line instead of a page of help."""
 
-    longdesc = "Starts one node of a minicloud cluster. Its settings are in a config file."
+    longdesc = "Starts one node of a minicloud cluster. Its settings are in a config file, in MINICLOUD_* variables, or in both."
     optParameters = [  # noqa: N815 - Twisted looks for this name
         ["config", "c", None, "YAML file with the settings of this node, such as configs/node1.yaml."]
     ]
@@ -54,8 +57,12 @@ class Options(usage.Options):
 
     def postOptions(self) -> None:
         """Check that a config is given, and keep twistd from writing its default pid file."""
-        if not self["config"]:
-            give_up("no config given; expected --config FILE, such as --config configs/node1.yaml")
+        # An empty --config usually comes from an unset shell variable.
+        if self["config"] == "" or (self["config"] is None and not any(map(os.environ.get, _REQUIRED_VARIABLES))):
+            give_up(
+                "no config given; expected --config FILE, such as --config configs/node1.yaml, "
+                f"or the variables {' and '.join(_REQUIRED_VARIABLES)}"
+            )
         if self.parent is None or not self.parent.get("pidfile"):
             return
         if self.parent["pidfile"] == _TWISTD_PIDFILE:
@@ -70,7 +77,8 @@ def makeService(options: Options) -> IService:
 
     make_monotonic(reactor)
     look_up_in_daemon_threads(reactor)
-    path = find_config(Path(options["config"]))
+    named = None if options["config"] is None else Path(options["config"])
+    path = None if named is None else find_config(named)
     try:
         settings = load_settings(path, os.environ)
     except ConfigError as error:
@@ -87,7 +95,19 @@ def makeService(options: Options) -> IService:
                 os.unlink(options.parent["pidfile"])
         give_up(reason, tell)
 
+    if path != named:
+        reactor.callWhenRunning(_warn_of_shipped_config, named, path, settings)
     return NodeService(settings, path, reactor, say=tell, on_start_failed=fail, observer=observer)
+
+
+def _warn_of_shipped_config(named: Path, shipped: Path, settings: Settings) -> None:
+    """The user may have meant a file of their own, with a token, and be in the wrong folder."""
+    _log.warn(
+        "{named} does not exist in the working folder, so this node uses the shipped example {shipped}{risk}",
+        named=str(named),
+        shipped=str(shipped),
+        risk="" if settings.auth_token else ". It has no token: everybody who can connect may write",
+    )
 
 
 def clear_pidfile(path: Path) -> None:

@@ -62,8 +62,8 @@ _BUG = "a bug in minicloud ({error}); no acknowledged write is lost: start the n
 class NodeService(Service):
     """One node.
 
-    ``config`` is the config file, for messages. ``say`` prints one line for the operator. ``on_start_failed`` prints why the node cannot
-    start, and ends the process. ``observer`` becomes the log observer of the application.
+    ``config`` is the config file, for messages, or None. ``say`` prints one line for the operator. ``on_start_failed`` prints why the node
+    cannot start, and ends the process. ``observer`` becomes the log observer of the application.
     """
 
     name = "minicloud"
@@ -72,7 +72,7 @@ class NodeService(Service):
     def __init__(
         self,
         settings: Settings,
-        config: Path,
+        config: Path | None,
         reactor: Any,
         *,
         say: Callable[[str], object],
@@ -80,7 +80,8 @@ class NodeService(Service):
         observer: Any | None = None,
     ) -> None:
         self._settings = settings
-        self._config = config
+        self._config_file = config
+        self._config = config or "environment"
         self._reactor = reactor
         self._say = say
         self._on_start_failed = on_start_failed
@@ -162,6 +163,7 @@ class NodeService(Service):
         assembly = self._assembly
         assert assembly is not None, "created before"
         assert self._http_port is not None, "bound before"
+        self._log_places()
         if self._damage is not None:
             try:
                 yield assembly.rebuild(self._damage)
@@ -182,6 +184,12 @@ class NodeService(Service):
             http=str(self._settings.listen_addr),
             raft=str(self._settings.raft_addr),
         )
+
+    def _log_places(self) -> None:
+        config = self._config_file.absolute() if self._config_file else "none, only environment variables"
+        self._log.info("config file: {config}", config=str(config))
+        self._log.info("data folder: {folder}", folder=str(self._settings.data_dir.absolute()))
+        self._log.info("dashboard: {url}/dashboard", url=self._settings.http_base)
 
     def _close_ports(self) -> None:
         if self._http_port is not None:

@@ -125,11 +125,11 @@ def _payloads(store: Store, revision: int) -> Iterator[bytes]:
 def main(arguments: Sequence[str]) -> int:
     """Run the command, and return its exit status."""
     parser = argparse.ArgumentParser(prog="cloudctl recover")
-    parser.add_argument("config", type=Path)
+    parser.add_argument("config", type=Path, nargs="?")
     parser.add_argument("--yes", action="store_true")
     options = parser.parse_args(arguments)
     try:
-        settings = load_settings(find_config(options.config), os.environ)
+        settings = load_settings(options.config and find_config(options.config), os.environ)
         storage = open_survivor(RealFiles(settings.data_dir), settings)
         try:
             return _recover_if_confirmed(settings, storage, options.yes)

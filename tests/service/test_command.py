@@ -13,7 +13,7 @@ from twisted.logger import ILogObserver
 from twisted.python.usage import Options as UsageOptions
 from twisted.scripts.twistd import ServerOptions
 
-from minicloud.config import load_settings
+from minicloud.config import ConfigError, load_settings
 from minicloud.logs import LineObserver
 from minicloud.service import command
 from minicloud.service.command import Options, clear_pidfile, give_up, log_and_say, say, take_over_logging
@@ -37,7 +37,11 @@ def settings(tmp_path: Path):
 @pytest.mark.parametrize(
     ("arguments", "line"),
     [
-        ([], "minicloud: no config given; expected --config FILE, such as --config configs/node1.yaml\n"),
+        (
+            [],
+            "minicloud: no config given; expected --config FILE, such as --config configs/node1.yaml, "
+            "or the variables MINICLOUD_NODE_ID and MINICLOUD_LISTEN_ADDR\n",
+        ),
         (["--config"], "minicloud: option --config requires argument; expected --config FILE\n"),
         (["--confg", "x"], "minicloud: option --confg not recognized; expected --config FILE\n"),
         (["--config", "x", "y"], "minicloud: Wrong number of arguments.; expected --config FILE\n"),
@@ -64,6 +68,18 @@ def test_twistd_writes_a_pid_file_only_on_request(option: str, pidfile: str) -> 
     options.parent["pidfile"] = option
     options.parseOptions(["-c", "a.yaml"])
     assert options.parent["pidfile"] == pidfile
+
+
+def test_without_a_config_a_missing_setting_is_named_as_a_variable() -> None:
+    with pytest.raises(ConfigError, match=r"^environment: MINICLOUD_LISTEN_ADDR: expected host:port"):
+        load_settings(None, {"MINICLOUD_NODE_ID": "node1"})
+
+
+def test_an_empty_config_option_does_not_start_a_node_from_the_variables(stderr: io.StringIO, monkeypatch) -> None:
+    monkeypatch.setenv("MINICLOUD_NODE_ID", "node1")
+    with pytest.raises(SystemExit):
+        Options().parseOptions(["--config", ""])
+    assert "no config given" in stderr.getvalue()
 
 
 def test_the_plugin_imports_nothing_of_the_node() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.certificates import Authority
-from tests.harness.processes import CLOUDCTL, PYTHON_M_TWISTED, TOP, TWIST, TWISTD, run
+from tests.harness.processes import CLOUDCTL, NODE, PYTHON_M_TWISTED, TOP, TWIST, TWISTD, begin, run
 from tests.process.cluster import NAMES, nodes_in
 from tests.process.plain_http import Connection, NoResponse, NotSent
 
@@ -27,6 +27,34 @@ def test_a_node_starts_serves_and_exits_with_0(tmp_path: Path, command: tuple[st
         assert node.end(number) == 0
         assert "Traceback" not in node.log
         assert all(line[:4].isdigit() for line in node.log.splitlines())
+
+
+@pytest.mark.parametrize("config", [None, "configs/node1.yaml"], ids=["no config", "missing config"])
+def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config: str | None) -> None:
+    with nodes_in(tmp_path) as nodes:
+        node = nodes.add("n")
+        settings = {
+            "MINICLOUD_NODE_ID": "n",
+            "MINICLOUD_LISTEN_ADDR": f"127.0.0.1:{node.http_port}",
+            "MINICLOUD_RAFT_ADDR": f"127.0.0.1:{node.raft_port}",
+            "MINICLOUD_BOOTSTRAP": "true",
+            "MINICLOUD_JOIN_URL": "[]",
+        }
+        log = tmp_path / "n.log"
+        node.process = begin([*NODE, *(["--config", config] if config else [])], tmp_path, log, log, **settings)
+        node.wait_ready().put("a", b"b")
+    lines = [line.split(": ", 1)[1] for line in node.log.splitlines()]
+    if config:
+        assert " WARN " in node.log.splitlines()[0]
+        assert lines.pop(0) == (
+            f"{Path(config)} does not exist in the working folder, so this node uses the shipped example {TOP / config}. "
+            "It has no token: everybody who can connect may write"
+        )
+    assert lines[:3] == [
+        f"config file: {TOP / config if config else 'none, only environment variables'}",
+        f"data folder: {tmp_path / 'data' / 'n'}",
+        f"dashboard: http://127.0.0.1:{node.http_port}/dashboard",
+    ]
 
 
 def test_data_survives_a_restart(tmp_path: Path) -> None:

@@ -191,6 +191,14 @@ def test_the_command_says_what_may_be_lost_and_asks_for_confirmation(
     assert ("Nothing to do" in capsys.readouterr().err) == (status == 0)
 
 
+def test_a_node_without_a_config_file_can_be_recovered(tmp_path: Path, capsys, monkeypatch) -> None:
+    fill(RealFiles(tmp_path))
+    settings = {"NODE_ID": "node1", "LISTEN_ADDR": "127.0.0.1:9001", "DATA_DIR": str(tmp_path)}
+    monkeypatch.setattr("os.environ", environment(**{f"MINICLOUD_{name}": text for name, text in settings.items()}))
+    assert main(["--yes"]) == 0
+    assert capsys.readouterr().out.startswith("node1: recovered")
+
+
 @pytest.mark.skipif(
     not hasattr(os, "geteuid") or os.geteuid() != 0, reason="only root can write files for another user"
 )
