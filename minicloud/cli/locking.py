@@ -41,8 +41,8 @@ CLEAN_UP_S = 5.0
 def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, program: list[str]) -> int:
     """Run CMD while holding the lock NAME. The exit status is that of CMD, or 4 if another client holds the lock for too long.
 
-    The lock is a key, and is renewed until CMD ends. If the lock is lost, CMD and its child processes are ended. If they still try
-    to write with cloudctl (put, delete, add, txn, import), that write fails.
+    The lock is a key, and is renewed until CMD ends. If the lock is lost or cloudctl is killed, CMD and its child processes are ended.
+    If they still try to write with cloudctl (put, delete, add, txn, import), that write fails.
 
     \b
     cloudctl lock deploy -- ./deploy.sh
@@ -100,8 +100,8 @@ async def _run(running: Session, lock: LockState, program: list[str]) -> int:
     keeping = Deferred.fromCoroutine(lock.keep()).addErrback(lose)
     try:
         status: int = await running.in_thread(job.wait)
+        job.release()
         if losses:
-            job.end(force=True)  # The program has exited, but its child processes might still be running.
             try:
                 losses[0].raiseException()
             except LockLost as error:

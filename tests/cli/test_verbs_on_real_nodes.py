@@ -265,6 +265,15 @@ def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(cluster: Clust
     assert cloudctl("list", "test/") == ""
 
 
+@pytest.mark.thorough
+def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -> None:
+    late = "import time; print('runs', flush=True); time.sleep(30); print('without the lock')"
+    with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(late)) as lock:
+        assert lock.line() == "runs"
+        lock.end(getattr(signal, "SIGKILL", signal.SIGTERM))
+        assert lock.rest() == ""
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
 @usually_through_a_follower
 def test_the_lock_is_released_if_its_program_cannot_be_started(
