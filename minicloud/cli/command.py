@@ -13,6 +13,7 @@ from minicloud.cli import (
     bench,
     cluster,
     completion,
+    dev,
     exits,
     keys,
     locking,
@@ -25,7 +26,7 @@ from minicloud.cli.group import cli, explain_missing
 from minicloud.cli.output import write_message
 from minicloud.text import printable
 
-COMMANDS = (backups, bench, cluster, completion, keys, locking, recovery, shell, transfers, watching)
+COMMANDS = (backups, bench, cluster, completion, dev, keys, locking, recovery, shell, transfers, watching)
 """Importing these modules adds their commands to ``cli``."""
 
 

@@ -50,7 +50,7 @@ _HINT_BY_CODE: Mapping[str, str] = {
     "value_too_large": "store a smaller value, or raise max_value_bytes in the configuration of every node",
 }
 
-_START_A_NODE = "start a node (twistd -n minicloud --config configs/node1.yaml), or give the address of a running one with --server URL"
+_START_A_NODE = "start a node (cloudctl dev, or twistd -n minicloud --config FILE), or give the address of a running one with --server URL"
 
 _CHECK_ADDRESS = "check the address: http:// or https://, and the HTTP port of a node, not its Raft port"
 

@@ -97,6 +97,7 @@ def cli(ctx: click.Context) -> None:
     """Read and write the keys of a minicloud cluster, and manage its members.
 
     \b
+    cloudctl dev
     cloudctl put greeting hello
     cloudctl get greeting
     cloudctl list gr --values

@@ -25,7 +25,7 @@ PROMPT: Final = "minicloud> "
 
 HISTORY_LINES: Final = 1000
 
-_LASTING: Final = frozenset({"bench", "lock", "shell", "watch", "--watch"})
+_LASTING: Final = frozenset({"bench", "dev", "lock", "shell", "watch", "--watch"})
 """If a line contains one of these words, it runs in a subprocess. These commands handle Ctrl+C themselves or start programs."""
 
 

@@ -53,3 +53,9 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     found = list(itertools.islice(free, count))
     assert len(found) == count, "no free ports"
     return found
+
+
+def free_range(length: int = 20) -> int:
+    """Return the first of some consecutive free ports. The default is enough for the HTTP and Raft ports of ``cloudctl dev``."""
+    starts = (port for port in itertools.islice(_rotation(), PER_PROCESS) if port + length - 1 in own_ports())
+    return next(start for start in starts if all(_is_free(start + step, "127.0.0.1") for step in range(length)))

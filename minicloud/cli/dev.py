@@ -1,0 +1,103 @@
+"""``dev``: runs a whole cluster on this machine. ``local_cluster`` does the work."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import sys
+import tempfile
+from collections.abc import Iterable
+from contextlib import ExitStack
+from errno import EADDRINUSE
+from pathlib import Path
+
+import click
+
+from minicloud.addresses import MAX_PORT, RAFT_PORT_OFFSET
+from minicloud.cli.group import cli
+from minicloud.cli.options import WholeNumber
+
+DEFAULTS = {"nodes": 3, "port": 9001}
+"""The same addresses as in ``configs/``, where the other commands look for a server."""
+
+MAX_NODES = RAFT_PORT_OFFSET - 1
+"""The largest odd number whose HTTP ports end before the Raft ports begin."""
+
+LAYOUT_FILE = "dev.json"
+"""In the data folder: ``--nodes`` and ``--port``. The members find each other only at the addresses in their logs."""
+
+
+@cli.command(short_help="Run a cluster on this machine, to try things out.")
+@click.option("--nodes", type=WholeNumber(1, MAX_NODES), metavar="N", help="Number of nodes.  [default: 3]")
+@click.option(
+    "--port",
+    type=WholeNumber(1, MAX_PORT - RAFT_PORT_OFFSET - MAX_NODES),
+    metavar="PORT",
+    help="HTTP port of node1. The other nodes get the next ones, and Raft ports are 10 higher.  [default: 9001]",
+)
+@click.option("--data", type=click.Path(file_okay=False), metavar="DIR", help="Keep the data and logs in this folder.")
+def dev(nodes: int | None, port: int | None, data: str | None) -> None:
+    """Run real nodes on 127.0.0.1 until Ctrl+C. A node that you kill is started again after a few seconds.
+
+    Without --data, all keys are deleted at the end. The nodes take further settings from the environment, such as AUTH_TOKEN.
+
+    \b
+    cloudctl dev
+    cloudctl dev --nodes 5 --port 7001 --data my-cluster
+    """
+    if data == "":
+        raise click.UsageError("--data: the value is empty; set it, or omit the option")
+    from minicloud.cli import local_cluster
+
+    given = {name: value for name, value in (("nodes", nodes), ("port", port)) if value is not None}
+    layout = DEFAULTS | given | ({} if data is None else _kept_layout(Path(data), given))
+    ports = range(layout["port"], layout["port"] + layout["nodes"])
+    _check_free(local_cluster.HOST, [*ports, *(each + RAFT_PORT_OFFSET for each in ports)])
+    with ExitStack() as stack:
+        try:
+            if data is None:
+                temporary = tempfile.TemporaryDirectory(prefix="minicloud-dev-", ignore_cleanup_errors=True)
+                folder = Path(stack.enter_context(temporary))
+            else:
+                folder = Path(data).absolute()
+                folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+                if not (folder / LAYOUT_FILE).exists():
+                    (folder / LAYOUT_FILE).write_text(json.dumps(layout) + "\n", encoding="utf-8")
+        except OSError as error:
+            raise click.ClickException(f"cannot write the data folder: {error}. Choose another with --data.") from None
+        local_cluster.run(folder, ports, keeps_data=data is not None)
+
+
+def _kept_layout(folder: Path, given: dict[str, int]) -> dict[str, int]:
+    """Return the options with which the folder was created, or nothing if it is new. They must agree with the given ones."""
+    path = folder / LAYOUT_FILE
+    if not os.path.exists(path):
+        return {}
+    try:
+        document = json.loads(path.read_bytes())
+        options = {option.name: option.type for option in dev.params}
+        kept: dict[str, int] = {name: options[name](str(document[name])) for name in DEFAULTS}
+    except (OSError, ValueError, LookupError, TypeError, RecursionError, click.BadParameter):
+        raise click.ClickException(
+            f"cannot read {path}. Delete it, and give the --nodes and --port with which the cluster was created."
+        ) from None
+    if kept | given != kept:
+        raise click.ClickException(
+            f"{folder} has a cluster with --nodes {kept['nodes']} --port {kept['port']}. Omit these options, or choose another --data."
+        )
+    return kept
+
+
+def _check_free(host: str, ports: Iterable[int]) -> None:
+    for port in ports:
+        with socket.socket() as probe:
+            if (
+                sys.platform != "win32"
+            ):  # As a node does. On Windows, the option would let us share a port that is in use.
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind((host, port))
+            except OSError as error:
+                problem = "is in use" if error.errno == EADDRINUSE else f"cannot be used ({error.strerror})"
+                raise click.ClickException(f"port {port} {problem}. Choose other ports with --port.") from None

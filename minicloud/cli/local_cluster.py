@@ -1,0 +1,247 @@
+"""The cluster of ``cloudctl dev``: starts the nodes, reports what happens to them, and starts them again."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from minicloud.addresses import DEFAULT_SERVER, RAFT_PORT_OFFSET
+from minicloud.cli import output
+from minicloud.cli.options import SharedOptions
+from minicloud.cli.tether import Tethered
+from minicloud.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.cli.session import Session
+    from minicloud.client.results import ClusterMembers
+
+HOST = "127.0.0.1"
+
+RESTART_S = 3.0
+"""How long a dead node stays down: long enough to see the fail-over on the dashboard."""
+
+MAX_RESTART_S = 60.0
+"""The delay doubles up to this limit while a node fails at each start."""
+
+POLL_S = 0.1
+"""Time between two looks at the processes, and at the members while a node is missing."""
+
+QUIET_POLL_S = 1.0
+"""Time between two requests for the members while all are up, and the timeout of a request. The dashboard counts these requests."""
+
+SLOW_START_S = 15.0
+"""After this time, say which nodes are not ready. A start takes two or three seconds on an idle machine."""
+
+STOP_S = 5.0
+"""How long the nodes may take to stop before they are killed. Killing loses no acknowledged write."""
+
+_LAST_LINE_BYTES = 4096
+"""How much of a log is read to find its last line."""
+
+_NODE = (sys.executable, "-P", "-m", "twisted", "minicloud")
+"""With -P, Python imports nothing from the user's working folder."""
+
+_APART: dict[str, Any] = {}
+"""Keeps Ctrl+C from the nodes, which would seem to have died. On POSIX systems, their process groups do that."""
+if sys.platform == "win32":
+    _APART["creationflags"] = subprocess.CREATE_NEW_PROCESS_GROUP
+
+
+class LocalNode:
+    """One node, and its process while it runs."""
+
+    def __init__(self, folder: Path, ports: Sequence[int], port: int) -> None:
+        self.name = f"node{ports.index(port) + 1}"
+        self.url = f"http://{HOST}:{port}"
+        self.log = folder / f"{self.name}.log"
+        self.pid = 0
+        self._program: Tethered | None = None
+        # An empty variable counts as unset. The user's other variables reach the node.
+        self._settings = {
+            "NODE_ID": self.name,
+            "LISTEN_ADDR": f"{HOST}:{port}",
+            "ADVERTISE_ADDR": "",
+            "RAFT_ADDR": f"{HOST}:{port + RAFT_PORT_OFFSET}",
+            "DATA_DIR": str(folder / self.name),
+            "BOOTSTRAP": "true" if port == ports[0] else "",
+            "JOIN_URL": ",".join(f"http://{HOST}:{other}" for other in ports if other != port),
+            "TLS": "",
+        }
+
+    def start(self) -> None:
+        """Start the process."""
+        variables = os.environ | {f"MINICLOUD_{name}": value for name, value in self._settings.items()}
+        try:
+            with self.log.open("ab") as log:
+                self._program = Tethered(
+                    _NODE, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **_APART
+                )
+        except OSError as error:
+            raise click.ClickException(f"cannot start {self.name}: {error}") from None
+        self.pid = self._program.process.pid
+
+    def death(self) -> str | None:
+        """If the process has ended since the last call, return how."""
+        status = None if self._program is None else self._program.process.poll()
+        if status is None:
+            return None
+        self.wait(0)
+        if status < 0:
+            return f"was killed by signal {-status}"
+        reason = self._last_words()
+        return f"exited with status {status}" + (f" ({reason})" if reason else "")
+
+    def end(self, force: bool) -> None:
+        """Ask the process to stop, or kill it."""
+        if self._program is not None:
+            self._program.end(force)
+
+    def wait(self, limit_s: float) -> None:
+        """Wait until the process has ended. After ``limit_s``, kill it."""
+        program, self._program = self._program, None
+        if program is not None:
+            with suppress(subprocess.TimeoutExpired):
+                program.process.wait(max(0.0, limit_s))
+            program.end(force=True)
+            program.process.wait()
+            program.release()
+
+    def _last_words(self) -> str:
+        """Return the last line of the log, unless it is routine. On Windows, only this tells a failure from a kill."""
+        with suppress(OSError, IndexError), self.log.open("rb") as log:
+            log.seek(max(0, log.seek(0, os.SEEK_END) - _LAST_LINE_BYTES))
+            line = log.read().decode("utf-8", "replace").splitlines()[-1]
+            if not any(level in line for level in (" INFO ", " WARN ", '"info"', '"warn"')):
+                return printable(line.removeprefix("minicloud: "))
+        return ""
+
+
+class Supervisor:
+    """Decides what to report and when to start a node again. It has no clock, and sends no requests."""
+
+    def __init__(self, nodes: Sequence[LocalNode], welcome: Sequence[str], now: float) -> None:
+        """``welcome``: the lines below the table of nodes."""
+        self._nodes = nodes
+        self._welcome = welcome
+        self._is_ready = False
+        self._slow_at: float | None = now + SLOW_START_S
+        self._leader = ""
+        self._restart_at: dict[LocalNode, float] = {}
+        self._missing: dict[LocalNode, float] = {}
+        """The nodes that have died and are not healthy yet, with the delay of their last restart."""
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether all nodes are up."""
+        return self._is_ready and not self._missing
+
+    def check_processes(self, now: float) -> None:
+        """Report dead nodes, and start those that are due. Raises ClickException if a node dies before the cluster is ready."""
+        for node in self._nodes:
+            if death := node.death():
+                if not self._is_ready:
+                    raise click.ClickException(f"{node.name} did not start: it {death}.")
+                delay_s = min(2 * self._missing[node], MAX_RESTART_S) if node in self._missing else RESTART_S
+                self._missing[node], self._restart_at[node] = delay_s, now + delay_s
+                output.write_line(f"{node.name} (pid {node.pid}) {death}. It starts again in {delay_s:g} s.")
+            elif node in self._restart_at and now >= self._restart_at[node]:
+                del self._restart_at[node]
+                node.start()
+                output.write_line(f"{node.name} starts again, with pid {node.pid}.")
+
+    def see(self, view: ClusterMembers | None, now: float) -> None:
+        """Report what has changed among the members. ``view`` is None if no node has responded."""
+        members = () if view is None else view.members
+        leader = "" if view is None else view.leader
+        up = {member.node_id for member in members if leader and member.healthy and member.suffrage == "Voter"}
+        if not self._is_ready:
+            self._see_start([node for node in self._nodes if node.name not in up], leader, now)
+            return
+        if leader and leader != self._leader:
+            is_failover = any(node.name == self._leader for node in self._missing)
+            output.write_line(f"{'Fail-over: ' if is_failover else ''}{printable(leader)} is the leader now.")
+            self._leader = leader
+        for node in [node for node in self._missing if node.name in up and node not in self._restart_at]:
+            del self._missing[node]
+            output.write_line(f"{node.name} is back.")
+
+    def _see_start(self, late: Sequence[LocalNode], leader: str, now: float) -> None:
+        if not late:
+            self._is_ready, self._leader = True, leader
+            output.write_lines(
+                [
+                    f"minicloud is ready. Dashboard: {self._nodes[0].url}/dashboard",
+                    "",
+                    *(f"  {n.name}  {n.url}  pid {n.pid}{'  leader' * (n.name == leader)}" for n in self._nodes),
+                    "",
+                    *self._welcome,
+                ]
+            )
+        elif self._slow_at is not None and now >= self._slow_at:
+            self._slow_at = None
+            output.write_message(f"Still waiting for {', '.join(node.name for node in late)}. See {late[0].log}.")
+
+
+def welcome(url: str, folder: Path, keeps_data: bool, environ: Mapping[str, str]) -> list[str]:
+    """Return the lines that say what to try. A token is not printed, only the name of its variable."""
+    curl, variable = ("curl.exe", "$env:") if sys.platform == "win32" else ("curl", "$")
+    token = next((name for name in ("AUTH_TOKEN", "MINICLOUD_AUTH_TOKEN") if environ.get(name)), None)
+    header = f' -H "Authorization: Bearer {variable}{token}"' if token else ""
+    server = "" if url == environ.get("MINICLOUD_SERVER", DEFAULT_SERVER) else f" -s {url}"
+    return [
+        "Try this in another terminal:",
+        f"  {curl} -L -X PUT {url}/kv/color -d blue{header}",
+        f"  cloudctl{server} get color",
+        "",
+        f"Data and logs are in {folder}{'' if keeps_data else ', and are deleted at the end'}.",
+        "Kill a node to see a fail-over. Ctrl+C stops all nodes.",
+    ]
+
+
+def run(folder: Path, ports: Sequence[int], keeps_data: bool) -> None:
+    """Run a node on each port until the user interrupts. Raises ClickException if a node does not start."""
+    nodes = [LocalNode(folder, ports, port) for port in ports]
+    lines = welcome(nodes[0].url, folder, keeps_data, os.environ)
+    try:
+        for node in nodes:
+            node.start()
+        from minicloud.cli import session  # loads Twisted, while the nodes do the same
+
+        options = SharedOptions(tuple(node.url for node in nodes), "", None, QUIET_POLL_S)
+        with suppress(session.Interrupted):
+            session.run(options, lambda running: _supervise(running, Supervisor(nodes, lines, running.now())))
+    finally:
+        for node in nodes:
+            node.end(force=not keeps_data)
+        deadline = time.monotonic() + STOP_S
+        for node in nodes:
+            node.wait(deadline - time.monotonic())
+    output.write_message("All nodes have stopped.")
+
+
+async def _supervise(running: Session, supervisor: Supervisor) -> None:
+    from twisted.internet.task import deferLater
+
+    from minicloud.client import ClientError
+
+    client = running.new_client()
+    ask_at = 0.0
+    while True:
+        await deferLater(running.reactor, POLL_S)
+        supervisor.check_processes(running.now())
+        if supervisor.is_quiet and running.now() < ask_at:
+            continue
+        view = None
+        with suppress(ClientError):
+            view = await client.members()
+        supervisor.check_processes(running.now())  # so that a death is reported before its fail-over
+        supervisor.see(view, running.now())
+        ask_at = running.now() + QUIET_POLL_S
