@@ -6,16 +6,22 @@ The last line has the number of keys and the SHA-256 of all earlier lines::
     {"format":"minicloud-backup","version":1,"cluster_id":"…","revision":17,"keys":1,"time":"2026-01-31T12:00:00Z"}
     {"key":"a","value":"1","revision":5,"create_revision":5,"version":1,"expires_in":null}
     {"keys":1,"sha256":"…"}
+
+The checksum is that of the text as a node wrote it. A copy with another encoding, other line ends or blank lines is still valid.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from hashlib import sha256
 from typing import Any
 
 from attrs import frozen
+
+from minicloud.inputs.text import GARBLED, BadInput, TextFile, garbling_code_pages
 
 NDJSON_TYPE = "application/x-ndjson"
 """Content type of a backup."""
@@ -28,6 +34,15 @@ MAX_BACKUP_REVISION = 2**62
 
 FIRST_KEY_LINE = 2
 """Line number of the first key. Line 1 is the header."""
+
+REPAIRED = f"{GARBLED}. That was undone, and the checksum confirms it."
+"""What to tell the user if :func:`verify` has set ``undone_code_page``."""
+
+IF_RESAVED = "If PowerShell's > has saved it, that may have changed the text; 'cloudctl restore' can undo that."
+"""What to tell the user about a damaged backup that is not in the form that a node wrote."""
+
+
+_SPACE = b" \t\r"
 
 
 @frozen
@@ -63,7 +78,7 @@ class BadBackup(Exception):
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(f"line {line}: {reason}")
-        self.line = line
+        self.line, self.reason = line, reason
 
 
 class BackupReader:
@@ -79,13 +94,27 @@ class BackupReader:
         self._partial = bytearray()
         """The incomplete line received so far."""
         self._checksum = sha256()
+        self._count = 0
+        """Number of lines so far that are not blank."""
+        self._blanks: Counter[int] = Counter()
+        """Number of blank lines, by the number of other lines before them."""
+
+    def line_number(self, number: int) -> int:
+        """Return the number of a line in the file. ``number`` does not count blank lines."""
+        return number + sum(count for before, count in self._blanks.items() if before < number)
 
     def add(self, lines: Iterable[bytes]) -> list[bytes]:
         """Add the next lines, without their newlines. Return the lines that hold keys. Raises BadBackup.
 
         The newest line is kept back until the next call, because it may be the checksum line.
         """
-        complete = [*self._last, *lines]
+        complete = self._last
+        for line in lines:
+            if text := line.strip(_SPACE):
+                complete.append(text)
+                self._count += 1
+            else:
+                self._blanks[self._count] += 1
         self._last = complete[-1:]
         del complete[-1:]
         if not complete:
@@ -112,12 +141,56 @@ class BackupReader:
         if self.start is None:
             _read_start(self._last[0] if self._last else b"")
             raise BadBackup(1, "the backup is truncated after its first line")
-        number, end = self.keys + FIRST_KEY_LINE, read_object(self._last[0])
+        number, end = self.line_number(self.keys + FIRST_KEY_LINE), read_object(self._last[0])
         if set(end) != set(end_document(0, "")):
             raise BadBackup(number, "the backup is truncated: the checksum line is missing")
         if end != end_document(self.keys, self._checksum.hexdigest()):
             raise BadBackup(number, "the checksum does not match the lines before")
         return self.start
+
+
+def verify(file: TextFile, show: Callable[[], object] = lambda: None) -> BackupStart:
+    """Check a whole file, and return its first line. ``show`` is called now and then. Raises BadBackup and OSError.
+
+    If a code page has garbled the text, and the checksum confirms that, sets ``file.undone_code_page``.
+    """
+    try:
+        return _verify(file, show)
+    except BadInput as error:
+        raise BadBackup(error.line, error.reason) from None
+    except BadBackup as error:
+        if not file.is_resaved:
+            raise
+        damage = error
+    code_pages = next((found for batch in file.batches() for line in batch if (found := garbling_code_pages(line))), [])
+    for file.undone_code_page in code_pages:
+        with suppress(BadBackup):
+            return _verify(file, show)
+    advice = "'cloudctl backup FILE' writes a file without PowerShell"
+    cause = GARBLED if code_pages else "if PowerShell's > has saved the file, that may have changed the text"
+    raise BadBackup(damage.line, f"{damage.reason}; {cause}. {advice}")
+
+
+def _verify(file: TextFile, show: Callable[[], object]) -> BackupStart:
+    reader = BackupReader()
+    for batch in file.batches():
+        reader.add(batch)
+        show()
+    start = reader.finish()
+    file.is_trusted = True
+    return start
+
+
+def as_written(file: TextFile) -> Iterator[bytes]:
+    """Yield the pieces of a verified backup as a node wrote them."""
+    for batch in file.batches():
+        yield b"".join(text + b"\n" for line in batch if (text := line.strip(_SPACE)))
+
+
+def is_frame(line: bytes) -> bool:
+    """Return whether this is the first or the last line of a backup."""
+    found = read_object(line)
+    return found.get("format") == FORMAT or set(found) == set(end_document(0, ""))
 
 
 def _read_start(text: bytes) -> BackupStart:

@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, BinaryIO
 
 import click
 
 from minicloud.cli import exits, output
-from minicloud.cli.files import open_input
+from minicloud.cli.files import open_input, temporary_file
 from minicloud.cli.group import cli, write_result
+from minicloud.cli.keys import count_text
 from minicloud.cli.options import collect, shared_options
-from minicloud.cli.transfers import count_text, save
+from minicloud.cli.streams import is_interactive
+from minicloud.cli.transfers import save
 
 if TYPE_CHECKING:
     from minicloud.backups import BackupStart
     from minicloud.cli.session import Session
     from minicloud.client.results import RestoreResult
-
-PIECE_BYTES = 1024 * 1024
-"""Size of each read while a backup is checked."""
 
 _LINES_WITHOUT_KEYS = 2
 """A backup's first and last lines hold no key."""
@@ -69,12 +67,13 @@ def restore(ctx: click.Context, file: str, yes: bool) -> int:
     from minicloud.cli import progress, session
 
     options = collect(ctx)
-    with open_input(file) as stream:
-        if not stream.seekable():
+    with open_input(file) as given, temporary_file() as copy:
+        if not given.seekable():
             raise click.UsageError("give a file, not a pipe: it is checked before anything is sent")
-        size = max(stream.seek(0, os.SEEK_END), 1)
+        size = max(given.seek(0, os.SEEK_END), 1)
         with progress.display() as display:
-            start = _check(file, stream, lambda: display.show("checking", stream.tell() / size, ""))
+            start, stream = _check(file, given, copy, lambda: display.show("checking", given.tell() / size, ""))
+        size = stream.seek(0, os.SEEK_END)
         if not yes and not _is_confirmed(start, options.servers):
             output.write_message("Nothing was changed.")
             return exits.ERROR
@@ -90,27 +89,41 @@ def restore(ctx: click.Context, file: str, yes: bool) -> int:
     return exits.OK
 
 
-def _check(file: str, stream: BinaryIO, show: Callable[[], object]) -> BackupStart:
-    """Check the whole backup, and return its first line. Raises click.ClickException if the file is not an intact backup."""
-    from minicloud.backups import BackupReader, BadBackup, read_object
+def _check(file: str, stream: BinaryIO, copy: BinaryIO, show: Callable[[], object]) -> tuple[BackupStart, BinaryIO]:
+    """Check the whole backup. Raises click.ClickException if the file is not an intact backup.
 
-    reader = BackupReader()
+    Returns its first line, and what to send. Older nodes accept a backup only as it was written, so any other form is converted
+    into ``copy``.
+    """
+    from minicloud.backups import REPAIRED, BadBackup, as_written, read_object, verify
+    from minicloud.inputs.text import BadInput, TextFile
+
+    size = stream.seek(0, os.SEEK_END)
     stream.seek(0)
-    if "key" in read_object(stream.readline()):
-        raise click.ClickException("this is an export; use 'cloudctl import'")
-    stream.seek(0)
+    text = TextFile(stream)
     try:
-        while piece := stream.read(PIECE_BYTES):
-            reader.add_piece(piece)
-            show()
-        return reader.finish()
-    except BadBackup as error:
+        if "key" in read_object(next((line for batch in text.batches() for line in batch if line.strip()), b"")):
+            raise click.ClickException("this is an export; use 'cloudctl import'")
+        start = verify(text, show)
+    except (BadBackup, BadInput) as error:
         raise click.ClickException(f"{file} is damaged at {error}. Nothing was sent.") from None
+    if text.undone_code_page:
+        output.write_message(f"Warning: {REPAIRED}")
+    if not text.is_resaved and sum(map(len, as_written(text))) == size and _ends_with_newline(stream):
+        return start, stream
+    for piece in as_written(text):
+        copy.write(piece)
+    return start, copy
+
+
+def _ends_with_newline(stream: BinaryIO) -> bool:
+    stream.seek(-1, os.SEEK_END)
+    return stream.read(1) == b"\n"
 
 
 def _is_confirmed(start: BackupStart, servers: tuple[str, ...]) -> bool:
     """Ask the user. Raises click.UsageError if stdin is not a terminal."""
-    if not sys.stdin.isatty():
+    if not is_interactive():
         raise click.UsageError("this replaces all keys of the cluster; use --yes to skip the confirmation")
     made = f" from {start.time}" if start.time else ""
     question = f"Replace all keys at {','.join(servers)} with the {count_text(start.keys)} in this backup{made}?"

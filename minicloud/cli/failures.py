@@ -46,7 +46,7 @@ _HINT_BY_CODE: Mapping[str, str] = {
     "compacted": "begin again with 'cloudctl watch --initial'",
     "no_leader": "'cloudctl status' shows which members are up. More than half of the voters must be up",
     "removed": "give the address of a member with --server URL. To add this node again: cloudctl join ID RAFT_ADDR",
-    "read_timeout": "'cloudctl status' shows which members are up; 'get --stale' reads without a quorum",
+    "read_timeout": "'cloudctl status' shows which members are up",
     "value_too_large": "store a smaller value, or raise max_value_bytes in the configuration of every node",
 }
 
@@ -67,8 +67,9 @@ class Explanation:
 
 
 def explain(error: ClientError) -> Explanation:
-    """Return the explanation of an error."""
-    return Explanation(_STATUS_BY_ERROR.get(type(error), exits.ERROR), _message(error), _hint(error))
+    """Return the explanation of an error. Notes that a command has added to the error become part of the hint."""
+    hint = ". ".join(filter(None, [_hint(error), *getattr(error, "__notes__", ())]))
+    return Explanation(_STATUS_BY_ERROR.get(type(error), exits.ERROR), _message(error), hint)
 
 
 def _message(error: ClientError) -> str:

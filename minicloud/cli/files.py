@@ -7,9 +7,12 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from typing import BinaryIO
+from typing import IO, BinaryIO, cast
 
 import click
+
+MAX_SPOOLED_BYTES = 16 * 1024 * 1024
+"""A temporary file is kept in memory up to this size, so that small inputs need no writable folder."""
 
 
 def open_input(file: str) -> AbstractContextManager[BinaryIO]:
@@ -22,6 +25,31 @@ def open_input(file: str) -> AbstractContextManager[BinaryIO]:
         return open(file, "rb")
     except OSError as error:
         raise unreadable(file, error) from None
+
+
+@contextmanager
+def open_seekable(file: str) -> Iterator[IO[bytes]]:
+    """Open an input that can be read several times. A pipe is copied first. Raises click.UsageError."""
+    with open_input(file) as stream:
+        if stream.seekable():
+            yield stream
+            return
+        from shutil import copyfileobj
+
+        with temporary_file() as copy:
+            try:
+                copyfileobj(stream, copy)
+            except OSError as error:
+                raise unreadable(file, error) from None
+            copy.seek(0)
+            yield copy
+
+
+def temporary_file() -> BinaryIO:
+    """Return a file that only this user can read, and that vanishes when it is closed. While it is small, it is in memory."""
+    from tempfile import SpooledTemporaryFile
+
+    return cast(BinaryIO, SpooledTemporaryFile(MAX_SPOOLED_BYTES))
 
 
 def unreadable(file: str, error: OSError) -> click.UsageError:

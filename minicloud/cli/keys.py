@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -11,8 +14,10 @@ import click
 from minicloud.cli import exits, output
 from minicloud.cli.files import open_input, unreadable
 from minicloud.cli.group import call_client, cli, write_result
-from minicloud.cli.options import WholeNumber, collect, duration, shared_options
+from minicloud.cli.options import SharedOptions, WholeNumber, collect, duration, shared_options
 from minicloud.cli.suggestions import suggest_keys
+from minicloud.inputs import json_text
+from minicloud.inputs.text import TextFile, encoding_of
 from minicloud.limits import MAX_PAGE_ITEMS, MAX_VALUE_BYTES_LIMIT
 from minicloud.text import printable
 
@@ -88,6 +93,7 @@ def put(
     if if_absent and if_revision is not None:
         raise click.UsageError("give either --if-revision or --if-absent, not both")
     data = _read_value(value)
+    _warn_of_encoding(data)
     done, options = call_client(
         ctx,
         lambda client: client.put(key, data, ttl=ttl, if_revision=if_revision, if_absent=if_absent, fence=fence),
@@ -109,6 +115,14 @@ def _read_value(text: str) -> bytes:
             hint = "To store a value that begins with @, pass it on stdin: put KEY -"
             raise click.UsageError(f"{error.message}. {hint}") from None
     return os.fsencode(text)
+
+
+def _warn_of_encoding(data: bytes) -> None:
+    """Warn if the value has a byte order mark. Its readers probably expect plain UTF-8."""
+    encoding = encoding_of(data)
+    if encoding in ("utf-8-sig", "utf-16"):
+        what = "is UTF-16, as PowerShell's > saves text" if encoding == "utf-16" else "begins with a byte order mark"
+        output.write_message(f"Warning: the value {what}. Its bytes are stored as they are.")
 
 
 def _read(file: str, what: str) -> bytes:
@@ -135,13 +149,27 @@ def get(ctx: click.Context, key: str, stale: bool) -> int:
     cloudctl get logo.png > logo.png
     cloudctl get color -o json
     """
-    if collect(ctx).output in (None, "plain"):
-        found, _options = call_client(ctx, lambda client: client.get(key, stale=stale))
-        output.write_bytes(found.value)
-    else:
-        item, options = call_client(ctx, lambda client: client.item(key, stale=stale))
-        write_result(options, dict(item.document), "")
+    with _suggesting_stale(stale):
+        if collect(ctx).output in (None, "plain"):
+            found, _options = call_client(ctx, lambda client: client.get(key, stale=stale))
+            output.write_bytes(found.value)
+        else:
+            item, options = call_client(ctx, lambda client: client.item(key, stale=stale))
+            write_result(options, dict(item.document), "")
     return exits.OK
+
+
+@contextmanager
+def _suggesting_stale(is_stale: bool) -> Iterator[None]:
+    """Add a note to the error of a read that has reached a node, but no quorum."""
+    from minicloud.client import Unavailable
+
+    try:
+        yield
+    except Unavailable as error:
+        if not is_stale and any(attempt.reached for attempt in error.attempts):
+            error.add_note("--stale reads from one node without a quorum; the result may be out of date")
+        raise
 
 
 @cli.command(short_help="Delete a key, or all keys with a prefix.")
@@ -149,21 +177,27 @@ def get(ctx: click.Context, key: str, stale: bool) -> int:
 @click.option(
     "--prefix", callback=check_key, shell_complete=suggest_keys, help="Delete all keys that begin with this text."
 )
+@click.option("--dry-run", is_flag=True, help="With --prefix: list the keys, but delete nothing.")
 @_if_revision
 @fence_option
 @shared_options
 @click.pass_context
-def delete(ctx: click.Context, key: str | None, prefix: str | None, if_revision: int | None, fence: str | None) -> int:
+def delete(
+    ctx: click.Context, key: str | None, prefix: str | None, dry_run: bool, if_revision: int | None, fence: str | None
+) -> int:
     """Delete KEY, or all keys that begin with a prefix. Succeeds even if there is none.
 
     \b
     cloudctl delete color
+    cloudctl delete --prefix session/ --dry-run
     cloudctl delete --prefix session/
     """
     if prefix is not None:
         if key is not None or if_revision is not None:
             raise click.UsageError("--prefix cannot be combined with KEY or --if-revision")
-        return _delete_prefix(ctx, prefix, fence)
+        return _list_instead_of_deleting(ctx, prefix) if dry_run else _delete_prefix(ctx, prefix, fence)
+    if dry_run:
+        raise click.UsageError("--dry-run needs --prefix")
     if key is None:
         raise click.UsageError("give a KEY, or --prefix PREFIX to delete many keys")
     done, options = call_client(ctx, lambda client: client.delete(key, if_revision=if_revision, fence=fence))
@@ -176,9 +210,34 @@ def delete(ctx: click.Context, key: str | None, prefix: str | None, if_revision:
 def _delete_prefix(ctx: click.Context, prefix: str, fence: str | None) -> int:
     done, options = call_client(ctx, lambda client: client.delete_prefix(prefix, fence=fence))
     document = {"prefix": prefix, "revision": done.revision, "deleted": done.deleted}
-    keys = "1 key" if done.deleted == 1 else f"{done.deleted} keys"
-    write_result(options, document, f"{printable(prefix)}: {keys} deleted, revision {done.revision}")
+    write_result(
+        options, document, f"{printable(prefix)}: {count_text(done.deleted)} deleted, revision {done.revision}"
+    )
     return exits.OK
+
+
+def _list_instead_of_deleting(ctx: click.Context, prefix: str) -> int:
+    async def find(client: TwistedClient) -> list[str]:
+        return [item.key async for item in client.list(prefix, keys_only=True)]
+
+    keys, options = call_client(ctx, find)
+    write_dry_run(options, keys, "deleted")
+    return exits.OK
+
+
+def write_dry_run(options: SharedOptions, keys: Iterable[str], change: str, remark: str = "") -> None:
+    """Show the keys that a command would change. ``change``: what would happen to them, such as "deleted"."""
+    listed = list(keys)
+    if options.output == "json":
+        output.write_json({"dry_run": True, "count": len(listed), "keys": listed})
+    elif listed:
+        output.write_keys("".join(f"{output.key_cell(key)}\n" for key in listed))
+    output.write_message(f"{count_text(len(listed))} would be {change}{remark}. Nothing was changed.")
+
+
+def count_text(keys: int) -> str:
+    """Return a number of keys as text."""
+    return f"{keys} {'key' if keys == 1 else 'keys'}"
 
 
 @cli.command(short_help="Add to a counter.", context_settings={"ignore_unknown_options": True})
@@ -228,8 +287,9 @@ def txn(ctx: click.Context, file: str, fence: str | None) -> int:
 
 def _read_json(file: str) -> dict[str, Any]:
     try:
-        document = json.loads(_read(file, "transaction"))
-    except ValueError as error:
+        written = json_text.parse(TextFile(io.BytesIO(_read(file, "transaction"))).text())
+        document = json.loads(json_text.dump(json_text.quote_values(written)))
+    except (ValueError, RecursionError) as error:
         raise click.UsageError(f"{file} is not JSON: {error}") from None
     if not isinstance(document, dict):
         raise click.UsageError(f'{file} must have an object with "if", "then" and "else"')
@@ -241,22 +301,33 @@ def _read_json(file: str) -> dict[str, Any]:
 @click.option("--start", default="", metavar="KEY", callback=check_text, help="Skip the keys before this one.")
 @click.option("--limit", type=WholeNumber(min=1), metavar="N", help="List at most N keys.  [default: all]")
 @click.option("--values", is_flag=True, help="Show the values, too.")
+@click.option("--count", is_flag=True, help="Print only the number of keys.")
 @_stale
 @shared_options
 @click.pass_context
-def list_keys(ctx: click.Context, prefix: str, start: str, limit: int | None, values: bool, stale: bool) -> int:
+def list_keys(
+    ctx: click.Context, prefix: str, start: str, limit: int | None, values: bool, count: bool, stale: bool
+) -> int:
     """List the keys that begin with PREFIX, or all keys, in the order of their UTF-8 bytes.
 
     Plain output has one key on each line. With --values, a tab and the value follow; control characters in the value are
-    escaped. --timeout applies to each page of 1,000 keys.
+    escaped. A table also shows when keys expire. --timeout applies to each page of 1,000 keys.
 
     \b
     cloudctl list
     cloudctl list users/ --values
+    cloudctl list users/ --count
     cloudctl list users/ --start users/m --limit 10
     """
     from minicloud.cli.listing import listing
 
+    if count:
+        if values or limit is not None:
+            raise click.UsageError("--count cannot be combined with --values or --limit")
+        with _suggesting_stale(stale):
+            number, options = call_client(ctx, lambda client: client.count(prefix, start=start, stale=stale))
+        write_result(options, {"count": number}, str(number))
+        return exits.OK
     written = listing(collect(ctx).output, values)
     has_heard_leader = True
 
@@ -271,7 +342,8 @@ def list_keys(ctx: click.Context, prefix: str, start: str, limit: int | None, va
             if limit is not None and written.count >= limit:
                 break
 
-    call_client(ctx, write_pages)
+    with _suggesting_stale(stale):
+        call_client(ctx, write_pages)
     written.end()
     _write_count(written, prefix)
     if stale and not has_heard_leader:

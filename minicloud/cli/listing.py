@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from typing import Protocol
 
 from attrs import define
@@ -77,13 +78,18 @@ class _Table:
         self._values = values
         self._widths: list[int] = []
         self._heading = True
+        self._shows_expiry = False
 
     def write(self, items: tuple[Item, ...]) -> None:
+        if not self._shows_expiry and any(item.expires_in_s is not None for item in items):
+            self._shows_expiry, self._heading, self._widths = True, True, []  # A new column needs a new heading.
         rows = [
-            (item.key, item.revision, item.version, item.size_bytes) + ((_preview(item),) if self._values else ())
+            (item.key, item.revision, item.version, item.size_bytes)
+            + ((_expiry(item),) if self._shows_expiry else ())
+            + ((_preview(item),) if self._values else ())
             for item in items
         ]
-        columns = (*_COLUMNS, *(("value",) if self._values else ()))
+        columns = (*_COLUMNS, *(("expires",) if self._shows_expiry else ()), *(("value",) if self._values else ()))
         if rows:
             self._widths = output.write_page(columns, rows, self._widths, heading=self._heading)
             self._heading = False
@@ -107,6 +113,10 @@ class _Json:
     def end(self, revision: int) -> None:
         opening = "" if self._has_items else _OPENING
         output.write_line(f'{opening}\n], "revision": {revision}}}')
+
+
+def _expiry(item: Item) -> str:
+    return "never" if item.expires_in_s is None else output.duration(math.ceil(item.expires_in_s))
 
 
 def _preview(item: Item) -> str:

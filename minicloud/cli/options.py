@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import codecs
 import os
+import re
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -13,13 +13,14 @@ from attrs import frozen
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds
-from minicloud.limits import MAX_TOKEN_BYTES, is_token
+from minicloud.inputs.env_text import assignments
+from minicloud.inputs.text import BadInput, to_utf8
+from minicloud.limits import is_token
 
-_MAX_TOKEN_FILE_BYTES = 2 * (MAX_TOKEN_BYTES + 2)
-"""How much of a token file is read: enough to detect a token that is too long, even in UTF-16 with a byte order mark."""
+_MAX_TOKEN_FILE_BYTES = 1024 * 1024
+"""How much of a token file is read. It may be a ``.env`` file with other variables."""
 
-_ENCODING_BY_MARK = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
-"""Encoding for each byte order mark. Windows PowerShell 5.1 writes such marks into text files."""
+_TOKEN_ASSIGNMENT = re.compile(r"^[ \t]*(?:export[ \t]+)?(?:MINICLOUD_)?AUTH_TOKEN[ \t]*=.*", re.MULTILINE)
 
 FORMATS = ("plain", "json", "table")
 
@@ -158,18 +159,20 @@ def _token_from_environment() -> str:
 def _read_token(path: str) -> str:
     try:
         with open(path, "rb") as file:
-            token = _text(file.read(_MAX_TOKEN_FILE_BYTES)).strip()
+            token = _token_in(to_utf8(file.read(_MAX_TOKEN_FILE_BYTES)).decode("utf-8", "replace"))
     except OSError as error:
         raise click.UsageError(f"--token-file: cannot read {path!r}: {error.strerror or error}") from None
+    except BadInput as error:
+        raise click.UsageError(f"--token-file: {path!r}: AUTH_TOKEN: {error.reason}") from None
     if not is_token(token):
         raise _invalid_token(f"--token-file: {path!r}")
     return token
 
 
-def _text(content: bytes) -> str:
-    """Decode the contents of a file. Invalid bytes become U+FFFD, which ``is_token`` rejects."""
-    encoding = next((name for mark, name in _ENCODING_BY_MARK.items() if content.startswith(mark)), "ascii")
-    return content.decode(encoding, "replace")
+def _token_in(text: str) -> str:
+    """Return the value of ``AUTH_TOKEN=`` if the text has such a line, otherwise the whole text. Raises BadInput."""
+    values = {name: value for _, name, value in assignments("\n".join(_TOKEN_ASSIGNMENT.findall(text)))}
+    return values.get("AUTH_TOKEN") or values.get("MINICLOUD_AUTH_TOKEN", "") if values else text.strip()
 
 
 def _invalid_token(source: str) -> click.UsageError:

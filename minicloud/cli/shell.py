@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import atexit
+import locale
 import os
 import shlex
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from glob import glob
 from pathlib import Path
@@ -18,8 +19,11 @@ import click
 from click.shell_completion import ShellComplete
 
 from minicloud.cli import exits, output
+from minicloud.cli.files import open_input
 from minicloud.cli.group import cli
 from minicloud.cli.options import SharedOptions, collect, shared_options
+from minicloud.cli.streams import is_interactive
+from minicloud.inputs.text import BadInput, TextFile, decode
 
 PROMPT: Final = "minicloud> "
 
@@ -44,13 +48,15 @@ def shell(ctx: click.Context) -> int:
     given = _pass_on(collect(ctx))
     starting = Thread(target=_start_reactor, daemon=True)
     starting.start()  # Import Twisted in the background, so that the prompt appears at once.
-    if sys.stdin.isatty():
+    if is_interactive():
         _edit_lines(starting)
     status = exits.OK
-    while (words := _read_words()) is not None:
+    for words in iter(_read_words, None) if is_interactive() else _read_script():
         if words in (["exit"], ["quit"]):
             break
-        if words:
+        if words is None:
+            status = exits.USAGE
+        elif words:
             try:
                 starting.join()
                 status = _run([] if words[0] == "help" else given, words)
@@ -77,11 +83,9 @@ def _start_reactor() -> None:
 def _read_words() -> list[str] | None:
     """Return the words of the next line, or None at the end of the input."""
     try:
-        line = input(PROMPT if sys.stdin.isatty() else "")
-        words = split(line)
+        return _command(input(PROMPT))
     except EOFError:
-        if sys.stdin.isatty():
-            output.write_message("")
+        output.write_message("")
         return None
     except KeyboardInterrupt:
         output.write_message("")
@@ -89,6 +93,38 @@ def _read_words() -> list[str] | None:
     except ValueError as error:
         output.write_message(f"cloudctl: {error}")
         return []
+
+
+def _read_script() -> Iterator[list[str] | None]:
+    """Yield the words of each line of a file or a pipe on stdin, or None for a line with an error."""
+    with open_input("-") as stream:
+        try:
+            for number, line in TextFile(stream).lines():
+                try:
+                    yield _command(_decode(line, stream.seekable()))
+                except ValueError as error:
+                    output.write_message(f"cloudctl: {error.reason if isinstance(error, BadInput) else error}")
+                    output.write_message(f"Line {number} was skipped.")
+                    yield None
+        except BadInput as error:
+            output.write_message(f"cloudctl: {error}")
+            yield None
+
+
+def _decode(line: bytes, is_file: bool) -> str:
+    """Decode a line of a script. A file may also be in the system's code page, as older editors on Windows save it."""
+    try:
+        return decode(line)
+    except BadInput:
+        with suppress(UnicodeDecodeError):
+            if is_file:
+                return line.decode(locale.getencoding())
+        raise
+
+
+def _command(line: str) -> list[str]:
+    """Return the words of a command; none for a comment. Raises ValueError."""
+    words = [] if line.lstrip().startswith("#") else split(line)
     return words[1:] if words[:1] == ["cloudctl"] else words
 
 

@@ -27,6 +27,21 @@ def make_ready() -> None:
             stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]  # Only some kinds of TextIO have it.
 
 
+def is_interactive() -> bool:
+    """Return whether a person can answer on stdin."""
+    if sys.stdin is None or not sys.stdin.isatty():
+        return False
+    if sys.platform == "win32":
+        import ctypes
+        import msvcrt
+
+        # isatty() is true for every character device, even for NUL. Only a console has a mode.
+        with suppress(OSError):
+            handle = ctypes.c_void_p(msvcrt.get_osfhandle(sys.stdin.fileno()))
+            return bool(ctypes.windll.kernel32.GetConsoleMode(handle, ctypes.byref(ctypes.c_ulong())))
+    return True
+
+
 def _text_stream(stream: io.RawIOBase) -> io.TextIOWrapper[Any]:
     # Not buffered, so that the caller gets an error at once.
     return io.TextIOWrapper(stream, "utf-8", write_through=True)

@@ -1,28 +1,39 @@
-"""``export`` and ``import``: many keys as lines of JSON."""
+"""``export`` and ``import``: many keys at once."""
 
 from __future__ import annotations
 
+import codecs
 import os
 from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
-from typing import TYPE_CHECKING, BinaryIO
+from typing import IO, TYPE_CHECKING
 
 import click
 from attrs import evolve
 
 from minicloud.cli import exits, output
-from minicloud.cli.files import open_input, open_output
+from minicloud.cli.files import open_output, open_seekable, temporary_file
 from minicloud.cli.group import cli, write_result
-from minicloud.cli.keys import check_text, fence_option
-from minicloud.cli.options import collect, shared_options
+from minicloud.cli.keys import check_text, count_text, fence_option, write_dry_run
+from minicloud.cli.options import SharedOptions, collect, shared_options
 from minicloud.cli.suggestions import suggest_keys
+from minicloud.text import printable
 
 if TYPE_CHECKING:
+    from minicloud.cli.imports import PreparedImport
     from minicloud.cli.session import Session
     from minicloud.client import TwistedClient
 
 CHUNK_BYTES = 2 * 1024 * 1024
 """Approximate size of one import request, in bytes. Limits how much a retry must resend."""
+
+SMALL_VALUE_BYTES = 1024
+"""An import assumes that every cluster accepts a value of this size."""
+
+IMPORT_FORMATS = ("ndjson", "backup", "json", "yaml", "env", "consul", "etcd")
+
+_UNREACHABLE_REVISION = 2**63 - 1
+
+_FILE_ENDINGS = (".ndjson", ".jsonl", ".json", ".txt", ".gz", ".bak")
 
 
 @cli.command("export", short_help="Write keys as lines of JSON.")
@@ -44,7 +55,14 @@ def export_keys(ctx: click.Context, prefix: str, file: str) -> int:
     cloudctl export --to keys.ndjson
     cloudctl export users/ | gzip > users.ndjson.gz
     """
-    save(ctx, file, lambda client: client.export(prefix), "exporting", prefix=prefix)
+    if save(ctx, file, lambda client: client.export(prefix), "exporting", prefix=prefix) or not prefix:
+        return exits.OK
+    message = f"No key begins with {prefix!r}."
+    if file == "-":
+        message += " To write all keys to a file: cloudctl export --to FILE"
+        if prefix.lower().endswith(_FILE_ENDINGS):
+            raise click.UsageError(message)
+    output.write_message(message)
     return exits.OK
 
 
@@ -57,8 +75,8 @@ def save(
     prefix: str = "",
     stale: bool = False,
     other_lines: int = 0,
-) -> None:
-    """Write an export or a backup to a file, or to stdout for ``-``.
+) -> int:
+    """Write an export or a backup to a file, or to stdout for ``-``. Returns the number of keys.
 
     ``what``: the text beside the progress bar. ``prefix`` and ``stale``: passed to ``client.count``, which gives the total for the bar.
     ``other_lines``: how many lines of the file are not keys.
@@ -84,70 +102,161 @@ def save(
         session.run(collect(ctx), write)
     if file != "-":
         output.write_message(f"{count_text(written - other_lines)} saved")
+    return written - other_lines
 
 
-@cli.command("import", short_help="Store keys from lines of JSON.")
+def _check_encoding(ctx: click.Context, param: click.Parameter, name: str | None) -> str:
+    if name is None:
+        return ""
+    try:
+        "a".encode(name)
+    except (LookupError, ValueError):
+        raise click.BadParameter(f"expected an encoding such as utf-8, utf-16 or cp1252, not {name!r}") from None
+    found = codecs.lookup(name).name
+    return "utf-8-sig" if found == "utf-8" else found
+
+
+@cli.command("import", short_help="Store the keys of a file.")
 @click.argument("file", type=click.Path())
+@click.option("--format", "chosen", type=click.Choice(IMPORT_FORMATS), help="Format of FILE.  [default: detected]")
+@click.option(
+    "--encoding", metavar="NAME", callback=_check_encoding, help="Encoding of FILE.  [default: UTF-8 or UTF-16]"
+)
+@click.option(
+    "--only", multiple=True, metavar="PREFIX", help="Take only the keys that begin with this. Can be repeated."
+)
+@click.option("--prefix", default="", callback=check_text, help="Put this text before each key.")
+@click.option("--dry-run", is_flag=True, help="Check FILE and list its keys, but write nothing.")
 @fence_option
 @shared_options
 @click.pass_context
-def import_keys(ctx: click.Context, file: str, fence: str | None) -> int:
-    """Store the keys from FILE, or - for stdin. 'cloudctl export' writes such files. Other keys stay as they are.
+def import_keys(
+    ctx: click.Context,
+    file: str,
+    chosen: str | None,
+    encoding: str,
+    only: tuple[str, ...],
+    prefix: str,
+    dry_run: bool,
+    fence: str | None,
+) -> int:
+    """Store the keys from FILE, or - for stdin. Other keys stay as they are. If FILE has an error, nothing is written.
 
-    Each line needs "key", and "value" or "value_base64". "expires_in" is optional. The file is sent in requests of about 2 MiB, and
-    --timeout applies to each.
+    \b
+    ndjson  an export: lines such as {"key": "a", "value": "1", "ttl": "30s"}
+    backup  a backup
+    json    an array of such objects, or settings: {"db": {"port": 1}} sets db/port
+    yaml    the same in YAML
+    env     lines such as NAME=value
+    consul  the output of: consul kv export
+    etcd    the output of: etcdctl get --prefix "" -w json
+
+    The keys are sent in requests of about 2 MiB, and --timeout applies to each.
 
     \b
     cloudctl import keys.ndjson
+    cloudctl import settings.yaml --prefix app/ --dry-run
+    cloudctl import backup.ndjson --only users/
     gunzip -c users.ndjson.gz | cloudctl import -
     """
-    from minicloud.backups import FORMAT, read_object
-    from minicloud.cli import progress, session
-    from minicloud.client import ClientError, ErrorResponse
+    from minicloud.cli.imports import PreparedImport
 
-    written = lines = read_bytes = 0
-
-    async def write(running: Session) -> None:
-        nonlocal written, lines, read_bytes
-        client = running.new_client()
-        with progress.ProgressTimer(running.reactor, show):
-            while chunk := await running.in_thread(stream.readlines, CHUNK_BYTES):
-                if lines == 0 and read_object(chunk[0]).get("format") == FORMAT:
-                    raise click.ClickException("this is a backup; use 'cloudctl restore'")
-                data = b"".join(chunk)
-                try:
-                    written += await client.import_lines(data, fence=fence)
-                except ErrorResponse as error:
-                    written += error.problem.document.get("written", 0)
-                    line = error.problem.document.get("line")
-                    if line is not None:
-                        error.problem = evolve(error.problem, detail=f"Line {lines + line}: {error.problem.detail}")
-                    raise
-                lines += len(chunk)
-                read_bytes += len(data)
-
-    def show() -> None:
-        display.show("importing", read_bytes / max(total_bytes, 1), f"{written:,}")
-
+    if "" in only:
+        raise click.UsageError("--only is empty; set it, or omit the option")
     options = collect(ctx)
-    try:
-        with open_input(file) as stream, progress.display() as display:
-            total_bytes = _size(stream)
-            session.run(options, write)
-    except (ClientError, session.Interrupted):
-        output.write_message(f"Keys written before this error: at least {written}.")
-        raise
+    with temporary_file() as lines:
+        prepared = PreparedImport(lines)
+        found_format = _prepare(prepared, file, chosen, encoding, only, prefix)
+        if dry_run:
+            write_dry_run(options, prepared.keys(), "written", f" (format: {found_format})")
+            return exits.OK
+        written = _send(options, prepared, fence)
     write_result(options, {"written": written}, f"{count_text(written)} written")
     return exits.OK
 
 
-def count_text(keys: int) -> str:
-    """Return a number of keys as text."""
-    return f"{keys} {'key' if keys == 1 else 'keys'}"
+def _prepare(
+    prepared: PreparedImport, file: str, chosen: str | None, encoding: str, only: tuple[str, ...], prefix: str
+) -> str:
+    """Read the whole file into ``prepared``, and return its format. Raises click.ClickException."""
+    from minicloud.cli import progress
+    from minicloud.cli.formats import KeyFile
+    from minicloud.inputs.text import BadInput, GarbledText, TextFile
+
+    name = "stdin" if file == "-" else file
+    with open_seekable(file) as stream, progress.display() as display:
+        size = max(_size(stream), 1)
+        keys = KeyFile(TextFile(stream, encoding), file, chosen)
+        try:
+            prepared.add(keys, only, prefix, lambda: display.show("checking", stream.tell() / size, ""))
+        except GarbledText as error:
+            advice = "Export again with --to FILE. If the text is right as it is, name its --encoding, utf-16 or utf-8"
+            raise click.ClickException(f"{name}: {error}. {advice}. Nothing was written.") from None
+        except BadInput as error:
+            advice = ", or name its --encoding, such as cp1252" if error.reason.endswith("as UTF-8") else ""
+            raise click.ClickException(f"{name}: {printable(str(error))}{advice}. Nothing was written.") from None
+        except RecursionError:
+            raise click.ClickException(f"{name} is nested too deeply. Nothing was written.") from None
+    if prepared.skipped and not prepared:
+        raise click.ClickException(f"no key in {name} begins with {' or '.join(map(repr, only))}. Nothing was written.")
+    for warning in keys.warnings:
+        output.write_message(f"Warning: {warning}")
+    return keys.format
 
 
-def _size(stream: BinaryIO) -> int:
-    """Return the length of a file in bytes; 0 if it is unknown, as for a pipe."""
-    with suppress(OSError):
-        return os.fstat(stream.fileno()).st_size
-    return 0
+def _send(options: SharedOptions, prepared: PreparedImport, fence: str | None) -> int:
+    """Send the lines, and return how many keys were written."""
+    from minicloud.cli import progress, session
+    from minicloud.client import ClientError, ErrorResponse
+
+    written = lines = 0
+
+    async def write(running: Session) -> None:
+        nonlocal written, lines
+        client = running.new_client()
+        with progress.ProgressTimer(running.reactor, show):
+            await _check_largest(client, prepared)
+            while chunk := await running.in_thread(prepared.lines.readlines, CHUNK_BYTES):
+                try:
+                    written += await client.import_lines(b"".join(chunk), fence=fence)
+                except ErrorResponse as error:
+                    written += error.problem.document.get("written", 0)
+                    line = error.problem.document.get("line")
+                    if isinstance(line, int) and 0 < line <= len(chunk):
+                        place = prepared.place(lines + line - 1)
+                        error.problem = evolve(error.problem, detail=f"{place}: {error.problem.detail}")
+                    raise
+                lines += len(chunk)
+
+    def show() -> None:
+        display.show("importing", lines / max(len(prepared), 1), f"{written:,}")
+
+    try:
+        with progress.display() as display:
+            session.run(options, write)
+    except (ClientError, session.Interrupted):
+        output.write_message(f"Keys written before this error: at least {written}.")
+        raise
+    return written
+
+
+async def _check_largest(client: TwistedClient, prepared: PreparedImport) -> None:
+    """Raise ErrorResponse if the largest value is too large. Only the nodes know their limit, so try a write that cannot succeed."""
+    from minicloud.client import ErrorResponse
+
+    key, value, _ = prepared.largest
+    if len(value) > SMALL_VALUE_BYTES and len(prepared) > 1:
+        try:
+            await client.put(key, value, if_revision=_UNREACHABLE_REVISION)
+        except ErrorResponse as error:  # The import itself reports any other error.
+            if error.problem.code == "value_too_large":
+                error.problem = evolve(error.problem, detail=f"The key {key!r}: {error.problem.detail}")
+                raise
+
+
+def _size(stream: IO[bytes]) -> int:
+    """Return the length of a file in bytes, and keep its position."""
+    position = stream.tell()
+    size = stream.seek(0, os.SEEK_END)
+    stream.seek(position)
+    return size

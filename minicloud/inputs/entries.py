@@ -19,6 +19,9 @@ Entry: TypeAlias = tuple[str, bytes, int]
 MAX_KEY_BYTES = 1024
 """The same as in the store, which ``cloudctl`` does not import."""
 
+_SHORT_LINE_BYTES = 64 * 1024
+"""The slow parser needs at most a few milliseconds for a line of this length."""
+
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 _FIELDS = ("key", "value", "value_base64", "expires_in", "ttl")
@@ -46,8 +49,27 @@ def from_line(text: bytes) -> Entry:
         line = _decode(text)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         # Not as an export has it. The slow parser accepts more, and has better messages.
-        return from_object(json_text.parse(decode(text)))
+        return _from_unusual_line(text)
+    # The fast decoder keeps the last of two fields with one name. A second parse would slow every import down, so count first.
+    if text.count(b'"key"') > 1 or text.count(b'"value') > 1 or text.count(b'"expires_in"') > 1:
+        return _from_unusual_line(text)
     return _entry(line.key, line.value, line.value_base64, line.expires_in)
+
+
+def _from_unusual_line(text: bytes) -> Entry:
+    # The slow parser would block a node for seconds with a list of millions of numbers.
+    if len(text) > _SHORT_LINE_BYTES and not _is_flat(text):
+        raise BadInput('expected valid JSON such as {"key": "a", "value": "1"}, without lists or inner objects')
+    return from_object(json_text.parse(decode(text)))
+
+
+def _is_flat(text: bytes) -> bool:
+    try:
+        return len(msgspec.json.decode(text, type=dict[str, str | int | float | bool | None])) <= len(
+            _FIELDS + _IGNORED_FIELDS
+        )
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return False
 
 
 def from_object(found: Any) -> Entry:

@@ -26,7 +26,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for name, value in pairs:
         if name in found:
-            raise BadInput(f"the field {describe(name)} occurs twice")
+            raise BadInput(f"the field `{describe(name)[1:-1]}` is given more than once")
         found[name] = value
     return found
 
@@ -92,7 +92,7 @@ class _Cursor:
         else:
             reason = message.replace("Expecting", "expected").removesuffix(" at").removesuffix(" starting").lower()
         line, column = self._text.count("\n", 0, position) + 1, position - self._text.rfind("\n", 0, position)
-        return BadInput(f"malformed JSON: {reason}", line, column)
+        return BadInput(f"JSON is malformed: {reason}", line, column)
 
 
 def parse(text: str) -> Any:

@@ -63,9 +63,14 @@ class Recoder:
         self._decoder: codecs.IncrementalDecoder | None = None
 
     @property
+    def is_reencoded(self) -> bool:
+        """Whether the text is in another encoding than plain UTF-8."""
+        return self.encoding not in ("", "utf-8")
+
+    @property
     def is_resaved(self) -> bool:
         """Whether the text so far is in another form than minicloud writes."""
-        return self._has_cr or self.encoding not in ("", "utf-8")
+        return self._has_cr or self.is_reencoded
 
     def add(self, piece: bytes, is_last: bool = False) -> bytes:
         """Return the text that this piece completes."""
@@ -83,7 +88,7 @@ class Recoder:
         if b"\r" in piece:
             self._has_cr = True
             piece = piece.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
-        return piece[skipped:]
+        return piece[1:] if skipped else piece
 
     def _to_utf8(self, piece: bytes, is_last: bool) -> bytes:
         self._decoder = self._decoder or codecs.getincrementaldecoder(self.encoding)("minicloud.invalid")
@@ -116,20 +121,28 @@ class TextFile:
 
     def __init__(self, stream: IO[bytes], encoding: str = "") -> None:
         self._stream = stream
-        self._start = stream.tell() if stream.seekable() else None
+        self.is_seekable = stream.seekable()
+        self._start = stream.tell() if self.is_seekable else 0
         self._encoding = encoding
         self._recoder = Recoder(encoding)
+        self.is_trusted = bool(encoding)
+        """Whether text that looks garbled is accepted: the user has named the encoding, or a checksum has confirmed the text."""
         self.undone_code_page = ""
         """If set, the lines are returned as they were before this code page garbled them."""
 
     @property
+    def is_resaved(self) -> bool:
+        """Whether what was read so far is in another form than minicloud writes."""
+        return self._recoder.is_resaved
+
+    @property
     def may_be_garbled(self) -> bool:
-        """Whether PowerShell may have saved what was read so far. If the user has named the encoding, the text is trusted."""
-        return self._recoder.is_resaved and not self._encoding and not self.undone_code_page
+        """Whether PowerShell may have saved what was read so far."""
+        return self.is_resaved and not self.is_trusted
 
     def batches(self) -> Iterator[list[bytes]]:
         """Yield the lines in UTF-8, some at a time, without their line ends. Raises BadInput and OSError."""
-        if self._start is not None:
+        if self.is_seekable:
             self._stream.seek(self._start)
         self._recoder = Recoder(self._encoding)
         read = getattr(self._stream, "read1", self._stream.read)  # read1 does not wait for a pipe to fill the buffer.
@@ -197,9 +210,10 @@ def garbling_code_pages(line: bytes) -> list[str]:
     if line.isascii():
         return []
     sample = b" ".join(run[0] for run in islice(re.finditer(rb"[\x80-\xff]+", line), _SAMPLE_RUNS))
-    # In the other code pages, some real words are valid UTF-8, such as the Czech "věž". Garbled text has symbols, too.
-    has_symbols = not sample.decode("utf-8", "replace").replace(" ", "").isalpha()
-    return [name for name in (_CODE_PAGES if has_symbols else _WESTERN_CODE_PAGES) if _undo(sample, name)]
+    # In the other code pages, some real words are valid UTF-8, such as the Czech "věž". Garbled text has symbols, or mixes cases.
+    runs = sample.decode("utf-8", "replace").split(" ")
+    are_words = all(run.isalpha() and run in (run.lower(), run.upper(), run.title()) for run in runs)
+    return [name for name in (_WESTERN_CODE_PAGES if are_words else _CODE_PAGES) if _undo(sample, name)]
 
 
 def _undo(garbled: bytes, code_page: str) -> bytes:

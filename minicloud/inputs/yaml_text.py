@@ -6,6 +6,7 @@ The text may hold secrets, so no error quotes a value.
 from __future__ import annotations
 
 import re
+from functools import partial
 from typing import Any
 
 import yaml
@@ -64,13 +65,15 @@ def _as_written(loader: _Loader, node: yaml.ScalarNode) -> str:
     return Unquoted(text) if node.tag.endswith(":bool") else text
 
 
-for _tag in ("bool", "int", "float", "timestamp", "value"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _as_written)
-for _tag in ("set", "omap", "pairs"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_undefined)
-# PyYAML's own constructors allow a mapping or a list that contains itself.
-_Loader.add_constructor("tag:yaml.org,2002:map", lambda loader, node: loader.construct_mapping(node, deep=True))
-_Loader.add_constructor("tag:yaml.org,2002:seq", lambda loader, node: loader.construct_sequence(node, deep=True))
+_CONSTRUCTORS: dict[str, Any] = {
+    **dict.fromkeys(("bool", "int", "float", "timestamp", "value"), _as_written),
+    **dict.fromkeys(("set", "omap", "pairs"), _Loader.construct_undefined),
+    # PyYAML's own constructors allow a mapping or a list that contains itself.
+    "map": partial(_Loader.construct_mapping, deep=True),
+    "seq": partial(_Loader.construct_sequence, deep=True),
+}
+for _tag, _constructor in _CONSTRUCTORS.items():
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _constructor)
 
 
 def parse(text: str) -> tuple[Any, yaml.Node | None]:

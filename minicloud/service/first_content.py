@@ -14,9 +14,10 @@ from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from minicloud.backups import BadBackup
+from minicloud.backups import BadBackup, verify
+from minicloud.inputs.text import BadInput, TextFile
 from minicloud.kv.commands import Record
-from minicloud.kv.views import MAX_SLICE_BYTES, FrozenView
+from minicloud.kv.views import FrozenView
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.service.errors import StartError
@@ -101,15 +102,22 @@ class FirstContent:
         """Yield the keys in batches, each with the snapshot's index. Raises StartError."""
         keys = BackupKeys()
         try:
-            with open(self._backup, "rb") as file:
-                while lines := file.readlines(MAX_SLICE_BYTES):
-                    if puts := keys.add([line.removesuffix(b"\n") for line in lines]):
+            with open(self._backup, "rb") as stream:
+                for lines in _readable(TextFile(stream)).batches():
+                    if puts := keys.add(lines):
                         yield first_revision(keys.revision, self._now_s), puts
             yield first_revision(keys.finish().revision, self._now_s), []
         except OSError as error:
             raise StartError(f"bootstrap_from: cannot read {self._backup}: {error.strerror or error}") from None
-        except BadBackup as error:
+        except (BadBackup, BadInput) as error:
             raise StartError(f"bootstrap_from: {self._backup} is damaged at {error}; use another backup") from None
+
+
+def _readable(file: TextFile) -> TextFile:
+    """Return the file. If PowerShell may have garbled it, find out first how to undo that. Raises BadBackup and BadInput."""
+    if file.is_seekable and next(file.batches(), None) and file.is_resaved:
+        verify(file)
+    return file
 
 
 def _payloads(index: int, puts: list[tuple[str, bytes, int]]) -> Iterator[bytes]:

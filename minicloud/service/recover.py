@@ -22,6 +22,7 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.addresses import parse_address
+from minicloud.cli.streams import is_interactive
 from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import load_newest
@@ -157,7 +158,7 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
         "- Writes that were never acknowledged may appear.\n"
         "If another surviving node has a newer log, recover that node instead."
     )
-    if not yes and not sys.stdin.isatty():
+    if not yes and not is_interactive():
         _print("cloudctl: Nothing was changed. Use --yes to skip the confirmation.")
         return _USAGE
     if not yes and not _is_confirmed(node_id):

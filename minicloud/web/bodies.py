@@ -8,6 +8,7 @@ from typing import TypeVar
 import msgspec
 
 from minicloud.http.messages import Problem, bad_request
+from minicloud.inputs.text import BadInput, Recoder, reject_garbled
 from minicloud.web.request import KvRequest
 
 Body = TypeVar("Body", bound=msgspec.Struct)
@@ -35,8 +36,9 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
     try:
         if not request.body and may_be_empty:
             return body_type()
-        body = msgspec.json.decode(request.body, type=body_type)
-        reject_repeated_fields(request.body)
+        text = _in_utf8(request.body)
+        body = msgspec.json.decode(text, type=body_type)
+        reject_repeated_fields(text)
         return body
     except BAD_JSON as error:
         raise bad_body(str(error)) from None
@@ -44,7 +46,7 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
 
 def reject_repeated_fields(text: bytes) -> None:
     """Raise Problem (400) if an object in valid JSON has a field twice. The decoder keeps the last one, so a condition would be lost."""
-    json.loads(text, object_pairs_hook=_check_names)
+    json.loads(text, parse_int=str, object_pairs_hook=_check_names)
 
 
 def _check_names(fields: list[tuple[str, object]]) -> None:
@@ -58,3 +60,15 @@ def _check_names(fields: list[tuple[str, object]]) -> None:
 def bad_body(detail: str) -> Problem:
     """Return a 400 about the body."""
     return bad_request(detail, "bad_body", "Bad body")
+
+
+def _in_utf8(body: bytes) -> bytes:
+    """Return a body in plain UTF-8, whichever way its file was saved. Raises Problem (400)."""
+    recoder = Recoder()
+    text = recoder.add(body, is_last=True)
+    try:
+        if recoder.is_reencoded:
+            reject_garbled(text)
+    except BadInput as error:
+        raise bad_body(error.reason) from None
+    return text

@@ -4,7 +4,8 @@ import { $, setText } from "../dom.js";
 import { age } from "../text.js";
 
 const TICK_MS = 1000;
-const UNITS_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
+const UNITS_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const DURATION_PART = /(\d+\.?\d*|\.\d+) ?(ms|s|m|h|d) ?/g;
 
 /** `shown` is the key in the value view. `edited` is the key in the editor, or null for a new key. */
 let [shown, edited] = [null, null];
@@ -55,11 +56,17 @@ function leftMs(item) {
 export function chosenExpiry() {
   const choice = $("expiry").value;
   if (choice !== "after") return { keepsExpiry: edited !== null && choice === unchanged(), ttlMs: null };
-  const [, number, unit] = /^([\d.]+) ?(ms|s|m|h)$/.exec($("ttl").value.trim()) ?? [];
-  const ttlMs = number * UNITS_MS[unit];
+  const ttlMs = durationMs($("ttl").value.trim().toLowerCase());
   if (ttlMs >= 1) return { keepsExpiry: false, ttlMs };
   $("ttl").focus();
   throw new Error("Enter the time until the key expires, such as 30s, 5m or 2h.");
+}
+
+/** Reads a duration as the nodes do: "30", "1.5s", "1h30m". Returns NaN for other text. */
+function durationMs(text) {
+  if (/^[\d.]+$/.test(text)) return text * UNITS_MS.s;
+  if (text.replace(DURATION_PART, "") !== "") return NaN;
+  return [...text.matchAll(DURATION_PART)].reduce((sum, [, number, unit]) => sum + number * UNITS_MS[unit], 0);
 }
 
 /** Returns the ttl for a write. `stored` is the key being overwritten, or null. */

@@ -116,8 +116,7 @@ def test_nothing_of_a_damaged_file_is_sent(network: Network, cloudctl: Cloudctl,
     assert f"{file} is damaged at line" in done.err
 
 
-def test_a_backup_and_an_export_are_not_mixed_up(network: Network, cloudctl: Cloudctl, file: Path) -> None:
-    assert cloudctl("import", str(file)).err == "Error: this is a backup; use 'cloudctl restore'\n"
+def test_an_export_is_not_restored(network: Network, cloudctl: Cloudctl, file: Path) -> None:
     file.write_bytes(b'{"key":"a","value":"1"}\n')
     assert cloudctl("restore", "--yes", str(file)).err == "Error: this is an export; use 'cloudctl import'\n"
     assert network.seen == []

@@ -92,7 +92,7 @@ INVALID_TOKENS = [
     b"\xff\xfet\x00o",
     "\ufefft\u00e9".encode(),
     "t\u00e9".encode("utf-16"),
-    "token".encode("utf-32"),
+    b"AUTH_TOKEN=\n",
 ]
 
 

@@ -94,7 +94,7 @@ def test_an_import_reads_stdin(network: Network, cloudctl: Cloudctl, monkeypatch
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(LINES.rstrip())))
     network.serve(SERVER, written(2))
     assert cloudctl("import", "-", "-o", "json").out == b'{"written": 2}\n'
-    assert network.seen[0].body == LINES.rstrip()
+    assert network.seen[0].body == LINES
 
 
 def test_a_part_of_an_import_is_sent_again_until_a_node_has_written_it(

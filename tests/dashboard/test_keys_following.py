@@ -237,9 +237,9 @@ async def test_a_new_key_can_expire(browser: Browser, nodes: FakeNodes) -> None:
     await choose_expiry(keys, "after", "soon")
     await keys.click("save", "Enter the time until the key expires, such as 30s, 5m or 2h.")
     assert await keys.page.focused() == "ttl"
-    await choose_expiry(keys, "after", "5m")
+    await choose_expiry(keys, "after", "1d5m30S")
     await keys.click("save", "Created")
-    assert nodes.record("session").ttl_ms == 300_000
+    assert nodes.record("session").ttl_ms == 86_730_000
 
 
 @pytest_twisted.ensureDeferred

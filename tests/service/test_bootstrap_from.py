@@ -16,6 +16,7 @@ from minicloud.raft.entries import Entry, EntryKind
 from minicloud.service.first_content import REVISION_GAP, first_revision
 from minicloud.wire.handshake import FORMAT
 from tests.harness.memory_files import MachineStopped
+from tests.inputs.saved import powershell
 from tests.service.startup import ADDED, FIRST_ENTRY, LISTS_US, B, bootstrapping
 
 KEYS = 2001
@@ -54,6 +55,19 @@ def test_the_cluster_has_the_keys_and_starts_above_the_revision_of_the_backup(ba
     again.advance(2)
     assert len(again.node.store) == KEYS, "the backup is not read again"
     assert again.node.store.get("k").value == b"v"
+
+
+@pytest.mark.parametrize("code_page", ["utf-8", "cp437"])
+def test_a_backup_that_powershell_has_saved_is_read(backup, code_page) -> None:
+    text = (
+        '{"format":"minicloud-backup","version":1,"cluster_id":"old","revision":7,"keys":1}\n{"key":"é","value":"ß"}\n'
+    )
+    backup.write_bytes(
+        powershell(text + f'{{"keys":1,"sha256":"{hashlib.sha256(text.encode()).hexdigest()}"}}\n', code_page)
+    )
+    startup = bootstrapping(bootstrap_from=backup).start()
+    startup.advance(2)
+    assert startup.node.store.get("é").value == "ß".encode()
 
 
 @pytest.mark.parametrize("revision", [70, first_revision(70, time.time() - 60)], ids=["old", "a minute old"])

@@ -72,7 +72,7 @@ def test_an_import_can_be_empty(world, node):
         (b'{"key":"a\\u0000","value":"x"}', "control characters"),
         (b'{"key":"a"}', "value or value_base64"),
         (b'{"key":"a","value":"x","value_base64":"eA=="}', "value or value_base64"),
-        (b'{"key":"a","value":"x","ttl":"5s"}', "`ttl`"),
+        (b'{"key":"a","value":"x","tll":"5s"}', 'unknown field "tll"'),
         (b'{"key":"a","value":"x","expires_in":"soon"}', "expected a duration"),
         (b'{"key":"a","value":"' + b"x" * 1001 + b'"}', "must not exceed 1000 bytes"),
         (b'{"key":"a","value":"' + b"x" * 100_000, "the line has more than"),

@@ -83,9 +83,9 @@ class BackupKeys:
             try:
                 put = self._key_lines.parse(text)
             except BadLine as error:
-                raise BadBackup(number, str(error)) from None
+                raise BadBackup(self._backup.line_number(number), str(error)) from None
             if put[0] <= self._last_key:
-                raise BadBackup(number, "its key does not come after the previous key")
+                raise BadBackup(self._backup.line_number(number), "its key does not come after the previous key")
             self._last_key = put[0]
             puts.append(put)
         return puts

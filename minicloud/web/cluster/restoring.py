@@ -14,7 +14,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.backups import NDJSON_TYPE, BadBackup
+from minicloud.backups import IF_RESAVED, NDJSON_TYPE, BadBackup
 from minicloud.http.messages import Problem, Response, Result, json_response, overloaded
 from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
 from minicloud.node.errors import NodeError
@@ -75,6 +75,8 @@ class _RestoreRequest:
             self._keys.finish()
         except BadBackup as error:
             detail = f"The backup is damaged at {error}. Nothing was changed."
+            if self._lines.recoder.is_resaved:
+                detail += f" {IF_RESAVED}"
             raise Problem(400, "bad_backup", "Damaged backup", detail, extra={"line": error.line}) from None
         if not self._staged:
             await self._stage([])

@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.http.messages import Problem, Response, json_response, overloaded
+from minicloud.inputs.text import GarbledText, reject_garbled
 from minicloud.kv.commands import PutMany, PutManyDone
 from minicloud.node.errors import NodeError
 from minicloud.web.bodies import require_type
@@ -98,8 +99,10 @@ class _Import:
             if not text.strip():
                 continue
             try:
+                if self._lines.recoder.is_reencoded:
+                    reject_garbled(text)
                 yield self._key_lines.parse(text)
-            except BadLine as error:
+            except (BadLine, GarbledText) as error:
                 raise Problem(400, "bad_line", "Bad line", str(error), extra={"line": number}) from None
 
     def _leaders_response(self, lines: int, response: Response) -> Response | None:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 
-import msgspec
 from twisted.internet.defer import Deferred
 
-from minicloud.http.messages import Problem
-from minicloud.web.bodies import BAD_JSON, bad_body, has_body, reject_repeated_fields
-from minicloud.web.keys.items import check_key, ttl_ms, value_bytes
+from minicloud.inputs.entries import from_line
+from minicloud.inputs.text import BadInput, Recoder
+from minicloud.web.bodies import has_body
 from minicloud.web.limits import (
     LONGEST_ESCAPE,
     MAX_IMPORTED_BYTES,
@@ -17,22 +16,7 @@ from minicloud.web.limits import (
     MAX_LINE_FRAME_BYTES,
     MAX_LINES_AHEAD_BYTES,
 )
-from minicloud.web.request import KvRequest
-
-
-class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """A key with its value. The line's revisions and version are ignored: the store assigns new ones."""
-
-    key: str
-    value: str | None = None
-    value_base64: bytes | None = None
-    expires_in: str | None = None
-    revision: int = 0
-    create_revision: int = 0
-    version: int = 0
-
-
-_decode = msgspec.json.Decoder(_KeyLine).decode
+from minicloud.web.request import KvRequest, value_too_large
 
 
 class BadLine(ValueError):
@@ -49,18 +33,15 @@ class KeyLines:
 
     def parse(self, text: bytes) -> tuple[str, bytes, int]:
         """Return the key, the value and the ``ttl_ms`` of a line. Raises BadLine."""
+        if len(text) > self.max_line_bytes:
+            raise BadLine(f"the line has more than {self.max_line_bytes} bytes")
         try:
-            if len(text) > self.max_line_bytes:
-                raise bad_body(f"the line has more than {self.max_line_bytes} bytes")
-            line = _decode(text)
-            # A second parse would slow every import down, so count first.
-            if text.count(b'"key"') > 1 or text.count(b'"value') > 1 or text.count(b'"expires_in"') > 1:
-                reject_repeated_fields(text)
-            check_key(line.key)
-            value = value_bytes(line.value, line.value_base64, self._max_value_bytes)
-            return line.key, value, ttl_ms(line.expires_in)
-        except (Problem, *BAD_JSON) as error:
-            raise BadLine(error.detail if isinstance(error, Problem) else str(error)) from None
+            entry = from_line(text)
+        except BadInput as error:
+            raise BadLine(error.reason) from None
+        if len(entry[1]) > self._max_value_bytes:
+            raise BadLine(value_too_large(self._max_value_bytes).detail)
+        return entry
 
 
 class BodyLines:
@@ -69,6 +50,7 @@ class BodyLines:
     def __init__(self, request: KvRequest, max_line_bytes: int) -> None:
         self._request = request
         self._max_line_bytes = max_line_bytes
+        self.recoder = Recoder()
         self._complete: deque[bytes] = deque()
         self._last = bytearray()
         """The line whose end has not arrived."""
@@ -84,6 +66,8 @@ class BodyLines:
     def _receive(self, piece: bytes) -> None:
         if self._has_ended:
             return
+        is_last = not piece
+        piece = self.recoder.add(piece, is_last)
         *complete, last = piece.split(b"\n")
         if complete:
             complete[0] = bytes(self._last) + complete[0]
@@ -91,7 +75,7 @@ class BodyLines:
             self._last.clear()
         self._last += last
         self._waiting_bytes += len(piece)
-        if not piece or len(self._last) > self._max_line_bytes:
+        if is_last or len(self._last) > self._max_line_bytes:
             self._has_ended = True
             if self._last:
                 self._complete.append(bytes(self._last))

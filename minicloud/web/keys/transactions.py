@@ -27,7 +27,7 @@ from minicloud.kv.commands import (
     TransactionDone,
     TransactionFailed,
 )
-from minicloud.web.bodies import bad_body, decode_json
+from minicloud.web.bodies import BAD_JSON, bad_body, decode_json
 from minicloud.web.keys.items import check_key, item, ttl_ms, value_bytes
 from minicloud.web.keys.proposing import IDEMPOTENCY_KEY, WriteOptions, begin_write, propose
 from minicloud.web.keys.writes import document
@@ -43,7 +43,9 @@ from minicloud.wire.limits import MAX_INT
 _Revision = Annotated[int, msgspec.Meta(ge=0, le=MAX_INT)]
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 _Key = Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)]
-_Ttl = Annotated[str, msgspec.Meta(extra_json_schema=TTL.schema)]
+_Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
+"""Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`_text`."""
+_Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
 
 
 class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -53,7 +55,7 @@ class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     exists: bool | None = None
     revision: _Revision | None = None
     create_revision: _Revision | None = None
-    value: str | None = None
+    value: _Text = msgspec.field(default_factory=msgspec.Raw)
     value_base64: bytes | None = None
 
 
@@ -67,9 +69,9 @@ class PutBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     """The arguments of ``put``."""
 
     key: _Key
-    value: str | None = None
+    value: _Text = msgspec.field(default_factory=msgspec.Raw)
     value_base64: bytes | None = None
-    ttl: _Ttl | None = None
+    ttl: _Ttl = msgspec.field(default_factory=msgspec.Raw)
 
 
 class AddBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -77,7 +79,7 @@ class AddBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 
     key: _Key
     by: _Integer = 1
-    ttl: _Ttl | None = None
+    ttl: _Ttl = msgspec.field(default_factory=msgspec.Raw)
 
 
 class OperationBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -160,10 +162,24 @@ def _convert(
     return tuple(parts)
 
 
+def _text(name: str, raw: msgspec.Raw) -> str | None:
+    """Return a string, a number or a boolean as text; None for null or a missing field. Raises Problem (400)."""
+    written = bytes(raw)
+    if written in (b"", b"null"):
+        return None
+    if written.startswith((b"[", b"{")):
+        raise bad_body(f"{name}: expected text, a number, true or false")
+    try:
+        return msgspec.json.decode(written, type=str) if written.startswith(b'"') else written.decode("ascii")
+    except BAD_JSON as error:
+        raise bad_body(f"{name}: {error}") from None
+
+
 def _condition(body: ConditionBody, max_value_bytes: int) -> Condition:
     check_key(body.key)
-    has_value = body.value is not None or body.value_base64 is not None
-    value = value_bytes(body.value, body.value_base64, max_value_bytes) if has_value else None
+    text = _text("value", body.value)
+    has_value = text is not None or body.value_base64 is not None
+    value = value_bytes(text, body.value_base64, max_value_bytes) if has_value else None
     condition = Condition(body.key, body.exists, body.revision, body.create_revision, value)
     if condition == Condition(body.key):
         raise bad_body("expected exists, revision, create_revision, value or value_base64")
@@ -176,10 +192,10 @@ def _operation(body: OperationBody, max_value_bytes: int) -> Operation:
         raise bad_body("expected one of put, delete, add and get")
     check_key(named[0].key)
     if body.put is not None:
-        value = value_bytes(body.put.value, body.put.value_base64, max_value_bytes)
-        return Put(body.put.key, value, ttl_ms=ttl_ms(body.put.ttl))
+        value = value_bytes(_text("value", body.put.value), body.put.value_base64, max_value_bytes)
+        return Put(body.put.key, value, ttl_ms=ttl_ms(_text("ttl", body.put.ttl)))
     if body.add is not None:
-        return Add(body.add.key, body.add.by, ttl_ms(body.add.ttl))
+        return Add(body.add.key, body.add.by, ttl_ms(_text("ttl", body.add.ttl)))
     return Get(named[0].key) if body.delete is None else Delete(named[0].key)
 
 

@@ -1,0 +1,240 @@
+"""The formats that ``cloudctl import`` reads, and how it tells them apart."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Any, TypeAlias
+
+from minicloud import backups
+from minicloud.inputs import entries, env_text, json_text, yaml_text
+from minicloud.inputs.entries import Entry
+from minicloud.inputs.text import BadInput, TextFile, decode
+
+MAX_SETTINGS = 1_000_000
+"""Limit on the values in a file of settings. With aliases, a few lines of YAML can stand for billions."""
+
+_Entries: TypeAlias = Iterator[tuple[int, Entry]]
+"""Each entry with the number of its line, or with 0 if that is unknown."""
+
+_IGNORED_LINE = re.compile(rb"\s*(#|//|$)")
+_YAML_LINE = re.compile(r"---|%YAML|- |[^\s=]+( [^\s=]+)*\s*:(\s|$)")
+_SECTION = re.compile(r"\[\[?[A-Za-z_][\w. -]*\]\]?")
+_ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
+
+
+class KeyFile:
+    """A file with keys, in any format."""
+
+    def __init__(self, file: TextFile, name: str = "", chosen: str | None = None) -> None:
+        self._file = file
+        self._name = os.path.basename(name).lower()
+        self._chosen = chosen
+        self.format = chosen or ""
+        """Unless it was chosen, it is known once the first entry has been read."""
+        self.warnings: list[str] = []
+        """What the file has that an import does not keep."""
+
+    def entries(self) -> _Entries:
+        """Yield the keys with their values. Raises BadInput and OSError."""
+        self.format = self._chosen or self._detect()
+        return {"ndjson": self._lines, "backup": self._backup, "yaml": self._yaml, "env": self._env}.get(
+            self.format, self._json
+        )()
+
+    def _first_line(self) -> tuple[int, bytes]:
+        """Return the first line that is neither blank nor a comment, with its number."""
+        lines = (line for batch in self._file.batches() for line in batch)
+        return next(((number, line) for number, line in enumerate(lines, 1) if not _IGNORED_LINE.match(line)), (0, b""))
+
+    def _detect(self) -> str:
+        number, first = self._first_line()
+        found, text = backups.read_object(first), decode(first, number).strip()
+        if found.get("format") == backups.FORMAT:
+            return "backup"
+        if not text or _is_entry(found):
+            return "ndjson"
+        if self._name.endswith((".yaml", ".yml")):
+            return "yaml"
+        if text.startswith(("{", "[")) and not _SECTION.fullmatch(text):
+            return "json"
+        if env_text.NAME.match(text) and not self._name.endswith((".toml", ".ini")):
+            return "env"
+        if _YAML_LINE.match(text):
+            return "yaml"
+        raise BadInput("expected JSON, YAML or NAME=value; 'cloudctl import --help' lists the formats", number)
+
+    # One entry on each line
+
+    def _lines(self) -> _Entries:
+        for number, line in self._file.lines():
+            try:
+                yield number, entries.from_line(line)
+            except BadInput as error:
+                if line.strip(b" \t\xef\xbb\xbf") and not backups.is_frame(line):
+                    is_alone = not self._chosen and number == 1 and _is_settings(backups.read_object(line))
+                    raise BadInput(error.reason + _ADVICE * is_alone, number, error.column) from None
+
+    def _backup(self) -> _Entries:
+        try:
+            backups.verify(self._file)
+        except backups.BadBackup as error:
+            advice = "To import its keys without this check, use --format ndjson"
+            raise BadInput(f"the backup is damaged at {error}. {advice}") from None
+        if self._file.undone_code_page:
+            self.warnings.append(backups.REPAIRED)
+        return self._lines()
+
+    # Whole documents
+
+    def _json(self) -> _Entries:
+        text = self._file.text()
+        items = list(json_text.items(text))
+        if len(items) == 1 and text.lstrip().startswith("{"):
+            return self._document(*items[0])
+        if self.format == "etcd":
+            raise BadInput("expected one object, as 'etcdctl get -w json' prints it")
+        return self._list(items)
+
+    def _document(self, line: int, document: dict[str, Any]) -> _Entries:
+        is_free = not self._chosen
+        if self.format == "etcd" or (is_free and isinstance(document.get("header"), dict) and _is_etcd(document)):
+            return self._etcd(document)
+        if is_free and isinstance(document.get("items"), list) and "revision" in document and len(document) <= 4:
+            if document.get("next_cursor"):
+                self.warnings.append("This is one page of a listing; more keys follow it.")
+            return self._list((0, item) for item in document["items"])
+        if self.format == "consul" or (is_free and _is_entry(document)):
+            return _each([(line, document)], partial(self._lone_entry, is_free))
+        return _settings(document)
+
+    def _lone_entry(self, is_free: bool, found: Any) -> Entry:
+        try:
+            return entries.from_object(found) if is_free else self._consul_entry(found)
+        except BadInput as error:
+            raise BadInput(error.reason + _ADVICE.replace("json", self.format) * is_free) from None
+
+    def _list(self, numbered: Iterable[tuple[int, Any]]) -> _Entries:
+        items = list(numbered)
+        if not self._chosen and any(isinstance(item, dict) and {"flags", "Flags"} & set(item) for _, item in items):
+            self.format = "consul"
+        if self.format == "consul":
+            return _each(items, self._consul_entry)
+        return _each(items, entries.from_object)
+
+    def _consul_entry(self, found: Any) -> Entry:
+        """Read an item of ``consul kv export``, or of ``GET /v1/kv/?recurse``, which has capitals, and null for an empty value."""
+        fields = {name.lower(): value for name, value in found.items()} if isinstance(found, dict) else {}
+        if not isinstance(fields.get("key"), str) or "value" not in fields:
+            raise BadInput("expected an object with key and value, as 'consul kv export' prints it")
+        if fields.get("flags", "0") != "0":
+            self._warn("Consul's flags are not kept.")
+        return str(fields["key"]), entries.from_base64("value", "" if fields["value"] is None else fields["value"]), 0
+
+    def _etcd(self, document: dict[str, Any]) -> _Entries:
+        """Read the output of ``etcdctl get -w json``. It omits empty values, and ``kvs`` if there are no keys."""
+        self.format = "etcd"
+        items = document.get("kvs", [])
+        if "header" not in document or not isinstance(items, list) or not all(isinstance(each, dict) for each in items):
+            raise BadInput("expected header and kvs, as 'etcdctl get -w json' prints them")
+        if items and not self._chosen and not any("value" in each for each in items):
+            raise BadInput("no key has a value, as with --keys-only. If all values are empty, use --format etcd")
+        if document.get("more"):
+            self._warn("etcd has more keys than this file, which was made with --limit.")
+        return _each([(0, each) for each in items], self._etcd_entry)
+
+    def _etcd_entry(self, found: dict[str, Any]) -> Entry:
+        if found.get("lease", "0") != "0":
+            self._warn("Keys with an etcd lease become permanent: the file does not say when they expire.")
+        try:
+            key = entries.from_base64("key", found.get("key")).decode("utf-8")
+        except UnicodeDecodeError:
+            raise BadInput("expected a key in UTF-8") from None
+        return key, entries.from_base64("value", found.get("value", "")), 0
+
+    def _yaml(self) -> _Entries:
+        document, root = yaml_text.parse(self._file.text())
+        if root is not None and isinstance(document, list):
+            return self._list((node.start_mark.line + 1, item) for node, item in zip(root.value, document, strict=True))
+        if not isinstance(document, dict | None):
+            raise BadInput("expected lines such as NAME: value, with a space after the colon")
+        return _settings(document or {})
+
+    def _env(self) -> _Entries:
+        for line, name, value in env_text.assignments(self._file.text()):
+            if "${" in value:
+                self._warn("Variables such as ${NAME} are stored as they are written, not expanded.")
+            yield line, (name, value.encode("utf-8"), 0)
+
+    def _warn(self, text: str) -> None:
+        if text not in self.warnings:
+            self.warnings.append(text)
+
+
+_ADVICE = ". If the file has settings, use --format json"
+
+
+def _is_entry(found: dict[str, Any]) -> bool:
+    """Return whether an object is meant as an entry. One field is enough, so that a misspelled entry is not taken for settings."""
+    return any(name.lower() in _ENTRY_FIELDS for name in found)
+
+
+def _is_settings(found: dict[str, Any]) -> bool:
+    """Return whether an object that is no valid entry might be settings."""
+    return any(name.lower() not in _ENTRY_FIELDS for name in found)
+
+
+def _is_etcd(document: dict[str, Any]) -> bool:
+    return set(document) <= {"header", "kvs", "more", "count"} and (
+        "kvs" in document or "revision" in document["header"]
+    )
+
+
+def _each(items: Iterable[tuple[int, Any]], read: Callable[[Any], Entry]) -> _Entries:
+    """Read a list. Errors name the line. They name the item's number if the line is unknown, or has several items."""
+    previous = 0
+    for position, (line, item) in enumerate(items, 1):
+        try:
+            yield line, read(item)
+        except BadInput as error:
+            raise BadInput(f"item {position}: {error.reason}" if line == previous else error.reason, line) from None
+        previous = line
+
+
+def _settings(document: dict[str, Any]) -> _Entries:
+    """Yield a key for each value. The names of nested objects are joined by slashes."""
+    _check_size(document)
+    seen: set[str] = set()
+    for key, value in _flatten(document, ""):
+        if key in seen:
+            raise BadInput(f"two settings have the key {json_text.describe(key)}")
+        seen.add(key)
+        text = "" if value is None else json_text.as_text(value)
+        try:
+            data = (
+                value if isinstance(value, bytes) else entries.to_bytes(json_text.dump(value) if text is None else text)
+            )
+        except BadInput as error:
+            raise BadInput(f"{json_text.describe(key)}: {error.reason}") from None
+        yield 0, (key, data, 0)
+
+
+def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:
+    for name, value in document.items():
+        if isinstance(value, dict) and value:
+            yield from _flatten(value, f"{path}{name}/")
+        else:
+            yield path + name, value
+
+
+def _check_size(document: dict[str, Any]) -> None:
+    waiting: list[Any] = [document]
+    for _ in range(MAX_SETTINGS):
+        value = waiting.pop()
+        if isinstance(value, dict | list):
+            waiting += value.values() if isinstance(value, dict) else value
+        if not waiting:
+            return
+    raise BadInput(f"expected at most {MAX_SETTINGS} settings")
