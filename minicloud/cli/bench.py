@@ -153,6 +153,7 @@ def _write(options: SharedOptions, plan: Plan, benchmark: Benchmark) -> None:
 
 
 def _document(plan: Plan, benchmark: Benchmark, total: Summary, by_method: dict[str, Summary]) -> dict[str, Any]:
+    methods = {method: asdict(summary) for method, summary in by_method.items()}
     return {
         "workload": plan.workload,
         "connections": plan.connections,
@@ -160,7 +161,8 @@ def _document(plan: Plan, benchmark: Benchmark, total: Summary, by_method: dict[
         "keys": plan.keys,
         "seconds": round(benchmark.seconds, 3),
         **asdict(total),
-        "methods": {method: asdict(summary) for method, summary in by_method.items()},
+        "methods": methods,
+        "verbs": methods,  # the name in minicloud 0.1
         "prefix": plan.prefix,
         "keys_left": benchmark.keys_left,
     }

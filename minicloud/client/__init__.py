@@ -12,7 +12,8 @@ server for each request, ``watching`` follows changes, ``locks`` holds locks, ``
 responses. ``transport`` explains how the same code runs in all three clients.
 
 The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. The first two need
-httpx, and the third needs Twisted. ``cluster`` collects the status of all members, for ``TwistedClient``.
+httpx, and the third needs Twisted. ``cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
+working.
 """
 
 from __future__ import annotations
@@ -20,7 +21,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from minicloud.client.deprecated import old_name
 from minicloud.client.errors import (
+    ClientClosed,
     ClientError,
     Compacted,
     Conflict,
@@ -62,21 +65,17 @@ _MODULES = {"AsyncClient": "asynchronous", "Client": "blocking", "TwistedClient"
 
 
 def __getattr__(name: str) -> Any:
-    """Import a client when it is first used."""
+    """Import a client when it is first used, or return what a name of minicloud 0.1 stands for."""
     if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    try:
-        return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
-    except ModuleNotFoundError as error:
-        if error.name != "httpx":
-            raise
-        raise ImportError(f"{name} needs httpx: pip install 'minicloud[client]'") from error
+        return old_name(__name__, name)
+    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
 
 
 __all__ = [
     "AddResult",
     "AsyncClient",
     "Client",
+    "ClientClosed",
     "ClientError",
     "ClusterMember",
     "ClusterMembers",

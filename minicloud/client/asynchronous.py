@@ -5,18 +5,24 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Iterable
+from copy import copy
 from functools import partial
 from types import TracebackType
-from typing import Self
+from typing import Any, Self
+from weakref import WeakKeyDictionary
 
 import httpx
 
 from minicloud.addresses import DEFAULT_SERVER
+from minicloud.client.arguments import Duration, from_environment
 from minicloud.client.errors import LockLost, LockTaken
 from minicloud.client.httpx_transport import CLIENT_OPTIONS, AsyncTransport, ConnectionsByLoop, connection_options
 from minicloud.client.keys import Keys
 from minicloud.client.locks import LockState
+from minicloud.client.requests import ClientRequest
 from minicloud.client.servers import parse_servers
+from minicloud.client.transport import NodeResponse
+from minicloud.client.turns import Turns
 from minicloud.durations import DEFAULT_TIMEOUT_S
 
 
@@ -27,10 +33,11 @@ class AsyncClient(Keys):
 
         async with AsyncClient("http://127.0.0.1:9001,http://127.0.0.1:9002") as kv:
             await kv.put("config/x", b"1")
-            async for event in kv.watch("config/"):
-                print(event.key, event.value)
+            async with kv.watch("config/") as events:
+                async for event in events:
+                    print(event.key, event.value)
 
-    The arguments are those of ``Client``.
+    The arguments are those of ``Client``. Any number of calls may be made at once: they wait for their turn.
     """
 
     def __init__(
@@ -47,7 +54,15 @@ class AsyncClient(Keys):
             partial(httpx.AsyncHTTPTransport, **connection_options(bases, ssl_context))
         )
         self._http = httpx.AsyncClient(transport=transport, **CLIENT_OPTIONS)
-        super().__init__(AsyncTransport(self._http), bases, token=token, timeout_s=timeout_s)
+        self._httpx = AsyncTransport(self._http)
+        super().__init__(self._httpx, bases, token=token, timeout_s=timeout_s)
+        self._turns: WeakKeyDictionary[asyncio.AbstractEventLoop, Turns] | None = WeakKeyDictionary()
+        """None in a copy whose calls do not queue."""
+
+    @classmethod
+    def from_env(cls, **options: Any) -> Self:
+        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. ``options``: further arguments."""
+        return cls(**from_environment() | options)
 
     async def __aenter__(self) -> Self:
         return self
@@ -56,11 +71,19 @@ class AsyncClient(Keys):
         await self.close()
 
     async def close(self) -> None:
-        """Close all connections."""
+        """Close all connections, and end all watches."""
         await self._http.aclose()
+        self._httpx.interrupt_streams()
+
+    async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
+        if self._turns is None or request.stays_open:
+            return await super()._send(request, wait_s)
+        loop = asyncio.get_running_loop()
+        turns = self._turns.get(loop) or self._turns.setdefault(loop, Turns())
+        return await turns.run(partial(self._router.call, request), self._timeout_s + wait_s)
 
     def lock(
-        self, name: str, ttl: float = 10.0, *, value: bytes | None = None, timeout_s: float | None = None
+        self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None
     ) -> AsyncClusterLock:
         """Return the lock ``name``, to be held in an ``async with`` block::
 
@@ -70,7 +93,9 @@ class AsyncClient(Keys):
         The block starts when no other client holds the lock. A background task renews the lock. If renewal fails, the block is cancelled,
         and raises LockLost. The arguments are as in ``Client.lock``.
         """
-        return AsyncClusterLock(LockState(self, self._transport, name, ttl, value, timeout_s))
+        urgent = copy(self)
+        urgent._turns = None
+        return AsyncClusterLock(LockState(self, self._transport, name, ttl, value, timeout_s, urgent=urgent))
 
 
 class AsyncClusterLock:

@@ -8,27 +8,31 @@ import os
 import ssl
 import threading
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Iterator
 from contextlib import suppress
 from copy import copy
 from math import inf
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
 import httpx
 
 from minicloud.addresses import DEFAULT_SERVER
-from minicloud.client.errors import LockLost, LockTaken, NotFound
+from minicloud.client.arguments import Duration, from_environment
+from minicloud.client.deprecated import deferred_client
+from minicloud.client.errors import ClientError, LockLost, LockTaken, NotFound
 from minicloud.client.httpx_transport import (
     CLIENT_OPTIONS,
     BlockingTransport,
     ConnectionsOfProcess,
     connection_options,
 )
-from minicloud.client.keys import Keys
+from minicloud.client.keys import GetOptions, Keys
 from minicloud.client.locks import LockState
+from minicloud.client.results import Value, WatchEvent
 from minicloud.client.servers import parse_servers
 from minicloud.client.transport import run
+from minicloud.client.watching import AsyncWatch
 from minicloud.durations import DEFAULT_TIMEOUT_S
 
 _Arguments = ParamSpec("_Arguments")
@@ -87,6 +91,12 @@ class Client:
     - ``transport``: replaces real connections in tests, for example by ``httpx.MockTransport``.
     """
 
+    def __new__(cls, *arguments: Any, **options: Any) -> Self:
+        """Return the client of minicloud 0.1 if an argument is given that only that client has."""
+        if options.keys() & {"reactor", "agent", "random"}:
+            return cast(Self, deferred_client(*arguments, **options))
+        return super().__new__(cls)
+
     def __init__(
         self,
         servers: str | Iterable[str] = DEFAULT_SERVER,
@@ -104,6 +114,11 @@ class Client:
         self._transport = BlockingTransport(self._http)
         self._keys = Keys(self._transport, bases, token=token, timeout_s=timeout_s)
 
+    @classmethod
+    def from_env(cls, **options: Any) -> Self:
+        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. ``options``: further arguments."""
+        return cls(**from_environment() | options)
+
     def __enter__(self) -> Self:
         return self
 
@@ -111,8 +126,9 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Close all connections."""
+        """Close all connections, and end all watches."""
         self._http.close()
+        self._transport.interrupt_streams()
 
     def with_timeout(self, timeout_s: float) -> Self:
         """Return a copy of the client with another timeout per call, in seconds. Both share their connections."""
@@ -121,7 +137,6 @@ class Client:
         return other
 
     put = _blocking(Keys.put)
-    get = _blocking(Keys.get)
     item = _blocking(Keys.item)
     head = _blocking(Keys.head)
     delete = _blocking(Keys.delete)
@@ -133,10 +148,31 @@ class Client:
     page = _blocking(Keys.page)
     pages = _iterating(Keys.pages)
     list = _iterating(Keys.list)
-    watch = _iterating(Keys.watch)
+    members = _blocking(Keys.members)
+    status = _blocking(Keys.status)
+
+    if TYPE_CHECKING:  # ``_blocking`` cannot pass on overloads.
+
+        @overload
+        def get(self, key: str, **options: Unpack[GetOptions]) -> Value: ...
+        @overload
+        def get(self, key: str, default: _Result, **options: Unpack[GetOptions]) -> Value | _Result: ...
+        def get(self, key: str, default: object = ..., **options: Unpack[GetOptions]) -> object:
+            """See :meth:`Keys.get`."""
+
+    else:
+        get = _blocking(Keys.get)
+
+    def watch(
+        self, prefix: str = "", *, key: str | None = None, initial: bool = False, after: int | str | None = None
+    ) -> Watch:
+        """See :meth:`Keys.watch`."""
+        return Watch(self._keys.watch(prefix, key=key, initial=initial, after=after))
+
+    watch.__doc__ = Keys.watch.__doc__
 
     def lock(
-        self, name: str, ttl: float = 10.0, *, value: bytes | None = None, timeout_s: float | None = None
+        self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None
     ) -> ClusterLock:
         """Return the lock ``name``, to be held in a ``with`` block::
 
@@ -155,7 +191,7 @@ class Client:
         """Return the value of ``key``. Raises NotFound (a subclass of KeyError)."""
         return self.get(key).value
 
-    def __setitem__(self, key: str, value: bytes) -> None:
+    def __setitem__(self, key: str, value: bytes | str) -> None:
         """Store ``value`` under ``key``."""
         self.put(key, value)
 
@@ -175,6 +211,55 @@ class Client:
     def __iter__(self) -> Iterator[str]:
         """Iterate over all keys."""
         return (item.key for item in self.list(keys_only=True))
+
+
+class Watch(Generator[WatchEvent, None, None]):
+    """The events of a watch that has begun. ``with`` closes it after the block. See :meth:`Client.watch`."""
+
+    def __init__(self, events: AsyncWatch) -> None:
+        self._events = events
+        self._reading = threading.Lock()
+        self._is_closed = False
+        self._error: ClientError | None = None
+        """Why the watch could not begin. Like all its errors, that is raised by the iteration."""
+        try:
+            run(events.begin())
+        except ClientError as error:
+            self._error = error
+
+    def send(self, value: None) -> WatchEvent:
+        """Wait for the next event, and return it."""
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+        try:
+            with self._reading:
+                return run(self._events.asend(value))
+        except StopAsyncIteration:
+            raise StopIteration from None
+        finally:
+            if self._is_closed:
+                self.close()
+
+    def throw(self, *error: Any) -> WatchEvent:
+        """End the watch with an error."""
+        return run(self._events.athrow(*error))
+
+    def close(self) -> None:
+        """End the iteration. Any thread may call this, also while another one waits for an event."""
+        self._is_closed = True
+        self._events.close()
+        if self._reading.acquire(blocking=False):  # Otherwise, the thread that waits closes the connection.
+            try:
+                run(self._events.aclose())
+            finally:
+                self._reading.release()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *reason: object) -> None:
+        self.close()
 
 
 class ClusterLock:

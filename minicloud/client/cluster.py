@@ -6,11 +6,9 @@ configured servers (the addresses that the user gave), and matches them to membe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
-from typing import Any, TypeVar
+from collections.abc import Iterator, Mapping
 
 from attrs import frozen
-from twisted.internet.defer import Deferred, FirstError, gatherResults
 
 from minicloud.client import responses
 from minicloud.client.errors import ClientError, FailedAttempt
@@ -18,11 +16,9 @@ from minicloud.client.requests import ClientRequest
 from minicloud.client.results import ClusterMember, ClusterMembers, NodeReport
 from minicloud.client.routing import MEMBERS, Router
 from minicloud.client.servers import member_server
-from minicloud.client.transport import NodeResponse
+from minicloud.client.transport import NodeResponse, Transport
 
 _STATUS = ClientRequest("GET", "/raft/status")
-
-_Result = TypeVar("_Result")
 
 
 @frozen
@@ -38,10 +34,10 @@ class _ConfiguredServers:
 class ClusterQuery:
     """Collects the state of a cluster within ``timeout_s`` seconds from now."""
 
-    def __init__(self, router: Router, now: Callable[[], float], timeout_s: float) -> None:
+    def __init__(self, router: Router, transport: Transport, timeout_s: float) -> None:
         self._router = router
-        self._now = now
-        self._deadline = now() + timeout_s
+        self._transport = transport
+        self._deadline = transport.now() + timeout_s
 
     async def members(self) -> ClusterMembers:
         """Return the members as the leader sees them. If the leader is unreachable, use the first response from another server."""
@@ -61,7 +57,9 @@ class ClusterQuery:
         """Return the status of each member. For a member that does not respond, the report gives the reason."""
         known = await self.members()
         configured = await self._ask_configured()
-        reports = await _concurrently(self._report(member, known.server, configured) for member in known.members)
+        reports = await self._transport.together(
+            self._report(member, known.server, configured) for member in known.members
+        )
         return reports + _suspended_nodes(configured, {member.node_id for member in known.members})
 
     def _servers_to_try(self, leader: ClusterMember, named_by: str) -> Iterator[str]:
@@ -74,7 +72,7 @@ class ClusterQuery:
 
     async def _ask_configured(self) -> _ConfiguredServers:
         servers = self._router.configured
-        outcomes = dict(zip(servers, await _concurrently(map(self._ask_status, servers)), strict=True))
+        outcomes = dict(zip(servers, await self._transport.together(map(self._ask_status, servers)), strict=True))
         by_node: dict[str, str] = {}
         for server, outcome in outcomes.items():
             node_id = _node_id(outcome)
@@ -98,21 +96,7 @@ class ClusterQuery:
         return await self._router.send_once(server, _STATUS, self._remaining_s())
 
     def _remaining_s(self) -> float:
-        return self._deadline - self._now()
-
-
-async def _concurrently(work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
-    """Run several coroutines concurrently, and return their results.
-
-    If one fails, cancel the others and raise its error. If the caller cancels, all are cancelled, and CancelledError is raised.
-    """
-    started = [Deferred.fromCoroutine(one) for one in work]
-    try:
-        return list(await gatherResults(started, consumeErrors=True))
-    except FirstError as error:
-        for other in started:
-            other.cancel()
-        error.subFailure.raiseException()
+        return self._deadline - self._transport.now()
 
 
 def _suspended_nodes(configured: _ConfiguredServers, members: set[str]) -> list[NodeReport]:

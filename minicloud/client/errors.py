@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from importlib import import_module
 from typing import Any
 
 from attrs import define, field, frozen
@@ -45,6 +46,12 @@ class FailedAttempt:
     uncertain: bool = False
     """Whether a write may have taken effect nevertheless."""
 
+    @property
+    def endless(self) -> bool:
+        """Deprecated: the name of ``too_long`` in minicloud 0.1."""
+        _deprecated().warn("endless", "too_long")
+        return self.too_long
+
     def __str__(self) -> str:
         return f"{self.server}: {self.reason}"
 
@@ -66,6 +73,12 @@ class ErrorResponse(ClientError):
 
 class NotFound(ErrorResponse, KeyError):
     """404: the key or the member does not exist."""
+
+    key: str | None = None
+    """The key that was read; None for a member."""
+
+    def __str__(self) -> str:
+        return str(self.problem) if self.key is None else f"{self.key!r}: {self.problem}"
 
 
 class Conflict(ErrorResponse):
@@ -94,6 +107,13 @@ class NotModified(ClientError):
     """304: the key has not changed. Raised by ``get`` with ``wait_s`` or ``unless_revision``."""
 
 
+class ClientClosed(ClientError, RuntimeError):
+    """The client was closed. A call that was in progress may still take effect."""
+
+    def __str__(self) -> str:
+        return "the client is closed"
+
+
 @define(eq=False)
 class Unavailable(ClientError):
     """No server could carry out the request before the timeout. Nothing was changed."""
@@ -103,6 +123,12 @@ class Unavailable(ClientError):
     timed_out: bool
     """Whether the timeout passed. False if the client gave up earlier, for example because no server was reachable or an export was
     cut off."""
+
+    @property
+    def setbacks(self) -> tuple[FailedAttempt, ...]:
+        """Deprecated: the name of ``attempts`` in minicloud 0.1."""
+        _deprecated().warn("Unavailable.setbacks", "attempts")
+        return self.attempts
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.attempts)) or "the request timed out"
@@ -157,3 +183,14 @@ class LockLost(ClientError):
 
     def __str__(self) -> str:
         return self.reason
+
+
+def _deprecated() -> Any:
+    return import_module("minicloud.client.deprecated")  # It imports this module.
+
+
+def __getattr__(name: str) -> Any:
+    """Return an error by its name in minicloud 0.1."""
+    if name.startswith("_"):
+        raise AttributeError(name)
+    return _deprecated().old_name(__name__, name)

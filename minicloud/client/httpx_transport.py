@@ -9,21 +9,22 @@ import socket
 import ssl
 import struct
 import time
-from collections.abc import Callable, Iterable
-from functools import partial
-from typing import Any
+from collections.abc import Callable, Coroutine, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from math import inf
+from typing import Any, TypeVar
 
 import httpx
 from attrs import define, field
 
-from minicloud.client.errors import FailedAttempt
+from minicloud.client.errors import ClientClosed, FailedAttempt
 from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest
-from minicloud.client.transport import NodeResponse
+from minicloud.client.transport import NodeResponse, run
 from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
-CONNECTIONS = 128
-"""Maximum connections per client. Each watch uses one. Further requests wait for a free connection."""
+_OWN_CONNECTION = ("Connection", "close")
+"""Marks a request that stays open. It gets a connection of its own, so that it holds up no other request."""
 
 _DISCARD_UNSENT = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("hh" if os.name == "nt" else "ii", 1, 0))
 """Socket option that discards undelivered data on close. Otherwise, the kernel would retransmit the data for minutes. An abandoned
@@ -34,8 +35,10 @@ _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.
 
 _FAILURES = (httpx.HTTPError, httpx.InvalidURL)
 
+_Result = TypeVar("_Result")
 
-@define
+
+@define(eq=False)
 class _HttpxResponse:
     """A response whose body is being read, or is complete."""
 
@@ -71,16 +74,28 @@ class _HttpxResponse:
 class _HttpxStream(_HttpxResponse):
     """A response that is read piece by piece."""
 
-    def __init__(self, server: str, response: httpx.Response) -> None:
+    def __init__(self, server: str, response: httpx.Response, open_streams: set[_HttpxStream]) -> None:
         super().__init__(server, response, 0.0)
         self.is_complete = False
+        self._open_streams = open_streams
+        open_streams.add(self)
+        self._process = os.getpid()
         # Give the body its own read timeout. This works because httpx looks up the timeout again before it reads the body.
         response.request.extensions["timeout"]["read"] = STREAM_SILENCE_S
 
+    def interrupt(self) -> None:
+        network = self._response.extensions.get("network_stream")
+        if network is None or self._process != os.getpid():  # After a fork, the parent still reads the stream.
+            return
+        own = network.get_extra_info("socket")
+        # With a duplicate, because an SSLSocket forgets its TLS state in ``shutdown``, while another thread uses it.
+        with contextlib.suppress(OSError), socket.fromfd(own.fileno(), own.family, own.type) as duplicate:
+            duplicate.shutdown(socket.SHUT_RDWR)
+
 
 class _BlockingStream(_HttpxStream):
-    def __init__(self, server: str, response: httpx.Response) -> None:
-        super().__init__(server, response)
+    def __init__(self, server: str, response: httpx.Response, open_streams: set[_HttpxStream]) -> None:
+        super().__init__(server, response, open_streams)
         self._unread = response.iter_bytes()
 
     async def read(self) -> bytes:
@@ -91,12 +106,13 @@ class _BlockingStream(_HttpxStream):
         return b""
 
     async def close(self) -> None:
+        self._open_streams.discard(self)
         self._response.close()
 
 
 class _AsyncStream(_HttpxStream):
-    def __init__(self, server: str, response: httpx.Response) -> None:
-        super().__init__(server, response)
+    def __init__(self, server: str, response: httpx.Response, open_streams: set[_HttpxStream]) -> None:
+        super().__init__(server, response, open_streams)
         self._unread = response.aiter_bytes()
 
     async def read(self) -> bytes:
@@ -107,18 +123,57 @@ class _AsyncStream(_HttpxStream):
         return b""
 
     async def close(self) -> None:
+        self._open_streams.discard(self)
         await self._response.aclose()
 
 
-class BlockingTransport:
-    """A transport whose ``send`` and ``pause`` block the thread. See ``transport.run``."""
+@define
+class _Deadline:
+    """The time after which a request must not be sent."""
 
-    def __init__(self, http: httpx.Client) -> None:
-        self._http = http
+    until: float
+
+    def check(self, event: str, _info: object) -> None:
+        """Raise ConnectTimeout if a request is about to be sent too late. httpx calls this at each step of a request.
+
+        If the process is paused while it connects, httpx still sends the request afterwards, however late. A retried write could then
+        arrive after the nodes have forgotten its Idempotency-Key, and be applied twice.
+        """
+        if event == "http11.send_request_headers.started" and monotonic() > self.until:
+            raise httpx.ConnectTimeout("")
+
+    async def check_async(self, event: str, info: object) -> None:
+        self.check(event, info)
+
+
+class _HttpxTransport:
+    """What both transports share."""
+
+    def __init__(self) -> None:
+        self._open_streams: set[_HttpxStream] = set()
 
     def now(self) -> float:
         """Return a monotonic time in seconds."""
         return monotonic()
+
+    def interrupt_streams(self) -> None:
+        """End the open streams."""
+        for stream in self._open_streams.copy():
+            stream.interrupt()
+
+
+class BlockingTransport(_HttpxTransport):
+    """A transport whose ``send`` and ``pause`` block the thread. See ``transport.run``."""
+
+    def __init__(self, http: httpx.Client) -> None:
+        super().__init__()
+        self._http = http
+
+    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+        """Run several coroutines, each in a thread."""
+        coroutines = list(work)
+        with ThreadPoolExecutor(len(coroutines) or 1) as threads:
+            return list(threads.map(run, coroutines))
 
     async def pause(self, seconds: float) -> None:
         """Sleep."""
@@ -131,10 +186,10 @@ class BlockingTransport:
         until = monotonic() + timeout_s
         try:
             built = _build(self._http, server, request, token, timeout_s, silence_s)
-            built.extensions["trace"] = partial(_check_age, until)
+            built.extensions["trace"] = _Deadline(until).check
             response = self._http.send(built, stream=True)
             if request.streams and response.status_code == 200:
-                return _BlockingStream(server, response)
+                return _BlockingStream(server, response, self._open_streams)
             read = _HttpxResponse(server, response, until)
             with contextlib.closing(response):
                 for piece in response.iter_bytes():
@@ -145,15 +200,18 @@ class BlockingTransport:
             return _failed(server, error, silence_s)
 
 
-class AsyncTransport:
+class AsyncTransport(_HttpxTransport):
     """A transport for asyncio."""
 
     def __init__(self, http: httpx.AsyncClient) -> None:
+        super().__init__()
         self._http = http
+        self._abandoned: set[asyncio.Task[Any]] = set()
+        """Requests whose caller was cancelled."""
 
-    def now(self) -> float:
-        """Return a monotonic time in seconds."""
-        return monotonic()
+    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+        """Run several coroutines, each in a task."""
+        return await asyncio.gather(*work)
 
     async def pause(self, seconds: float) -> None:
         """Sleep without blocking the loop."""
@@ -163,13 +221,35 @@ class AsyncTransport:
         self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
-        until = monotonic() + timeout_s
+        deadline = _Deadline(monotonic() + timeout_s)
+        exchange = self._exchange(server, request, token, timeout_s, silence_s, deadline)
+        if request.stays_open:
+            return await exchange
+        # If httpcore is cancelled at the wrong moment, the connection stays in its pool, unusable. So the request runs to its end.
+        task = asyncio.create_task(exchange)
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            deadline.until = -inf
+            self._abandoned.add(task)
+            task.add_done_callback(self._forget)
+            raise
+
+    def _forget(self, task: asyncio.Task[Any]) -> None:
+        self._abandoned.discard(task)
+        if not task.cancelled():
+            task.exception()  # Otherwise, asyncio logs it.
+
+    async def _exchange(
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float, deadline: _Deadline
+    ) -> NodeResponse | FailedAttempt:
+        until = deadline.until
         try:
             built = _build(self._http, server, request, token, timeout_s, silence_s)
-            built.extensions["trace"] = partial(_check_age_async, until)
+            built.extensions["trace"] = deadline.check_async
             response = await self._http.send(built, stream=True)
             if request.streams and response.status_code == 200:
-                return _AsyncStream(server, response)
+                return _AsyncStream(server, response, self._open_streams)
             read = _HttpxResponse(server, response, until)
             async with contextlib.aclosing(response):
                 async for piece in response.aiter_bytes():
@@ -193,7 +273,7 @@ class ConnectionsOfProcess(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request."""
-        return self._pool().handle_request(request)
+        return (self._open_pool() if _has_own_connection(request) else self._pool()).handle_request(request)
 
     def close(self) -> None:
         """Close the connections."""
@@ -219,6 +299,8 @@ class ConnectionsByLoop(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request."""
+        if _has_own_connection(request):
+            return await self._send_alone(request)
         loop = asyncio.get_running_loop()
         pool = self._pools.get(loop)
         if pool is None:
@@ -228,10 +310,23 @@ class ConnectionsByLoop(httpx.AsyncBaseTransport):
             self._pools = {**kept, loop: pool}
         return await pool.handle_async_request(request)
 
+    async def _send_alone(self, request: httpx.Request) -> httpx.Response:
+        pool = self._open_pool()
+        try:
+            return await pool.handle_async_request(request)
+        except BaseException:
+            await pool.aclose()
+            raise
+
     async def aclose(self) -> None:
         """Close the connections of this loop."""
         if pool := self._pools.get(asyncio.get_running_loop()):
             await pool.aclose()
+
+
+def _has_own_connection(request: httpx.Request) -> bool:
+    name, value = _OWN_CONNECTION
+    return bool(request.headers.get(name) == value)
 
 
 CLIENT_OPTIONS: dict[str, Any] = {
@@ -251,10 +346,9 @@ def connection_options(servers: Iterable[str], ssl_context: ssl.SSLContext | Non
     return {
         "verify": ssl_context,
         "trust_env": False,
+        # No limit, so that the renewal of a lock never waits. A Client has as many requests as threads, and AsyncClient has ``Turns``.
         "limits": httpx.Limits(
-            max_connections=CONNECTIONS,
-            max_keepalive_connections=CONNECTIONS,
-            keepalive_expiry=IDLE_CONNECTION_S,
+            max_connections=None, max_keepalive_connections=None, keepalive_expiry=IDLE_CONNECTION_S
         ),
         "socket_options": [_DISCARD_UNSENT],
     }
@@ -268,27 +362,15 @@ def _build(
     timeout_s: float,
     silence_s: float,
 ) -> httpx.Request:
+    if http.is_closed:
+        raise ClientClosed
     return http.build_request(
         request.method,
         server + request.target,
-        headers=request.all_headers(token),
+        headers=[*request.all_headers(token), *[_OWN_CONNECTION] * request.stays_open],
         content=request.body,
-        timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, timeout_s), pool=timeout_s),
+        timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, silence_s), pool=timeout_s),
     )
-
-
-def _check_age(until: float, event: str, _info: object) -> None:
-    """Raise ConnectTimeout if a request is about to be sent after ``until``. httpx calls this at each step of a request.
-
-    If the process is paused while it connects, httpx still sends the request afterwards, however late. A retried write could then arrive
-    after the nodes have forgotten its Idempotency-Key, and be applied twice.
-    """
-    if event == "http11.send_request_headers.started" and monotonic() > until:
-        raise httpx.ConnectTimeout("")
-
-
-async def _check_age_async(until: float, event: str, info: object) -> None:
-    _check_age(until, event, info)
 
 
 def _failed(server: str, error: Exception, silence_s: float) -> FailedAttempt:

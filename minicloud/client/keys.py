@@ -6,29 +6,49 @@ import json
 import random as random_module
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from copy import copy
-from typing import Any, Protocol, Self
+from typing import Any, Protocol, Self, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
-from minicloud.client.requests import ClientRequest, condition, key_path, query, write_request
+from minicloud.client.arguments import Duration, duration_text
+from minicloud.client.cluster import ClusterQuery
+from minicloud.client.errors import NotFound
+from minicloud.client.requests import ClientRequest, condition, key_path, put_request, query, write_request
 from minicloud.client.results import (
     AddResult,
+    ClusterMembers,
     DeletePrefixResult,
     DeleteResult,
     Item,
+    NodeReport,
     Page,
     PutResult,
     TxnResult,
     Value,
-    WatchEvent,
 )
 from minicloud.client.routing import Router
 from minicloud.client.servers import parse_servers
 from minicloud.client.transport import NodeResponse, Transport
-from minicloud.durations import DEFAULT_TIMEOUT_S, format_ttl
+from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.limits import MAX_PAGE_ITEMS
 
 _JSON = (("Content-Type", "application/json"),)
+
+
+NO_DEFAULT = object()
+
+_Default = TypeVar("_Default")
+_Reports: TypeAlias = list[NodeReport]
+"""An alias, because the method ``list`` shadows the built-in type inside Keys."""
+
+
+class GetOptions(TypedDict, total=False):
+    """The further arguments of ``get``."""
+
+    stale: bool
+    min_revision: int | None
+    unless_revision: int | None
+    wait_s: float | None
 
 
 class Fenced(Protocol):
@@ -40,10 +60,10 @@ class Fenced(Protocol):
 
 
 class Keys:
-    """The methods for keys.
+    """The methods for keys, and those that show the members.
 
     Every write accepts a lock as ``fence``. If that lock is lost, nothing is written, and the method raises LockLost.
-    ``ttl``: seconds until the key expires.
+    ``ttl``: how long until the key expires, as seconds, a timedelta, or a text such as ``"30s"``. A ``str`` value is stored as UTF-8.
     """
 
     def __init__(
@@ -68,9 +88,9 @@ class Keys:
     async def put(
         self,
         key: str,
-        value: bytes,
+        value: bytes | str,
         *,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         if_revision: int | None = None,
         if_absent: bool = False,
         fence: Fenced | str | None = None,
@@ -80,23 +100,26 @@ class Keys:
         ``ttl``: seconds until the key expires; by default, never. ``fence``: a lock that must still be held.
         Raises PreconditionFailed if the key is not at ``if_revision``, or if ``if_absent`` is set and the key exists.
         """
-        if not isinstance(value, bytes):
-            raise TypeError(f"a value must be bytes, not {type(value).__name__}; to store text, use text.encode()")
-        target = key_path(key) + query({"ttl": _duration("ttl", ttl), "fence": fence_text(fence)})
-        headers = (*condition(if_revision, if_absent), ("Content-Type", "application/octet-stream"))
-        response = await self._send(write_request("PUT", target, headers, value))
-        return responses.put_result(key, response)
+        request = put_request(key, value, ttl, condition(if_revision, if_absent), fence_text(fence))
+        return responses.put_result(key, await self._send(request))
+
+    @overload
+    async def get(self, key: str, **options: Unpack[GetOptions]) -> Value: ...
+
+    @overload
+    async def get(self, key: str, default: _Default, **options: Unpack[GetOptions]) -> Value | _Default: ...
 
     async def get(
         self,
         key: str,
+        default: object = NO_DEFAULT,
         *,
         stale: bool = False,
         min_revision: int | None = None,
         unless_revision: int | None = None,
         wait_s: float | None = None,
-    ) -> Value:
-        """Return the value of ``key`` and its revision. Raises NotFound (a subclass of KeyError) if the key does not exist.
+    ) -> object:
+        """Return the value of ``key`` and its revision. If the key does not exist, return ``default``, or raise NotFound (a KeyError).
 
         ``stale``: read the server's local copy, which may lag behind. ``min_revision``: wait until the server has applied that
         revision. ``unless_revision``: raise NotModified if the key is still at that revision. ``wait_s``: wait up to this many
@@ -105,19 +128,26 @@ class Keys:
         With both ``wait_s`` and ``unless_revision``, the call returns at once if the key has already changed since that revision.
         """
         headers: tuple[tuple[str, str], ...] = ()
-        parameters = {"wait": _duration("wait_s", wait_s)}
+        parameters = {"wait": duration_text("wait_s", wait_s)}
         if unless_revision is not None and wait_s is not None:
             parameters["after"] = str(unless_revision)
         elif unless_revision is not None:
             headers = (("If-None-Match", f'"{unless_revision}"'),)
         target = key_path(key) + _read_query(parameters, (), stale, min_revision)
         request = ClientRequest("GET", target, headers, waits=True, delay_s=wait_s or 0.0)
-        return responses.value(key, await self._send(request, wait_s or 0.0))
+        try:
+            return responses.value(key, await self._send(request, wait_s or 0.0))
+        except NotFound as error:
+            if (
+                default is NO_DEFAULT or error.problem.retryable
+            ):  # retryable: the node cannot tell yet whether the key exists
+                raise
+            return default
 
     async def item(self, key: str, *, stale: bool = False, min_revision: int | None = None) -> Item:
         """Return ``key`` with its value, its revisions and the time until it expires. The other arguments are as in :meth:`get`."""
         target = key_path(key) + _read_query({"format": "json"}, (), stale, min_revision)
-        return responses.item(await self._send(ClientRequest("GET", target, waits=True)))
+        return responses.item(await self._send(ClientRequest("GET", target, waits=True)), key)
 
     async def head(self, key: str, *, stale: bool = False, min_revision: int | None = None) -> int:
         """Return the revision of ``key`` without reading its value. Raises NotFound if the key does not exist."""
@@ -148,14 +178,14 @@ class Keys:
         return responses.delete_prefix_result(prefix, response)
 
     async def add(
-        self, key: str, by: int = 1, *, ttl: float | None = None, fence: Fenced | str | None = None
+        self, key: str, by: int = 1, *, ttl: Duration | None = None, fence: Fenced | str | None = None
     ) -> AddResult:
         """Add ``by`` to the number in ``key``, and return the new number. A key that does not exist counts as 0.
 
         The addition is atomic. Raises Conflict if the value is not a number.
         ``ttl``: seconds until the key expires, if this call creates it. ``fence``: a lock that must still be held.
         """
-        parameters = {"add": str(by), "ttl": _duration("ttl", ttl), "fence": fence_text(fence)}
+        parameters = {"add": str(by), "ttl": duration_text("ttl", ttl), "fence": fence_text(fence)}
         return responses.add_result(key, await self._send(write_request("POST", key_path(key) + query(parameters))))
 
     async def txn(
@@ -267,11 +297,14 @@ class Keys:
 
     def watch(
         self, prefix: str = "", *, key: str | None = None, initial: bool = False, after: int | str | None = None
-    ) -> AsyncGenerator[WatchEvent, None]:
+    ) -> watching.AsyncWatch:
         """Iterate over all changes of the keys that begin with ``prefix``, or of one ``key``, as they happen.
 
         ``initial``: first yield a ``put`` event for each current key, then one ``synced`` event, then the changes.
         ``after``: begin right after this revision or event ``id``. By default, the watch begins with the next change.
+
+        The watch of a ``Client`` has begun when this method returns. Other watches begin at ``async with``, or else when they are first
+        iterated. ``close()`` ends the iteration, and so does closing the client.
 
         If a connection breaks, the watch continues on another node, without gaps or duplicates. If the whole cluster is down, the watch
         waits.
@@ -281,16 +314,25 @@ class Keys:
         comparison, it keeps each key's revision in memory. A restore changes all revisions, so every key then gets a ``put``.
         """
         watched = {"key": key} if key is not None else {"prefix": prefix}
-        return watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after).events()
+        watch = watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after)
+        return watching.AsyncWatch(watch)
+
+    async def members(self) -> ClusterMembers:
+        """Return the members as the leader sees them.
+
+        If the leader is unreachable, use the first response from another server. Fields that only the leader knows are then None.
+        """
+        return await ClusterQuery(self._router, self._transport, self._timeout_s).members()
+
+    async def status(self) -> _Reports:
+        """Return the status of each member. For a member that does not respond, the report gives the reason.
+
+        If a member is one of the ``servers``, the client uses that address. Otherwise, it uses the address that the member advertises.
+        """
+        return await ClusterQuery(self._router, self._transport, self._timeout_s).reports()
 
     async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
         return await self._router.call(request, self._timeout_s + wait_s)
-
-
-def _duration(name: str, seconds: float | None) -> str | None:
-    if seconds is not None and seconds <= 0:
-        raise ValueError(f"{name} must be more than 0 seconds, not {seconds}")
-    return None if seconds is None else format_ttl(seconds)
 
 
 def fence_text(fence: Fenced | str | None) -> str | None:

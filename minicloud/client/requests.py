@@ -10,6 +10,7 @@ from urllib.parse import quote
 from attrs import evolve, frozen
 
 from minicloud import __version__
+from minicloud.client.arguments import Duration, duration_text, value_bytes
 
 MAX_RESPONSE_BYTES = 50 * 1024 * 1024
 """Maximum size of a response. A value can have up to 8 MiB. JSON needs six bytes per control character, so the value can grow to 48 MiB."""
@@ -50,11 +51,25 @@ class ClientRequest:
     """Whether the response is read piece by piece. The timeout of the call then does not apply to the body."""
     overwrites: bool = False
     """Whether the request is an import or a restore. Repeating it writes the same values again. Nodes reject an Idempotency-Key on it."""
+    silence_s: float | None = None
+    """How long a server may be silent before the next one is tried, if that differs from ``routing.SILENCE_S``."""
+    needs: str = "0.2"
+    """The release to name if a node does not know the route or a parameter."""
+
+    @property
+    def stays_open(self) -> bool:
+        """Whether the request is a stream or a long poll."""
+        return self.streams or (self.delay_s > 0 and not self.writes)
 
     @property
     def can_repeat(self) -> bool:
         """Whether a retry is safe even if an earlier attempt took effect."""
-        return self.overwrites or any(name == IDEMPOTENCY_KEY for name, _ in self.headers)
+        return self.overwrites or self.has_idempotency_key
+
+    @property
+    def has_idempotency_key(self) -> bool:
+        """Whether the request has that header."""
+        return any(name == IDEMPOTENCY_KEY for name, _ in self.headers)
 
     def with_query(self, parameter: str) -> ClientRequest:
         """Return the request with another query parameter, which must be percent-encoded."""
@@ -77,6 +92,14 @@ def write_request(
     with_id = (*headers, (IDEMPOTENCY_KEY, token_hex(_ID_BYTES)))
     upload_s = len(body or b"") / SLOWEST_UPLOAD
     return ClientRequest(method, target, with_id, body, writes=True, waits=True, delay_s=delay_s + upload_s)
+
+
+def put_request(
+    key: str, value: bytes | str, ttl: Duration | None, conditions: tuple[tuple[str, str], ...], fence: str | None
+) -> ClientRequest:
+    """Return a PUT of a key."""
+    target = key_path(key) + query({"ttl": duration_text("ttl", ttl), "fence": fence})
+    return write_request("PUT", target, (*conditions, ("Content-Type", "application/octet-stream")), value_bytes(value))
 
 
 def key_path(key: str) -> str:

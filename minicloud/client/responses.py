@@ -104,7 +104,7 @@ def _operation_result(response: NodeResponse, result: object) -> OperationResult
 
 def value(key: str, response: NodeResponse) -> Value:
     """Return the result of a GET, or raise its error. For a HEAD, the value is empty."""
-    succeed_or_raise(response)
+    _find_or_raise(key, response)
     tag = response.header("ETag").removeprefix("W/").strip('"')
     if not (tag.isascii() and tag.isdigit()):
         raise invalid(response, "has no ETag with a revision")
@@ -128,8 +128,17 @@ def page(response: NodeResponse) -> Page:
     return Page(items, _number(response, document, "revision"), next_cursor or "", prefixes, last_contact_ms)
 
 
-def item(response: NodeResponse) -> Item:
+def _find_or_raise(key: str | None, response: NodeResponse) -> None:
+    try:
+        succeed_or_raise(response)
+    except NotFound as error:
+        error.key = key
+        raise
+
+
+def item(response: NodeResponse, key: str | None = None) -> Item:
     """Return the key in a response to ``GET /kv/<key>?format=json``, or raise its error."""
+    _find_or_raise(key, response)
     return _item(response, json_object(response))
 
 

@@ -103,6 +103,10 @@ class TxnResult:
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
 
+    def __bool__(self) -> bool:
+        """Return ``succeeded``."""
+        return self.succeeded
+
 
 EventKind: TypeAlias = Literal["put", "delete", "expire", "synced"]
 

@@ -39,12 +39,15 @@ from urllib.parse import urlsplit
 
 from attrs import define, evolve, field
 
+from minicloud.client.arguments import check_token
 from minicloud.client.errors import (
     ClientError,
+    ErrorResponse,
     FailedAttempt,
     ForeignRedirect,
     InvalidResponse,
     OutcomeUnknown,
+    ProblemDetails,
     Unavailable,
 )
 from minicloud.client.requests import ClientRequest
@@ -103,8 +106,7 @@ class _Call:
         if attempt.uncertain:
             self.unknown = attempt
             self.deadline = min(self.deadline, self.started_at + REPEAT_S)
-        elif attempt.problem is not None and attempt.problem.code == "upgrade_needed" and self.unknown is None:
-            # During a rolling upgrade, nodes reject the Idempotency-Key header, but they still accept writes without it.
+        elif attempt.problem is not None and _rejects_idempotency_key(attempt.problem) and self.unknown is None:
             self.request = self.request.without_idempotency_key()
 
     def finish(self, response: NodeResponse) -> NodeResponse:
@@ -114,6 +116,9 @@ class _Call:
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)
+        if response.status in (400, 404, 405) and _is_too_new(found := problem(response)):
+            detail = f"This needs minicloud {self.request.needs} or later, but {response.server} runs an older version."
+            raise ErrorResponse(response.server, evolve(found, detail=detail))
         return response
 
     @property
@@ -142,6 +147,7 @@ class Router:
     """
 
     def __init__(self, servers: Sequence[str], token: str, transport: Transport, random: Callable[[], float]) -> None:
+        check_token(token)
         self._servers = tuple(servers)
         self._token = token
         self._transport = transport
@@ -314,7 +320,7 @@ class Router:
         """Return how long a server may be silent. There is no limit if the request cannot be retried, or if there is no other server."""
         has_others = len(self._servers) > 1 or not self.is_configured(target)
         can_go_on = has_others and (request.can_repeat or not request.writes)
-        return SILENCE_S + request.delay_s if can_go_on else inf
+        return (request.silence_s or SILENCE_S) + request.delay_s if can_go_on else inf
 
     def _remaining(self, deadline: float) -> float:
         return deadline - self._transport.now()
@@ -326,6 +332,8 @@ def _without(servers: tuple[str, ...], excluded: str | None) -> tuple[str, ...]:
 
 def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | FailedAttempt:
     """Return the response if it is final, or a FailedAttempt if the next server must be tried. Raises OutcomeUnknown."""
+    if response.status == 400 and request.has_idempotency_key and _rejects_idempotency_key(found := problem(response)):
+        return FailedAttempt(response.server, str(found), found)
     # A stopping node sends a 408 on its idle connections. If we get it, the node has not read our request.
     was_not_read = response.status == 408
     if response.status < 500 and not was_not_read:
@@ -344,6 +352,17 @@ def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | Fai
         is_retryable_head = request.method == "HEAD" and response.status in (408, 503, 504)
         try_next = found.retryable or is_retryable_head or not is_problem(response)
     return failed if try_next else response
+
+
+def _rejects_idempotency_key(found: ProblemDetails) -> bool:
+    """Return whether a write may succeed without that header: during a rolling upgrade, or on a node of minicloud 0.1."""
+    return found.code in ("upgrade_needed", "unsupported")
+
+
+def _is_too_new(found: ProblemDetails) -> bool:
+    """Return whether a node does not know the route or a parameter. The client sends only those of its own version."""
+    is_unknown_parameter = found.code == "bad_parameter" and found.detail.startswith("unknown parameter")
+    return is_unknown_parameter or found.code in ("unsupported", "unknown_path", "method_not_allowed")
 
 
 def _uncertain(attempt: FailedAttempt, request: ClientRequest) -> FailedAttempt:

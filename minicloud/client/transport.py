@@ -7,7 +7,7 @@ The clients' shared code consists of coroutines that call a :class:`Transport`. 
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from minicloud.client.errors import FailedAttempt
@@ -50,6 +50,14 @@ class BodyStream(NodeResponse, Protocol):
         """Close the connection."""
 
 
+@runtime_checkable
+class Interruptible(Protocol):
+    """A BodyStream whose ``read`` can be ended from outside."""
+
+    def interrupt(self) -> None:
+        """Make ``read`` return as at the end of the body. Any thread may call this."""
+
+
 class Transport(Protocol):
     """Network access and a clock."""
 
@@ -58,6 +66,9 @@ class Transport(Protocol):
 
     async def pause(self, seconds: float) -> None:
         """Sleep."""
+
+    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+        """Run several coroutines concurrently, and return their results. If one fails, raise its error."""
 
     async def send(
         self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float

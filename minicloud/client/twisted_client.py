@@ -5,30 +5,34 @@ from __future__ import annotations
 import json
 import os
 import random as random_module
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
-from typing import Any, BinaryIO, TypeAlias, cast
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
+from contextlib import aclosing
+from typing import Any, BinaryIO, TypeVar, cast
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.iweb import IAgent
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.backups import NDJSON_TYPE, BackupReader, BadBackup
 from minicloud.client import responses
-from minicloud.client.cluster import ClusterQuery
-from minicloud.client.errors import FailedAttempt, Unavailable
+from minicloud.client.arguments import Duration
+from minicloud.client.errors import ClientError, FailedAttempt, Unavailable
 from minicloud.client.exchange import Exchange
 from minicloud.client.keys import Keys, fence_text
 from minicloud.client.locks import LockState
 from minicloud.client.requests import SLOWEST_UPLOAD, ClientRequest, query
-from minicloud.client.results import ClusterMembers, NodeReport, RestoreResult
+from minicloud.client.results import RestoreResult
 from minicloud.client.transport import BodyStream, NodeResponse
 from minicloud.client.uploads import FileUpload
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.sending.sender import NoResponse, NotSent, ResponseTooLong, Sender
 
-_Reports: TypeAlias = list[NodeReport]
-"""An alias, because the method ``list`` shadows the built-in type inside TwistedClient."""
+_Result = TypeVar("_Result")
+
+
+class _OnlyPages(ClientError):
+    """A node of minicloud 0.1 has sent the first page of a listing instead of an export."""
 
 
 class TreqTransport:
@@ -47,6 +51,19 @@ class TreqTransport:
         slept: Deferred[None] = Deferred(lambda _: timer.cancel())
         timer = self._reactor.callLater(seconds, slept.callback, None)
         await slept
+
+    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+        """Run several coroutines concurrently, and return their results.
+
+        If one fails, cancel the others and raise its error. If the caller cancels, all are cancelled, and CancelledError is raised.
+        """
+        started = [Deferred.fromCoroutine(one) for one in work]
+        try:
+            return list(await gatherResults(started, consumeErrors=True))
+        except FirstError as error:
+            for other in started:
+                other.cancel()
+            error.subFailure.raiseException()
 
     async def send(
         self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
@@ -90,17 +107,33 @@ class TwistedClient(Keys):
         super().__init__(transport, servers, token=token, timeout_s=timeout_s, random=random)
 
     def lock(
-        self, name: str, ttl: float = 10.0, *, value: bytes | None = None, timeout_s: float | None = None
+        self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None
     ) -> LockState:
         """Return the lock ``name``. Call its methods ``acquire``, ``keep`` and ``release``. The arguments are as in ``Client.lock``."""
         return LockState(self, self._transport, name, ttl, value, timeout_s)
 
-    def export(self, prefix: str = "") -> AsyncGenerator[bytes, None]:
+    async def export(self, prefix: str = "") -> AsyncGenerator[bytes, None]:
         """Export the keys that begin with ``prefix``, all at one revision. Yields chunks of newline-delimited JSON.
 
         Raises Unavailable if the connection breaks.
         """
-        return self._download("/kv" + query({"prefix": prefix}))
+        try:
+            async with aclosing(self._download("/kv" + query({"prefix": prefix}))) as pieces:
+                async for piece in pieces:
+                    yield piece
+        except _OnlyPages:
+            async for piece in self._export_pages(prefix):
+                yield piece
+
+    async def _export_pages(self, prefix: str) -> AsyncGenerator[bytes, None]:
+        revision = None
+        async for page in self.pages(prefix):
+            if revision not in (None, page.revision):
+                raise ClientError(
+                    "The keys changed during the export. Exporting under writes needs minicloud 0.2 or later."
+                )
+            revision = page.revision
+            yield "".join(f"{json.dumps(item.document)}\n" for item in page.items).encode("ascii")
 
     def backup(self, *, stale: bool = False) -> AsyncGenerator[bytes, None]:
         """Iterate over pieces of a backup of the whole store.
@@ -117,6 +150,8 @@ class TwistedClient(Keys):
         if not isinstance(stream, BodyStream):
             raise responses.invalid(stream, "is not a stream of keys")
         try:
+            if stream.header("Content-Type") == "application/json":
+                raise _OnlyPages
             while piece := await stream.read():
                 if backup is not None:
                     backup.add_piece(piece)
@@ -168,20 +203,6 @@ class TwistedClient(Keys):
         )
         return responses.restored(await self._send(request, upload_s))
 
-    async def members(self) -> ClusterMembers:
-        """Return the members as the leader sees them.
-
-        If the leader is unreachable, use the first response from another server. Fields that only the leader knows are then None.
-        """
-        return await self._cluster().members()
-
-    async def status(self) -> _Reports:
-        """Return the status of each member. For a member that does not respond, the report gives the reason.
-
-        If a member is one of the ``servers``, the client uses that address. Otherwise, it uses the address that the member advertises.
-        """
-        return await self._cluster().reports()
-
     async def join(self, node_id: str, raft_addr: str, *, http_addr: str = "", voter: bool = True) -> None:
         """Add a node to the cluster. ``raft_addr``: its address for other nodes.
 
@@ -205,9 +226,6 @@ class TwistedClient(Keys):
     async def close(self) -> None:
         """Close the idle connections."""
         await self._exchange.close()
-
-    def _cluster(self) -> ClusterQuery:
-        return ClusterQuery(self._router, self._transport.now, self._timeout_s)
 
     async def _change(self, path: str, fields: Mapping[str, Any]) -> None:
         body = json.dumps(fields).encode("ascii")

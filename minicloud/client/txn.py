@@ -6,7 +6,7 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any, Required, TypedDict
 
-from minicloud.durations import format_ttl
+from minicloud.client.arguments import Duration, duration_text, value_bytes
 
 
 class TxnCondition(TypedDict, total=False):
@@ -16,7 +16,7 @@ class TxnCondition(TypedDict, total=False):
     exists: bool
     revision: int
     create_revision: int
-    value: bytes
+    value: bytes | str
 
 
 class TxnKey(TypedDict):
@@ -29,8 +29,8 @@ class TxnPut(TypedDict, total=False):
     """A ``put``. ``ttl``: seconds until the key expires."""
 
     key: Required[str]
-    value: Required[bytes]
-    ttl: float
+    value: Required[bytes | str]
+    ttl: Duration
 
 
 class TxnAdd(TypedDict, total=False):
@@ -38,7 +38,7 @@ class TxnAdd(TypedDict, total=False):
 
     key: Required[str]
     by: int
-    ttl: float
+    ttl: Duration
 
 
 class TxnOperation(TypedDict, total=False):
@@ -68,10 +68,8 @@ def _operation(operation: Mapping[str, Any]) -> dict[str, Any]:
 def _fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the fields for the JSON document. Values may be any bytes, so they are sent as base64."""
     converted = dict(fields)
-    if isinstance(value := converted.get("value"), bytes):
-        converted["value_base64"] = b64encode(converted.pop("value")).decode("ascii")
-    elif value is not None:
-        raise TypeError(f"a value must be bytes, not {type(value).__name__}; to store text, use text.encode()")
-    if "ttl" in converted:
-        converted["ttl"] = format_ttl(converted["ttl"])
+    if converted.get("value") is not None:
+        converted["value_base64"] = b64encode(value_bytes(converted.pop("value"))).decode("ascii")
+    if converted.get("ttl") is not None:
+        converted["ttl"] = duration_text("ttl", converted["ttl"])
     return converted

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator, Mapping
+from contextlib import aclosing
+from typing import Any, Self, cast
 
 from attrs import define, field
 
 from minicloud.client import responses
-from minicloud.client.errors import FailedAttempt, Unavailable
+from minicloud.client.errors import ClientClosed, ClientError, FailedAttempt, Unavailable
 from minicloud.client.requests import MAX_RESPONSE_BYTES, ClientRequest, query
 from minicloud.client.results import WatchEvent
 from minicloud.client.routing import FIRST_PAUSE_S, LONGEST_PAUSE_S, Router
-from minicloud.client.transport import BodyStream, NodeResponse, Transport
+from minicloud.client.transport import BodyStream, Interruptible, NodeResponse, Transport
 
 
 @define
@@ -119,23 +121,52 @@ class ResumingWatch:
         self._last_id = "" if after is None else str(after)
         self._pause_s = FIRST_PAUSE_S
         self._was_connected = False
+        self._is_closed = False
+        self._stream: BodyStream | None = None
 
-    async def events(self) -> AsyncGenerator[WatchEvent, None]:
-        """Yield the changes. Whenever a connection ends, continue on a new one."""
-        while True:
-            stream = await self._connect()
-            parser = EventParser("" if self._is_listing else self._last_id)
-            try:
-                while piece := await stream.read():
-                    for name, data in parser.feed(piece):
-                        for event in self._shown(responses.watch_event(stream, name, data, parser.last_id)):
+    def close(self) -> None:
+        """Make :meth:`events` end. Any thread may call this."""
+        self._is_closed = True
+        if isinstance(stream := self._stream, Interruptible):
+            stream.interrupt()
+
+    async def events(self) -> AsyncGenerator[WatchEvent | None, None]:
+        """Yield None when the watch has begun, and then the changes. Whenever a connection ends, continue on a new one."""
+        is_announced = False
+        try:
+            while not self._is_closed:
+                async with aclosing(self._read(await self._connect())) as events:
+                    async for event in events:
+                        if not is_announced:
+                            is_announced = True
+                            yield None
+                        if self._is_closed:
+                            return
+                        if event is not None:
                             yield event
-                    if parser.waiting_bytes > MAX_RESPONSE_BYTES:
-                        raise responses.invalid(stream, "has an event that is too long")
-                    self._last_id = parser.last_id
-                    self._pause_s = FIRST_PAUSE_S
-            finally:
-                await stream.close()
+        except ClientError as error:
+            if not (self._is_closed or (is_announced and isinstance(error, ClientClosed))):
+                raise
+
+    async def _read(self, stream: BodyStream) -> AsyncGenerator[WatchEvent | None, None]:
+        """Yield the events of one connection, and None after each piece once the watch could resume on another connection."""
+        self._stream = stream
+        parser = EventParser("" if self._is_listing else self._last_id)
+        try:
+            while not self._is_closed and (piece := await stream.read()):
+                for name, data in parser.feed(piece):
+                    for event in self._shown(responses.watch_event(stream, name, data, parser.last_id)):
+                        yield event
+                if parser.waiting_bytes > MAX_RESPONSE_BYTES:
+                    raise responses.invalid(stream, "has an event that is too long")
+                self._last_id = parser.last_id
+                self._pause_s = FIRST_PAUSE_S
+                if self._last_id or self._is_listing:
+                    yield None
+        finally:
+            self._stream = None
+            await stream.close()
+        if not self._is_closed:
             self._router.demote(stream.server)
             await self._pause()
 
@@ -179,7 +210,7 @@ class ResumingWatch:
             try:
                 return await self._router.call(self._request(), self._timeout_s)
             except Unavailable:
-                if not self._was_connected:
+                if not self._was_connected or self._is_closed:
                     raise
             await self._pause()
 
@@ -205,3 +236,44 @@ class ResumingWatch:
     async def _pause(self) -> None:
         await self._transport.pause(self._pause_s)
         self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
+
+
+class AsyncWatch(AsyncGenerator[WatchEvent, None]):
+    """The events of a watch, for ``async for``. ``async with`` begins the watch, and ends it after the block."""
+
+    def __init__(self, watch: ResumingWatch) -> None:
+        self._watch = watch
+        self._events = watch.events()
+        self._has_begun = False
+
+    async def begin(self) -> None:
+        """Return once a node watches the keys, so that no later change is missed. Beginning again does nothing."""
+        if not self._has_begun:
+            self._has_begun = True
+            await anext(self._events, None)
+
+    def close(self) -> None:
+        """End the iteration, also for another task or thread that waits for an event."""
+        self._watch.close()
+
+    async def __aenter__(self) -> Self:
+        await self.begin()
+        return self
+
+    async def __aexit__(self, *reason: object) -> None:
+        await self.aclose()
+
+    async def asend(self, value: None) -> WatchEvent:
+        """Return the next event."""
+        await self.begin()
+        return cast(WatchEvent, await anext(self._events))
+
+    async def athrow(self, *error: Any) -> WatchEvent:
+        """End the watch with an error."""
+        return cast(WatchEvent, await self._events.athrow(*error))
+
+    async def aclose(self) -> None:
+        """End the watch, and close its connection."""
+        self.close()
+        if not cast(Any, self._events).ag_running:  # Otherwise, the task that waits closes it.
+            await self._events.aclose()

@@ -107,6 +107,10 @@ class Request:
         else:
             self._body = bytearray(self._body) + piece
 
+    def failed(self, problem: Problem) -> Response:
+        """Return the response if the request fails with this problem."""
+        return problem.response()
+
     def too_large(self) -> Problem:
         """Return a 413: the body exceeds the limit."""
         return Problem(

@@ -132,7 +132,7 @@ class SharedState:
                 route=request.route,
             )
             problem = internal_error()
-        return problem.response()
+        return request.failed(problem)
 
     def log_unsent(self, failure: Failure, request: Request) -> None:
         """Log that a response could not be sent, which is a bug."""

@@ -276,7 +276,8 @@ class Driver:
     def _finish_drain(self) -> None:
         self._update_links()
         self.receiver.review(self.store.applied_index)
-        self.taker.consider(self.store)
+        if self.taker.consider(self.store):
+            self.watches.snapshot_begins()
         leader_id = self.raft.leader_id
         if leader_id is not None and leader_id != self._last_leader:
             self._last_leader = leader_id

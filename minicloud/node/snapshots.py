@@ -138,10 +138,10 @@ class SnapshotTaker:
         self._writer: SnapshotWriter | None = None
         self._not_before_s = 0.0
 
-    def consider(self, store: Store) -> None:
-        """Start a snapshot if one is due."""
+    def consider(self, store: Store) -> bool:
+        """Start a snapshot if one is due, and return whether that was so."""
         if self._work is not None or not self._is_due(store) or self._reactor.seconds() < self._not_before_s:
-            return
+            return False
         index = store.applied_index
         term = self._raft.log.term_at(index)
         assert term is not None, f"the last applied entry, {index}, is not in the log"
@@ -149,6 +149,7 @@ class SnapshotTaker:
         meta = SnapshotMeta(index, term, configuration, configuration_index)
         self._view = store.freeze()
         self._work = SlicedWork(self._reactor, self._steps(meta, self._view), self._guarded)
+        return True
 
     def _is_due(self, store: Store) -> bool:
         newest = self._raft.snapshot.index if self._raft.snapshot is not None else 0

@@ -33,6 +33,8 @@ class Watch:
         """See Node.watch."""
         self.keys = keys
         self.on_changes = on_changes
+        self.on_snapshot: Callable[[], object] = lambda: None
+        """Called when the node begins a snapshot. After a restart, the node can resume watches only from there on."""
         self._watches = watches
         self._next = after
         """Where to continue in the history. None if the watcher has taken all changes."""
@@ -213,6 +215,11 @@ class Watches:
         position = self.position
         self._read_from(store)
         self._begin_history(store.applied_index, position)
+
+    def snapshot_begins(self) -> None:
+        """Tell all watchers that the node begins a snapshot."""
+        for watch in [watch for group in self._groups() for watch in group.watches]:
+            watch.on_snapshot()
 
     def stop(self) -> None:
         """End all watches."""

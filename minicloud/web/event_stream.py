@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from minicloud.http.messages import NO_STORE, StreamedResponse, json_line
+from minicloud.http.messages import NO_STORE, Problem, Response, StreamedResponse, json_line
 from minicloud.http.output import Stream
 from minicloud.web.limits import STREAM_RETRY_MS
 
@@ -25,6 +25,11 @@ def event_stream(begin: Callable[[Stream], object], header_lines: bytes = b"") -
     return StreamedResponse(
         200, content_type=EVENTS_TYPE, header_lines=_LINES + header_lines, begin=begin, filler=_COMMENT
     )
+
+
+def retry_later(problem: Problem) -> Response:
+    """Return a stream that ends at once, with the problem as a comment. The client reconnects."""
+    return Response(200, RETRY_LINE + b": %b\n\n" % problem.code.encode("ascii"), EVENTS_TYPE, _LINES)
 
 
 def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -> bytes:

@@ -6,7 +6,8 @@ from typing import Any
 
 from attrs import define
 
-from minicloud.http.messages import Problem, Request
+from minicloud.http.messages import Headers, Problem, Request, Response
+from minicloud.web.event_stream import retry_later
 
 KEY_TEMPLATE = "/kv/{key}"
 KEYS_TEMPLATE = "/kv"
@@ -27,11 +28,21 @@ class KvRequest(Request):
     key: str = ""
     """The decoded key, for ``/kv/{key}``."""
 
+    def failed(self, problem: Problem) -> Response:
+        """Return the problem's response. But a browser's EventSource gives up for good after any error, so tell it to retry."""
+        if self.route == "/watch" and problem.status in (503, 504) and _is_event_source(self.headers):
+            return retry_later(problem)
+        return problem.response()
+
     def too_large(self) -> Problem:
         """Return a 413: the body exceeds the limit."""
         if self.method != b"PUT":
             return super().too_large()
         return value_too_large(self.max_body_bytes)
+
+
+def _is_event_source(headers: Headers) -> bool:
+    return headers.get(b"accept") == b"text/event-stream" and headers.get(b"user-agent", b"").startswith(b"Mozilla/")
 
 
 def value_too_large(limit_bytes: int) -> Problem:

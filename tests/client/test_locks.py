@@ -1,14 +1,17 @@
 """Locks with the real routes of a simulated cluster, on its clock."""
 
 from collections.abc import Coroutine
+from contextlib import suppress
 from typing import Any
 
 import pytest
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.protocol import Factory, Protocol
 from twisted.web.client import Agent
 
 from minicloud.client import LockLost, LockTaken, TwistedClient
 from minicloud.client.locks import LockState
+from tests.sim.stage import rejoin
 from tests.web.world import TURN_S, RealWorld, new_cluster
 
 TTL_S = 3.0
@@ -114,3 +117,82 @@ def test_a_lock_is_kept_through_a_change_of_leader(world: LockWorld) -> None:
     world.result(lock.release())
     keeping.addErrback(lambda _: None)
     keeping.cancel()
+
+
+def freeze(world: LockWorld, role: str) -> None:
+    """Stop a node's process. Its connections stay open, and new ones are accepted."""
+    address = world.member(role).http_addr
+    world.network.servers[address] = Factory.forProtocol(Protocol)
+    for linked, pump in world.network.links:
+        if linked == address:
+            pump.server = pump.serverIO.protocol = Protocol()
+    next(process for process in world.cluster.up if process.node_id == world.id_of(role)).stop_acting()
+
+
+def lock_on_all_servers(world: LockWorld, *roles: str) -> LockState:
+    agent = Agent.usingEndpointFactory(world.clock, world.network)
+    servers = [world.member(role).http_addr for role in roles]
+    return TwistedClient(servers, reactor=world.clock, agent=agent, random=lambda: 1.0).lock("lock", TTL_S)
+
+
+def new_world() -> LockWorld:
+    """Return a world whose clients run on the clock of ``other``, which no test freezes."""
+    world = LockWorld(new_cluster())
+    world.clock = next(process.clock for process in world.cluster.up if process.node_id == world.id_of("other"))
+    return world
+
+
+def test_a_waiter_on_a_frozen_node_takes_over_soon_after_the_ttl() -> None:
+    world = new_world()
+    world.result(world.lock().acquire())
+    waiting = world.start(lock_on_all_servers(world, "follower", "other").acquire())
+    world.pass_time(0.2)
+    freeze(world, "follower")
+    world.pass_time(TTL_S + 1)
+    assert waiting.called
+    world.result(waiting)
+
+
+def test_a_holder_keeps_its_lock_when_the_leader_freezes() -> None:
+    world = new_world()
+    lock = lock_on_all_servers(world, "leader", "follower", "other")
+    world.result(lock.acquire())
+    keeping = world.start(lock.keep())
+    world.pass_time(TTL_S / 3 - 0.05)
+    freeze(world, "leader")
+    world.pass_time(TTL_S)
+    assert not keeping.called
+    keeping.addErrback(lambda _: None).cancel()
+
+
+def test_a_waiter_without_a_timeout_waits_through_an_outage(world: LockWorld) -> None:
+    world.result(world.lock().acquire())
+    waiter = world.client().with_timeout(0.5).lock("lock", TTL_S)
+    waiting = world.start(waiter.acquire())
+    world.lose_leader()
+    world.pass_time(TTL_S)
+    assert not waiting.called
+    for node_id in world.nodes:
+        rejoin(world.cluster, node_id)
+    world.result(waiting)
+    assert waiter.fence.startswith("lock:")
+
+
+@pytest.mark.parametrize("turns", range(0, 12, 2))
+def test_a_cancelled_acquisition_leaves_no_lock(world: LockWorld, turns: int) -> None:
+    lock = world.lock()
+    acquiring = Deferred.fromCoroutine(lock.acquire())
+    world.pass_time(turns * TURN_S)
+    acquiring.cancel()
+    with suppress(CancelledError):
+        world.result(acquiring)
+        world.result(lock.release())
+    world.pass_time(0.2)
+    assert world.value("lock") is None
+
+
+def test_a_waiter_says_that_an_ordinary_key_is_in_its_way(world: LockWorld, caplog: pytest.LogCaptureFixture) -> None:
+    world.put("lock", b"an ordinary value")
+    with pytest.raises(LockTaken):
+        world.result(world.lock(timeout_s=0.2).acquire())
+    assert caplog.messages == ["The key 'lock' never expires, so it is not a lock. Waiting until it is deleted."]

@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import closing, suppress
+from datetime import timedelta
 from itertools import product
 from math import inf
 from pathlib import Path
@@ -16,7 +17,6 @@ from typing import Any
 import httpx
 import pytest
 
-import minicloud
 from minicloud import AsyncClient, Client
 from minicloud.client import (
     AddResult,
@@ -33,7 +33,7 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
-from tests.process.cluster import TIMEOUT_S, Cluster, cluster_in
+from tests.process.cluster import NAMES, TIMEOUT_S, Cluster, cluster_in
 
 NDJSON = {"Content-Type": "application/x-ndjson"}
 
@@ -249,6 +249,51 @@ def test_both_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
                 assert kv.get("a").value == b"1"
 
 
+def test_text_timedeltas_and_defaults_are_understood(kv: Any) -> None:
+    kv.put("test/a", "Größe", ttl=timedelta(hours=1))
+    kv.add("test/n", ttl="1h")
+    assert kv.txn(
+        when=[{"key": "test/a", "value": "Größe"}], then=[{"put": {"key": "test/b", "value": "b", "ttl": "60m"}}]
+    )
+    assert not kv.txn(when=[{"key": "test/a", "exists": False}], then=[{"delete": {"key": "test/a"}}])
+    assert [(item.value, round(item.expires_in_s / 3600)) for item in kv.list("test/")] == [
+        ("Größe".encode(), 1),
+        (b"b", 1),
+        (b"1", 1),
+    ]
+    assert kv.get("test/b", default=None).value == b"b"
+    assert kv.get("test/missing", default=None) is None
+    with pytest.raises(ValueError, match="ttl must be a duration such as"):
+        kv.put("test/a", b"", ttl="soon")
+
+
+@pytest.mark.parametrize("method", ["get", "head", "item"])
+def test_a_missing_key_is_named(kv: Any, method: str) -> None:
+    with pytest.raises(NotFound, match="'test/missing'") as caught:
+        getattr(kv, method)("test/missing")
+    assert caught.value.key == "test/missing"
+
+
+def test_members_and_their_status_are_shown(kv: Any) -> None:
+    assert [member.node_id for member in kv.members().members] == list(NAMES)
+    assert [report.status["node_id"] for report in kv.status()] == list(NAMES)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_client_from_the_environment_has_the_servers_and_token_of_cloudctl(
+    kind: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def echo(request: httpx.Request) -> httpx.Response:
+        return httpx.Response(
+            200, text=f"{request.url.host} {request.headers['authorization']}", headers={"ETag": '"1"'}
+        )
+
+    monkeypatch.setenv("MINICLOUD_SERVER", "a:9001,b:9001")
+    monkeypatch.setenv("AUTH_TOKEN", "secret\n")
+    found = kind.from_env(transport=httpx.MockTransport(echo)).get("k")
+    assert (found if kind is Client else asyncio.run(found)).value == b"a Bearer secret"
+
+
 # What differs between the two
 
 
@@ -424,11 +469,8 @@ def test_the_clients_work_without_twisted() -> None:
     subprocess.run([sys.executable, "-c", WITHOUT_TWISTED], check=True, timeout=TIMEOUT_S)
 
 
-def test_without_httpx_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "httpx", None)
-    monkeypatch.delitem(sys.modules, "minicloud.client.blocking")
-    monkeypatch.delitem(sys.modules, "minicloud.client.httpx_transport")
-    with pytest.raises(ImportError, match=r"pip install 'minicloud\[client\]'"):
-        _ = minicloud.Client
+def test_a_client_without_a_server_fails_at_once() -> None:
     with pytest.raises(Unavailable):
         Client("127.0.0.1:1").get("k")
+    with pytest.raises(Unavailable), Client("127.0.0.1:1").lock("k"):
+        pass

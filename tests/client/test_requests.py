@@ -13,7 +13,6 @@ from minicloud.client import (
     NotModified,
     PreconditionFailed,
     Unauthorized,
-    Unavailable,
     exchange,
 )
 from tests.client.network import PUT_DONE, Network, document, found, member, members, problem, raw, silence
@@ -36,10 +35,10 @@ def test_an_empty_value_can_be_stored(network: Network) -> None:
     assert (network.seen[0].body, network.seen[0].headers["content-length"]) == (b"", "0")
 
 
-@pytest.mark.parametrize("value", ["v", None, 7, [b"v"], bytearray(b"v"), memoryview(b"v")])
-def test_a_value_that_is_not_bytes_is_rejected_before_a_request(network: Network, value: Any) -> None:
+@pytest.mark.parametrize("value", [None, 7, [b"v"], bytearray(b"v"), memoryview(b"v")])
+def test_a_value_that_is_neither_bytes_nor_text_is_rejected_before_a_request(network: Network, value: Any) -> None:
     network.serve(A)
-    with pytest.raises(TypeError, match=f"a value must be bytes, not {type(value).__name__}"):
+    with pytest.raises(TypeError, match=f"a value must be bytes or str, not {type(value).__name__}"):
         network.result(network.client(A).put("k", value))
     assert network.seen == []
 
@@ -323,13 +322,11 @@ def test_a_server_may_have_any_address_that_a_node_can_have(network: Network, se
     assert network.seen[0].uri.startswith("/kv/a%2F..%2Fb?")
 
 
-@pytest.mark.parametrize("token", ["\udcff", "secret\udcff"])
-def test_a_token_that_is_not_text_is_never_sent(network: Network, token: str) -> None:
-    network.serve(A)
-    with pytest.raises(Unavailable, match="the request cannot be made") as caught:
-        network.result(network.client(A, token=token).put("k", b"v"))
+@pytest.mark.parametrize("token", ["\udcff", "secret\udcff", "secret\n", " secret", "secret word", "secret" * 1000])
+def test_a_bad_token_is_refused_at_once_and_not_shown(network: Network, token: str) -> None:
+    with pytest.raises(ValueError, match="a token must be") as caught:
+        network.client(A, token=token)
     assert "secret" not in str(caught.value)
-    assert network.seen == []
 
 
 def test_without_a_token_there_is_no_authorization_header(network: Network) -> None:

@@ -9,8 +9,9 @@ from minicloud.kv import history as history_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS
-from tests.sim.stage import elect, isolate, leader_of, rejoin, settle
+from tests.sim.stage import elect, isolate, leader_of, rejoin, settle, world_of
 from tests.web.watchers import Watcher
+from tests.web.world import RealWorld
 
 
 def test_the_head_names_the_revision_at_which_the_watch_begins(world, node):
@@ -325,3 +326,23 @@ def test_head_gets_no_stream(world):
     response = world.ask("HEAD", "/watch")
     assert (response.code, response["Content-Type"]) == (200, "text/event-stream; charset=utf-8")
     assert world.node().watchers == 0
+
+
+def test_a_watcher_of_a_quiet_key_learns_its_position_when_a_snapshot_begins():
+    """After a restart, the node has no changes from before its snapshot. The next heartbeat may come too late."""
+    cluster = world_of(snapshot_entries=20)
+    elect(cluster)
+    world = RealWorld(cluster)
+    watcher = Watcher(world, "?key=quiet")
+    world.apply(*(Put("busy", b"") for _ in range(20)))
+    world.wait_for(lambda: world.node().status().snapshot_index, "there is a snapshot")
+    assert int(watcher.last_id) >= world.node().status().snapshot_index
+    assert b"heartbeat" not in watcher.received
+
+
+@pytest.mark.parametrize(("agent", "status"), [("Mozilla/5.0", 200), ("curl/8", 503)])
+def test_a_browser_is_told_to_reconnect_instead_of_getting_an_error(world, agent, status):
+    world.lose_leader()
+    response = world.begin("GET", "/watch?timeout=100ms", [("Accept", "text/event-stream"), ("User-Agent", agent)])
+    assert response.code == status
+    assert (response.body == b"retry: 1000\n: no_leader\n\n") == (status == 200)

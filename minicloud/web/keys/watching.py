@@ -158,6 +158,7 @@ class _ChangeSender:
         self._is_scheduled = False
         """Whether ``_send`` is scheduled for a later reactor turn."""
         self._watch = site.node.watch(keys, self._continue, after)
+        self._watch.on_snapshot = partial(stream.turns.run, self._send_position)
         site.watch_streams += 1
         stream.on_room = self._continue
         stream.on_end = self._end
@@ -203,6 +204,10 @@ class _ChangeSender:
         node = self._site.node
         if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().problem:
             self._stream.write(b": heartbeat\n" + _id_block(self._watch.position))
+
+    def _send_position(self) -> None:
+        if not self._is_over and self._stream.has_room:
+            self._stream.write(_id_block(self._watch.position))
 
     def _end(self) -> None:
         self._is_over = True

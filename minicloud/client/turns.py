@@ -1,0 +1,73 @@
+"""The queue in which the calls of an ``AsyncClient`` wait for their turn.
+
+httpcore has a queue, too. But each of its steps costs requests times connections, and a request that is cancelled in it can take a
+connection away for good.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from minicloud.client.errors import Unavailable
+from minicloud.clock import monotonic
+
+CALLS_AT_ONCE = 16
+"""Calls that are in progress at the same time. One Python process cannot keep more of them busy, and each further connection makes
+httpcore's steps slower."""
+
+_Result = TypeVar("_Result")
+
+
+class Turns:
+    """Lets CALLS_AT_ONCE calls run, and the others wait in order. For one event loop.
+
+    Waiting in a queue that moves does not use up a call's timeout, so a burst of any size finishes. If the cluster stops responding, all
+    calls fail within their timeout from then on.
+    """
+
+    def __init__(self) -> None:
+        self._free = CALLS_AT_ONCE
+        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._responded_at = 0.0
+
+    async def run(self, call: Callable[[float], Awaitable[_Result]], timeout_s: float) -> _Result:
+        """Wait for a turn, and call ``call`` with the time that is left. Raises Unavailable if no turn comes."""
+        queued_at = monotonic()
+
+        def left_s() -> float:
+            return max(queued_at, self._responded_at) + timeout_s - monotonic()
+
+        if self._free:
+            self._free -= 1
+        else:
+            await self._wait(left_s)
+        try:
+            result = await call(left_s())
+            self._responded_at = monotonic()
+            return result
+        finally:
+            self._pass_on()
+
+    async def _wait(self, left_s: Callable[[], float]) -> None:
+        turn = asyncio.get_running_loop().create_future()
+        self._waiting.append(turn)
+        try:
+            while not turn.done():
+                if left_s() <= 0:
+                    raise Unavailable((), timed_out=True)
+                await asyncio.wait((turn,), timeout=left_s())
+        except BaseException:
+            if not turn.cancel():  # The turn came at the same time.
+                self._pass_on()
+            raise
+
+    def _pass_on(self) -> None:
+        while self._waiting:
+            turn = self._waiting.popleft()
+            if not turn.cancelled():
+                turn.set_result(None)
+                return
+        self._free += 1

@@ -1,0 +1,35 @@
+"""The releases, and their source code from git's history."""
+
+from __future__ import annotations
+
+import io
+import subprocess
+import zipfile
+from pathlib import Path
+
+from tests.harness.processes import TOP
+
+RELEASES = {"0.1": "1f4f612", "0.2": "7b0e3ec"}
+"""The commit of each release."""
+
+KEPT = Path(__file__).parent / "kept"
+"""Has one folder for each release, with its interface and with data that it wrote."""
+
+
+class NoHistory(Exception):
+    """This is not a git clone with the release's commit."""
+
+
+def unpack(release: str, folder: Path) -> Path:
+    """Write the source of a release into a folder, and return the folder. With it as PYTHONPATH, programs run that release."""
+    try:
+        archive = subprocess.run(
+            ["git", "archive", "--format=zip", "-0", RELEASES[release], ":!tests"],
+            cwd=TOP,
+            capture_output=True,
+            check=True,
+        )
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise NoHistory(f"needs git and the commit {RELEASES[release]}") from error
+    zipfile.ZipFile(io.BytesIO(archive.stdout)).extractall(folder)
+    return folder

@@ -1,0 +1,63 @@
+"""Data opens whole: the folders and the backup that earlier releases wrote. Real nodes."""
+
+import json
+import zipfile
+
+import pytest
+
+from minicloud.durations import parse_seconds
+from tests.harness.processes import CLOUDCTL, run
+from tests.process.cluster import nodes_in
+from tests.releases.sources import KEPT, RELEASES
+
+WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
+
+
+def kept_keys(release):
+    return json.loads((KEPT / release / "keys.json").read_text(encoding="ascii"))
+
+
+def assert_has_keys(node, release, *fields):
+    """Compare these fields of all keys, and whether and when they expire."""
+    found, expected = node.succeed("GET", "/kv").json()["items"], kept_keys(release)
+    names = ("key", "value", "value_base64", *fields)
+    assert [[item.get(name) for name in names] for item in found] == [
+        [item.get(name) for name in names] for item in expected
+    ]
+    for item, kept in zip(found, expected, strict=True):
+        left_s, kept_s = (parse_seconds(each.get("expires_in") or "0") for each in (item, kept))
+        assert left_s == pytest.approx(kept_s, rel=0.01), item["key"]
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
+    with nodes_in(tmp_path) as nodes:
+        nodes.data("node1").mkdir(mode=0o700, parents=True)
+        with zipfile.ZipFile(KEPT / release / "data.zip") as archive:
+            archive.extractall(nodes.data("node1"))
+        node = nodes.add("node1", bootstrap=True).start().wait_ready()
+        assert_has_keys(node, release, "revision", "create_revision", "version")
+        if release != "0.1":
+            for place in ("snapshot", "log"):
+                assert node.ask("POST", f"/kv/{place}/counter?add=5", Idempotency_Key=place).json()["value"] == 5
+        assert node.put("new", b"1") > max(item["revision"] for item in kept_keys(release))
+        node.kill()
+        node.start().wait_ready()
+        assert node.get("new") == b"1"
+        node.succeed("DELETE", "/kv/new")
+        assert_has_keys(node, release, "revision", "create_revision", "version")
+        nodes.check_logs()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_BACKUP)
+def test_a_backup_begins_a_cluster_and_can_be_restored(release, tmp_path):
+    backup = str(KEPT / release / "backup.ndjson")
+    with nodes_in(tmp_path) as nodes:
+        node = nodes.add("node1", bootstrap=True, bootstrap_from=backup).start().wait_ready()
+        assert_has_keys(node, release)
+        node.succeed("DELETE", "/kv?prefix=log/")
+        node.put("new", b"1")
+        done = run(tmp_path, CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", "restore", backup, "--yes")
+        assert done.returncode == 0, done.stderr
+        assert_has_keys(node, release)

@@ -1,0 +1,54 @@
+"""Programs keep working: whatever a release offered is still there."""
+
+import re
+
+import pytest
+
+from minicloud.client.deprecated import deferred_client_type
+from tests.releases.declared import declared, promises_of
+from tests.releases.served import cluster_of, served
+from tests.releases.sources import KEPT, RELEASES
+
+OLD_CLIENT_NAMES = ("BadAnswer", "ErrorAnswer", "Member", "Members", "Problem", "Setback")
+
+BUILDS_ERRORS = re.compile(
+    r"python minicloud\.client\.(Unavailable\.__init__ .*setbacks|Setback\.__init__ takes endless)"
+)
+"""0.2 renamed these two parameters. Only the client calls those constructors; docs/upgrading.md says so."""
+
+
+def promised(release, name):
+    return set((KEPT / release / name).read_text(encoding="ascii").splitlines())
+
+
+def as_in_first_release():
+    """Return the promises of the deprecated names, and of ``Client(reactor=…)``."""
+    import minicloud.client
+
+    found = set(promises_of("minicloud.client.Client", deferred_client_type()))
+    for name in (*OLD_CLIENT_NAMES, "DEFAULT_SERVER", "DEFAULT_TIMEOUT_S"):
+        with pytest.deprecated_call(match=name):
+            found |= set(promises_of(f"minicloud.client.{name}", getattr(minicloud.client, name)))
+    found |= {line.replace("is a ErrorResponse", "is a ErrorAnswer") for line in declared()}
+    return found
+
+
+def test_names_parameters_flags_exit_codes_and_settings_of_the_first_release_stay():
+    missing = promised("0.1", "declared.txt") - as_in_first_release()
+    assert sorted(line for line in missing if not BUILDS_ERRORS.match(line)) == []
+
+
+@pytest.mark.parametrize("release", list(RELEASES)[1:])
+def test_names_parameters_flags_exit_codes_and_settings_stay(release):
+    assert sorted(promised(release, "declared.txt") - declared()) == []
+
+
+@pytest.fixture(scope="module")
+def served_today(tmp_path_factory):
+    with cluster_of(tmp_path_factory.mktemp("nodes")) as cluster:
+        return served(cluster)
+
+
+@pytest.mark.parametrize("release", list(RELEASES)[1:])
+def test_routes_fields_and_metrics_stay(release, served_today):
+    assert sorted(promised(release, "served.txt") - served_today) == []

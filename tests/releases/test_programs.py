@@ -1,0 +1,79 @@
+"""The programs in the READMEs of earlier releases run unchanged, and today's cloudctl works with their nodes. Real processes."""
+
+import json
+import re
+import sys
+
+import pytest
+
+from tests.harness.processes import CLOUDCTL, run
+from tests.process.cluster import NAMES, cluster_in, nodes_in
+from tests.releases.sources import RELEASES
+
+pytestmark = pytest.mark.thorough
+
+PRINTED = {"0.1": r"blue, at revision \d+\n", "0.2": r"b'red'\n"}
+
+KEYS = 313
+"""More than the first page of a listing."""
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_python_example_of_a_readme_runs(release, source_of, tmp_path):
+    (program,) = re.findall(r"```python\n(.*?)```", (source_of(release) / "README.md").read_text("utf-8"), re.DOTALL)
+    with cluster_in(tmp_path) as cluster:
+        for number, name in enumerate(NAMES, start=9001):  # Tests run side by side, so each has its own ports.
+            program = program.replace(f":{number}", f":{cluster.members[name].http_port}")
+        done = run(tmp_path, (sys.executable, "-c", program))
+    assert done.returncode == 0, done.stderr
+    assert re.fullmatch(PRINTED[release], done.stdout)
+
+
+@pytest.fixture(scope="module")
+def cloudctl(source_of, tmp_path_factory):
+    """Run today's cloudctl against a node of 0.1 that has KEYS keys."""
+    folder = tmp_path_factory.mktemp("nodes")
+    with nodes_in(folder) as nodes:
+        node = nodes.add("node1", bootstrap=True).start(PYTHONPATH=str(source_of("0.1"))).wait_ready()
+        for number in range(KEYS):
+            node.put(f"many/{number}", b"\xff" if number == 0 else b"text")
+        (folder / "keys.ndjson").write_text('{"key":"imported","value":"1"}\n')
+        (folder / "txn.json").write_text('{"then":[{"get":{"key":"a"}}]}')
+        yield lambda words: run(folder, CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", *words.split())
+
+
+def test_what_the_first_release_could_do_works_with_its_nodes(cloudctl):
+    for words in ("put a 1", "list many/", "members", "status --check", "bench put --duration 0.1 --keys 2"):
+        done = cloudctl(words)
+        assert done.returncode == 0, (words, done.stderr)
+    assert cloudctl("get a").stdout == "1"
+    assert cloudctl("delete a").returncode == 0
+    assert cloudctl("get a").returncode == 3
+
+
+def test_an_export_from_a_node_of_the_first_release_is_complete(cloudctl):
+    done = cloudctl("export many/")
+    assert done.returncode == 0, done.stderr
+    lines = [json.loads(line) for line in done.stdout.splitlines()]
+    assert sorted(line["key"] for line in lines) == sorted(f"many/{number}" for number in range(KEYS))
+    assert (lines[0]["value_base64"], lines[1]["value"]) == ("/w==", "text")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "put a 1 --ttl 5s",
+        "add counter",
+        "txn txn.json",
+        "import keys.ndjson",
+        "backup backup.ndjson",
+        "watch many/",
+        "delete --prefix many/",
+        f"lock job -- {sys.executable} -V",
+    ],
+    ids=lambda words: words.split()[0],
+)
+def test_a_later_command_says_which_version_it_needs(cloudctl, words):
+    done = cloudctl(words)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "needs minicloud 0.2 or later" in done.stderr

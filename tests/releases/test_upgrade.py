@@ -1,0 +1,66 @@
+"""A cluster of an earlier release is upgraded node by node, under writers. Real processes."""
+
+import sys
+
+import pytest
+
+from tests.process.cluster import NAMES
+from tests.process.writers import assert_nothing_lost, load_on
+from tests.releases.served import cluster_of
+from tests.releases.sources import RELEASES
+
+pytestmark = pytest.mark.thorough
+
+WRITES = 60
+"""After each step. With ``snapshot_entries`` below that, each version also writes a snapshot that the other one reads."""
+
+SNAPSHOTS = {"MINICLOUD_SNAPSHOT_ENTRIES": "40", "MINICLOUD_SNAPSHOT_TRAILING_ENTRIES": "10"}
+
+
+def restart(cluster, load, name, *, kill=False, **variables):
+    """Restart a node, and let it lead for a while."""
+    node = cluster.members[name]
+    if kill or sys.platform == "win32":
+        node.kill()
+    else:
+        assert node.end() == 0
+    load.wait_acknowledged(WRITES)
+    node.start(**SNAPSHOTS, **variables).wait_ready()
+    cluster.wait_caught_up(name)
+    load.wait_acknowledged(WRITES)
+
+    def leads():
+        cluster.members[name].ask("POST", "/raft/transfer", b'{"node_id":"%b"}' % name.encode())
+        return node.status()["is_leader"]
+
+    node.wait_until(leads, f"{name} leads")
+    load.wait_acknowledged(WRITES)
+
+
+def assert_no_node_was_rebuilt(cluster):
+    assert list(cluster.folder.glob("data/*/damaged-*")) == []
+    cluster.check_logs()
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
+    with cluster_of(tmp_path, PYTHONPATH=str(source_of(release)), **SNAPSHOTS) as cluster, load_on(cluster) as load:
+        load.wait_acknowledged(WRITES)
+        for name in NAMES:
+            restart(cluster, load, name)
+        assert_nothing_lost(cluster, load.finish().written)
+        cluster.members["node1"].succeed("PUT", "/kv/needs-a-later-format?ttl=1h&forward")
+        assert_no_node_was_rebuilt(cluster)
+
+
+def test_a_node_can_go_back_until_the_last_one_is_upgraded(source_of, tmp_path):
+    old = {"PYTHONPATH": str(source_of(list(RELEASES)[-1]))}
+    with cluster_of(tmp_path, **old, **SNAPSHOTS) as cluster, load_on(cluster) as load:
+        restart(cluster, load, "node1")
+        restart(cluster, load, "node2")
+        restart(cluster, load, "node1", **old)
+        restart(cluster, load, "node2", kill=True, **old)
+        restart(cluster, load, "node1", kill=True)
+        restart(cluster, load, "node2")
+        assert_nothing_lost(cluster, load.finish().written)
+        assert_no_node_was_rebuilt(cluster)
