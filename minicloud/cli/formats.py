@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from itertools import islice
 from typing import Any, TypeAlias
 
 from minicloud import backups
@@ -44,21 +44,21 @@ class KeyFile:
             self.format, self._json
         )()
 
-    def _first_line(self) -> tuple[int, bytes]:
-        """Return the first line that is neither blank nor a comment, with its number."""
-        lines = (line for batch in self._file.batches() for line in batch)
-        return next(((number, line) for number, line in enumerate(lines, 1) if not _IGNORED_LINE.match(line)), (0, b""))
+    def _first_lines(self) -> list[tuple[int, bytes]]:
+        """Return the first two lines that are neither blank nor a comment, with their numbers."""
+        lines = enumerate((line for batch in self._file.batches() for line in batch), 1)
+        return list(islice(((number, line) for number, line in lines if not _IGNORED_LINE.match(line)), 2))
 
     def _detect(self) -> str:
-        number, first = self._first_line()
+        (number, first), *others = self._first_lines() or [(0, b"")]
         found, text = backups.read_object(first), decode(first, number).strip()
         if found.get("format") == backups.FORMAT:
             return "backup"
-        if not text or _is_entry(found):
+        if not text or (others and _is_entry(found)):
             return "ndjson"
         if self._name.endswith((".yaml", ".yml")):
             return "yaml"
-        if text.startswith(("{", "[")) and not _SECTION.fullmatch(text):
+        if text.startswith(("{", "[", "/*")) and not _SECTION.fullmatch(text):
             return "json"
         if env_text.NAME.match(text) and not self._name.endswith((".toml", ".ini")):
             return "env"
@@ -72,10 +72,8 @@ class KeyFile:
         for number, line in self._file.lines():
             try:
                 yield number, entries.from_line(line)
-            except BadInput as error:
-                if line.strip(b" \t\xef\xbb\xbf") and not backups.is_frame(line):
-                    is_alone = not self._chosen and number == 1 and _is_settings(backups.read_object(line))
-                    raise BadInput(error.reason + _ADVICE * is_alone, number, error.column) from None
+            except BadInput:
+                yield from _edited_line(number, line)
 
     def _backup(self) -> _Entries:
         try:
@@ -91,7 +89,11 @@ class KeyFile:
 
     def _json(self) -> _Entries:
         text = self._file.text()
-        items = list(json_text.items(text))
+        try:
+            items = list(json_text.items(text))
+        except BadInput:
+            text = json_text.relax(text)
+            items = list(json_text.items(text))
         if len(items) == 1 and text.lstrip().startswith("{"):
             return self._document(*items[0])
         if self.format == "etcd":
@@ -106,15 +108,11 @@ class KeyFile:
             if document.get("next_cursor"):
                 self.warnings.append("This is one page of a listing; more keys follow it.")
             return self._list((0, item) for item in document["items"])
-        if self.format == "consul" or (is_free and _is_entry(document)):
-            return _each([(line, document)], partial(self._lone_entry, is_free))
+        if self.format == "consul":
+            return self._list([(line, document)])
+        if is_free and _is_entry(document):
+            return _each([(line, document)], _lone_entry)
         return _settings(document)
-
-    def _lone_entry(self, is_free: bool, found: Any) -> Entry:
-        try:
-            return entries.from_object(found) if is_free else self._consul_entry(found)
-        except BadInput as error:
-            raise BadInput(error.reason + _ADVICE.replace("json", self.format) * is_free) from None
 
     def _list(self, numbered: Iterable[tuple[int, Any]]) -> _Entries:
         items = list(numbered)
@@ -173,17 +171,26 @@ class KeyFile:
             self.warnings.append(text)
 
 
-_ADVICE = ". If the file has settings, use --format json"
+def _edited_line(number: int, line: bytes) -> _Entries:
+    """Yield the entry in a line that may have a comment or an extra comma. A blank line, or the frame of a backup, has none."""
+    text = json_text.relax(decode(line, number)).rstrip(" \t,")
+    if text.strip(" \t\ufeff") and not _IGNORED_LINE.match(line) and not backups.is_frame(line):
+        try:
+            yield number, entries.from_object(json_text.parse(text))
+        except BadInput as error:
+            raise BadInput(error.reason, number, error.column) from None
+
+
+def _lone_entry(found: dict[str, Any]) -> Entry:
+    try:
+        return entries.from_object(found)
+    except BadInput as error:
+        raise BadInput(f"{error.reason}. If the file has settings, use --format json") from None
 
 
 def _is_entry(found: dict[str, Any]) -> bool:
     """Return whether an object is meant as an entry. One field is enough, so that a misspelled entry is not taken for settings."""
     return any(name.lower() in _ENTRY_FIELDS for name in found)
-
-
-def _is_settings(found: dict[str, Any]) -> bool:
-    """Return whether an object that is no valid entry might be settings."""
-    return any(name.lower() not in _ENTRY_FIELDS for name in found)
 
 
 def _is_etcd(document: dict[str, Any]) -> bool:

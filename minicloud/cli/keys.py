@@ -287,7 +287,7 @@ def txn(ctx: click.Context, file: str, fence: str | None) -> int:
 
 def _read_json(file: str) -> dict[str, Any]:
     try:
-        written = json_text.parse(TextFile(io.BytesIO(_read(file, "transaction"))).text())
+        written = json_text.parse(json_text.relax(TextFile(io.BytesIO(_read(file, "transaction"))).text()))
         document = json.loads(json_text.dump(json_text.quote_values(written)))
     except (ValueError, RecursionError) as error:
         raise click.UsageError(f"{file} is not JSON: {error}") from None

@@ -199,7 +199,7 @@ def _prepare(
             raise click.ClickException(f"{name} is nested too deeply. Nothing was written.") from None
     if prepared.skipped and not prepared:
         raise click.ClickException(f"no key in {name} begins with {' or '.join(map(repr, only))}. Nothing was written.")
-    for warning in keys.warnings:
+    for warning in keys.warnings if prepared else [f"{name} has no keys."]:
         output.write_message(f"Warning: {warning}")
     return keys.format
 

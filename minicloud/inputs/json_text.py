@@ -12,6 +12,11 @@ from minicloud.inputs.text import BadInput
 _SPACE = re.compile(r"[ \t\r\n\ufeff]*")
 """Includes the byte order mark, which is in the middle of the text if two files were joined."""
 
+_STRING = r'("(?:[^"\\\n]|\\.)*+"?)'
+_COMMENT = re.compile(_STRING + r"|//.*|/\*(?s:.*?)\*/|(/\*(?s:.*))")
+_LAST_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
+"""These match strings and unclosed comments in groups, so that their contents stay as they are."""
+
 _LONGEST_QUOTE = 60
 """Error messages truncate a value to this many characters."""
 
@@ -116,6 +121,13 @@ def items(text: str) -> Iterator[tuple[int, Any]]:
                 yield cursor.line, cursor.value()
             if not cursor.take("]"):
                 raise cursor.error("expected a comma or ]")
+
+
+def relax(text: str) -> str:
+    """Replace comments, and commas after the last item, by spaces. Files that people edit have them. All positions stay."""
+    for pattern in (_COMMENT, _LAST_COMMA):
+        text = pattern.sub(lambda found: found[0] if found.lastindex else re.sub(".", " ", found[0]), text)
+    return text
 
 
 def as_text(value: Any) -> str | None:

@@ -86,6 +86,9 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
         root = loader.get_single_node()
         return None if root is None else loader.construct_document(root), root
     except yaml.MarkedYAMLError as error:
+        if copied := re.search(r"^ *([\w.-]+:)?\xa0", text, re.MULTILINE):
+            line = text.count("\n", 0, copied.start()) + 1
+            raise BadInput("expected a space, found a no-break space, as in text from a web page", line) from None
         mark = error.problem_mark
         place = (mark.line + 1, mark.column + 1) if mark else ()
         raise BadInput(f"expected valid YAML: {_reason(error)}", *place) from None

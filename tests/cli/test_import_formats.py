@@ -38,6 +38,8 @@ FILES = {
     "Consul": '[\n{"key":"db/name","flags":0,"value":"R3LDtsOfZQ=="},\n{"key":"db/port","flags":0,"value":"NTQzMg=="}\n]\n',
     "etcd": '{"header":{"revision":3},"kvs":[{"key":"ZGIvbmFtZQ==","value":"R3LDtsOfZQ=="},{"key":"ZGIvcG9ydA==","value":"NTQzMg=="}]}\n',
     "JSON settings": '{\n"db": {"name": "Größe", "port": 5432}\n}\n',
+    "edited JSON": '/* settings */\n{\n"db": {"name": "Größe", // a "name"\n"port": 5432,},\n}\n',
+    "edited lines": '// keys\n{"key":"db/name","value":"Größe"}\n# more\n{"key":"db/port","value":5432,},\n',
     "YAML": "# settings\ndb:\n  name: Größe\n  port: 5432\n",
     "env": '# settings\ndb/name="Größe"\nexport db/port=5432 # default\n',
 }
@@ -120,8 +122,9 @@ def test_empty_values_of_consul_and_etcd() -> None:
         (EXPORT + '{"key":"a","val', "line 3, column 12: JSON is malformed"),
         ('{"kye":"a","value":"1"}', 'line 1: unknown field "kye"'),
         ('[\n{"key":"a","value":"1"},\n{"value":"2"}]', "line 3: expected the field `key`"),
-        ('[\n{"key":"a","value":"1"},\n]', "expected no comma after the last item"),
-        ('{\n"a": 1, // one\n"b": 2}', "line 2, column 9: JSON is malformed: JSON has no comments"),
+        ('{\n/* a\nb */ "a": 1 "b": 2}', "line 3, column 13: JSON is malformed: expected ',' delimiter"),
+        ('{"path": "C:\\data"}', "expected \\\\ for each backslash"),
+        ("a: 1\nb:\xa02\nc: 3\n", "line 2: expected a space, found a no-break space"),
         ('{"a": 1, "a": 2}', "the field `a` is given more than once"),
         ('{"a/b": 1, "a": {"b": 2}}', 'two settings have the key "a/b"'),
         ('{"a\\n": 1}', "a key must not contain control characters"),
@@ -192,6 +195,7 @@ def test_what_an_import_does_not_keep_is_named(run) -> None:
     assert "flags are not kept" in run("import", FILES["Consul"].replace(":0", ":42")).err
     assert "become permanent" in run("import", FILES["etcd"].replace('"value"', '"lease":7,"value"')).err
     assert "not expanded" in run("import", "A=${B}").err
+    assert "has no keys" in run("import", "").err, "a failed export leaves an empty file"
 
 
 def test_a_value_above_the_limit_of_the_nodes_is_found_before_any_write(run, network: Network) -> None:

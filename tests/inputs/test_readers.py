@@ -114,3 +114,11 @@ def test_a_long_line_reaches_the_slow_parser_only_if_it_is_flat():
     assert entries.from_line(b'{"key":"a","ttl":1,"value":"%b"}' % (b"," * 100_000)) == ("a", b"," * 100_000, 1000)
     with pytest.raises(BadInput, match="without lists"):
         entries.from_line(b'{"key":"a","value":[%b1]}' % (b"1," * 100_000))
+
+
+def test_comments_and_last_commas_are_removed_only_outside_strings():
+    random = Random(5)
+    for _ in range(200):
+        values = [random_text(random, '/*,]}" \\\n') for _ in range(2)]
+        first, second = map(json.dumps, values)
+        assert json.loads(json_text.relax(f'[{first}, // "a\n{second}, /* ] */]')) == values
