@@ -30,11 +30,12 @@ export function isRequestError(error) {
 /**
  * Whether a change may have taken effect although it failed with this error.
  *
- * A status below 500 or a retryable error means that the change had no effect.
+ * A status below 500, a full store or a retryable error means that the change had no effect.
  * An error without a code comes from a proxy, which cannot know the outcome.
  */
 export function isOutcomeUnknown(error) {
   if (!(error instanceof ErrorResponse)) return true;
+  if (error.code === "store_full") return false;
   const isRetryable = !["", "outcome_unknown"].includes(error.code) && error.document.retryable === true;
   return error.status >= 500 && !isRetryable;
 }

@@ -57,6 +57,18 @@ groups:
             (MinicloudRestarting). If the network is always slow, raise election_timeout_ms and heartbeat_ms on all
             nodes.
 
+      - alert: MinicloudStoreNearlyFull
+        expr: max by (job) (kv_store_bytes{job="minicloud"} / kv_max_store_bytes{job="minicloud"}) >= 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The store has reached {{ $value | humanizePercentage }} of its limit.
+          description: >-
+            At the limit, writes that grow the store fail with 507 store_full; reads, deletes and locks go on. Delete
+            keys, or raise max_store_bytes on every node. If it is auto, give the nodes more memory: the smallest voter
+            decides, and memory_limit_bytes in /raft/status shows what each node has.
+
   - name: minicloud-node
     rules:
       - alert: MinicloudNodeDown

@@ -47,6 +47,7 @@ _HINT_BY_CODE: Mapping[str, str] = {
     "no_leader": "'cloudctl status' shows which members are up. More than half of the voters must be up",
     "removed": "give the address of a member with --server URL. To add this node again: cloudctl join ID RAFT_ADDR",
     "read_timeout": "'cloudctl status' shows which members are up",
+    "store_full": "'cloudctl status' shows how full the store is. Reads and deletes still work",
     "value_too_large": "store a smaller value, or raise max_value_bytes in the configuration of every node",
 }
 

@@ -20,6 +20,9 @@ _COLUMNS = ("node", "state", "term", "commit", "applied", "leader", "last contac
 _OPTIONAL_COLUMNS = ("applied", "uptime", "term", "last contact", "commit", "http")
 """Columns that a narrow terminal drops, in this order."""
 
+_NEARLY_FULL = 80
+"""From this percentage of ``max_store_bytes`` on, the status gives advice. The alert MinicloudStoreNearlyFull uses the same number."""
+
 
 def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
     """Write the reports in the chosen format."""
@@ -27,6 +30,23 @@ def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
         output.write_json(_document(reports))
     else:
         output.write_rows(chosen, _COLUMNS, *_rows(reports), _OPTIONAL_COLUMNS)
+        if line := _store_line(reports):
+            output.write_message(line)
+
+
+def _store_line(reports: Sequence[NodeReport]) -> str:
+    """Return how full the store is, preferably as the leader sees it. Return an empty string if no member says."""
+    statuses = [report.status for report in reports if report.status is not None]
+    for status in sorted(statuses, key=lambda status: status.get("state") != "Leader"):
+        used, limit = status.get("store_bytes"), status.get("max_store_bytes")
+        if not isinstance(used, int):
+            continue
+        if not isinstance(limit, int) or limit <= 0:
+            return f"Store: {output.size(used)}, no limit."
+        percent = 100 * used // limit
+        advice = " Writes that do not fit are rejected: delete keys, or raise max_store_bytes."
+        return f"Store: {output.size(used)} of {output.size(limit)} ({percent} %).{advice if percent >= _NEARLY_FULL else ''}"
+    return ""
 
 
 def is_healthy(reports: Sequence[NodeReport]) -> bool:
@@ -98,9 +118,8 @@ class _LiveView(AbstractContextManager["_LiveView"]):
 
     def show(self, reports: Sequence[NodeReport]) -> None:
         self._last = reports
-        self._table.show(
-            _COLUMNS, *_rows(reports), _OPTIONAL_COLUMNS, f"Updated every {self._interval_s:g} s. Ctrl+C stops."
-        )
+        footer = f"{_store_line(reports)} Updated every {self._interval_s:g} s. Ctrl+C stops."
+        self._table.show(_COLUMNS, *_rows(reports), _OPTIONAL_COLUMNS, footer.lstrip())
 
     def fail(self, error: ClientError) -> None:
         self._table.show(_COLUMNS, *_rows(self._last), _OPTIONAL_COLUMNS, f"Out of date: {_message(error)}", output.BAD)

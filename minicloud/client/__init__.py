@@ -38,6 +38,7 @@ from minicloud.client.errors import (
     OutcomeUnknown,
     PreconditionFailed,
     ProblemDetails,
+    StoreFull,
     Unauthorized,
     Unavailable,
 )
@@ -98,6 +99,7 @@ __all__ = [
     "PreconditionFailed",
     "ProblemDetails",
     "PutResult",
+    "StoreFull",
     "TwistedClient",
     "TxnResult",
     "Unauthorized",

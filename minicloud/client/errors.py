@@ -103,6 +103,10 @@ class Compacted(ErrorResponse):
     """410: the cluster no longer has all changes since the given revision. Read the keys again, and start a new watch."""
 
 
+class StoreFull(ErrorResponse):
+    """507: the store has reached ``max_store_bytes``. Retrying helps only after keys were deleted or the limit was raised."""
+
+
 class NotModified(ClientError):
     """304: the key has not changed. Raised by ``get`` with ``wait_s`` or ``unless_revision``."""
 

@@ -8,6 +8,8 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequenc
 from copy import copy
 from typing import Any, Protocol, Self, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
+from attrs import evolve
+
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
 from minicloud.client.arguments import Duration, duration_text
@@ -213,7 +215,10 @@ class Keys:
         """Carry out a transaction in the HTTP API's JSON format, with ``if``, ``then`` and ``else``. See :meth:`txn`."""
         target = "/txn" + query({"fence": fence_text(fence)})
         body = json.dumps(document).encode("ascii")
-        return responses.txn_result(await self._send(write_request("POST", target, _JSON, body)))
+        request = write_request("POST", target, _JSON, body)
+        if txn.only_reads(document):  # With an Idempotency-Key, every node would keep the results for a minute.
+            request = evolve(request.without_idempotency_key(), only_reads=True)
+        return responses.txn_result(await self._send(request))
 
     async def count(
         self, prefix: str = "", *, start: str = "", stale: bool = False, min_revision: int | None = None

@@ -55,6 +55,8 @@ class ClientRequest:
     """How long a server may be silent before the next one is tried, if that differs from ``routing.SILENCE_S``."""
     needs: str = "0.2"
     """The release to name if a node does not know the route or a parameter."""
+    only_reads: bool = False
+    """Whether the request is a transaction that only reads. Like a write it goes to the leader, but repeating it does no harm."""
 
     @property
     def stays_open(self) -> bool:
@@ -64,7 +66,7 @@ class ClientRequest:
     @property
     def can_repeat(self) -> bool:
         """Whether a retry is safe even if an earlier attempt took effect."""
-        return self.overwrites or self.has_idempotency_key
+        return self.overwrites or self.only_reads or self.has_idempotency_key
 
     @property
     def has_idempotency_key(self) -> bool:

@@ -18,6 +18,7 @@ from minicloud.client.errors import (
     NotModified,
     PreconditionFailed,
     ProblemDetails,
+    StoreFull,
     Unauthorized,
     Unavailable,
 )
@@ -47,6 +48,7 @@ _ERROR_BY_STATUS: Mapping[int, type[ErrorResponse]] = {
     409: Conflict,
     410: Compacted,
     412: PreconditionFailed,
+    507: StoreFull,
 }
 
 

@@ -339,6 +339,8 @@ def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | Fai
     if response.status < 500 and not was_not_read:
         return response
     found = problem(response)
+    if found.code == "store_full":  # Even midway through an import: every node would respond the same.
+        return response
     failed = FailedAttempt(response.server, str(found), found)
     if request.writes:
         # An import or ``delete_prefix`` can fail midway. The response then says how many keys were changed.

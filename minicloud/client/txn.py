@@ -61,6 +61,14 @@ def document(
     }
 
 
+def only_reads(document: Mapping[str, Any]) -> bool:
+    """Return whether all operations in the JSON document of a transaction are ``get``. The document may be invalid."""
+    return isinstance(document, Mapping) and all(
+        isinstance(branch, Sequence) and all(isinstance(each, Mapping) and set(each) == {"get"} for each in branch)
+        for branch in (document.get("then", ()), document.get("else", ()))
+    )
+
+
 def _operation(operation: Mapping[str, Any]) -> dict[str, Any]:
     return {name: _fields(fields) for name, fields in operation.items()}
 

@@ -44,6 +44,12 @@ election (paper, section 5.6)."""
 MAX_SNAPSHOT_ENTRIES = 10_000_000
 """Highest allowed ``snapshot_entries`` and ``snapshot_trailing_entries``. Replaying more entries at a restart would take minutes."""
 
+MIN_STORE_BYTES = 4096
+"""Lowest allowed ``max_store_bytes``. A lower number was surely meant as megabytes."""
+
+MAX_STORE_BYTES = 2**50
+"""Highest allowed ``max_store_bytes``: more than any machine has, and still exact as a JSON number in a browser."""
+
 
 @frozen
 class TlsSettings:
@@ -93,6 +99,8 @@ class Settings:
     """Names accepted in the ``Host`` header, besides IP addresses, localhost and the host of ``advertise_addr``."""
     follower_writes: str = setting(one_of("redirect", "forward"), "redirect")
     max_value_bytes: int = setting(integer(1, MAX_VALUE_BYTES_LIMIT), DEFAULT_MAX_VALUE_BYTES)
+    max_store_bytes: int | None = setting(integer_or_auto(MIN_STORE_BYTES, MAX_STORE_BYTES), None)
+    """None for ``auto``."""
     election_timeout_ms: tuple[int, int] = setting(integer_pair(1, MAX_TIMEOUT_MS), (500, 1000))
     """Minimum and maximum."""
     heartbeat_ms: int = setting(integer(MIN_HEARTBEAT_MS, MAX_TIMEOUT_MS), 100)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from attrs import define, field
 from msgspec import Struct
 
-from minicloud.kv.commands import OPERATION_OVERHEAD_BYTES, GetDone, TransactionDone, WriteOutcome
+from minicloud.kv.commands import OPERATION_OVERHEAD_BYTES, GetDone, Outcome, TransactionDone, WriteOutcome
 
 MAX_REMEMBERED_OUTCOMES = 500_000
 """Limit on the remembered outcomes (about 150 MB). At the limit, the leader rejects new keyed requests."""
@@ -32,12 +32,16 @@ class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=Tru
     @property
     def result_bytes(self) -> int:
         """Approximate size of the results of a transaction, in bytes; 0 for other requests."""
-        if not isinstance(self.outcome, TransactionDone):
-            return 0
-        results = self.outcome.results
-        records = [result.record for result in results if isinstance(result, GetDone)]
-        values = [record.value for record in records if record is not None]
-        return OPERATION_OVERHEAD_BYTES * len(results) + sum(map(len, values))
+        return result_bytes_of(self.outcome)
+
+
+def result_bytes_of(outcome: Outcome) -> int:
+    """See ``RememberedOutcome.result_bytes``."""
+    if not isinstance(outcome, TransactionDone):
+        return 0
+    records = [result.record for result in outcome.results if isinstance(result, GetDone)]
+    values = [record.value for record in records if record is not None]
+    return OPERATION_OVERHEAD_BYTES * len(outcome.results) + sum(map(len, values))
 
 
 @define(eq=False)

@@ -45,6 +45,11 @@ class NodeGauges(Collector):
         yield _gauge("raft_snapshot_size_bytes", "Size of the newest snapshot on disk.", self.storage.snapshot_bytes)
         yield _gauge("kv_keys", "Keys in this node's store.", len(self.node.store))
         yield _gauge("kv_bytes", "Size of the keys and values in this node's store.", self.node.store.bytes_used)
+        yield _gauge("kv_store_bytes", "Size of this node's store, with the overhead of each key.", status.store_bytes)
+        if status.max_store_bytes is not None:
+            yield _gauge(
+                "kv_max_store_bytes", "Limit on kv_store_bytes: that of the smallest voter.", status.max_store_bytes
+            )
         yield _gauge("kv_watchers", "Clients that wait for changes of keys on this node.", self.node.watchers)
         members = self.node.members()
         tolerance = failure_tolerance(members)

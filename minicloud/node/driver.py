@@ -7,7 +7,7 @@ and one message to each peer. A drain consists of *rounds*; each round carries o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from minicloud.node.errors import NodeError, NodeStarting, NodeStopping, Suspend
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.proposals import Proposals
+from minicloud.node.quota import Quota
 from minicloud.node.reads import Reads
 from minicloud.node.round_trips import RoundTrips
 from minicloud.node.settings import NodeSettings
@@ -74,12 +75,13 @@ class Driver:
         random: RandomSource,
         on_failed: Callable[[Exception], None],
         instruments: NodeInstruments,
+        store_limits: Mapping[str, int],
     ) -> None:
         """Load the newest snapshot and the log. Raises StorageError if the snapshot cannot be used."""
         self.storage = storage
         storage.check_term()
         self.store = load_newest(storage)
-        self.watches = Watches(self.store)
+        self.watches = Watches(self.store, settings.memory.scale)
         recovered = storage.recovered
         for note in recovered.notes:
             _log.warn("{note}", note=note)
@@ -108,7 +110,8 @@ class Driver:
         self._on_failed = on_failed
         self._instruments = instruments
         now = reactor.seconds
-        self.proposals = Proposals(self.gate, self.leader, instruments, now)
+        self.quota = Quota(self.raft, lambda: self.store, settings.memory, store_limits, now)
+        self.proposals = Proposals(self.gate, self.leader, instruments, now, self.quota)
         self.reads = Reads(self.gate, now, settings.election_timeout_ms[0] / 1000, random.randint(1, MAX_FIRST_READ))
         self.round_trips = RoundTrips(now)
         self.contact = LeaderContact(self.raft, now)
@@ -237,7 +240,7 @@ class Driver:
         assert self.network is not None, "started"
         self.sender.flush(self.network)
         self._finish_drain()
-        if self.raft.has_ready() or self.reads.applied(self.store.applied_index):
+        if self.raft.has_ready() or self.reads.applied(self.store.applied_index) or self.proposals.has_work:
             self.wake()
 
     def _carry_out(self, ready: Ready) -> None:

@@ -51,6 +51,36 @@ class OutcomesFull(NodeError):
 
 
 @define(eq=False)
+class ResultsFull(NodeError):
+    """The store has no room to remember a transaction's results; nothing was proposed. Room is freed within about a minute."""
+
+    result_bytes: int
+
+
+@define(eq=False)
+class StoreFull(NodeError):
+    """The write would take the store beyond ``max_store_bytes``; nothing was proposed."""
+
+    store_bytes: int
+    max_store_bytes: int
+    voter: str
+    """Id of the voter with the smallest limit."""
+    is_restore: bool = False
+    """Whether the write is part of a backup that is too large by itself."""
+
+    @property
+    def detail(self) -> str:
+        """The reason and the remedy."""
+        limit = f"{self.max_store_bytes:,} bytes (the limit of node {self.voter})"
+        remedy = "raise max_store_bytes; if that is auto, give the nodes more memory"
+        if self.is_restore:
+            return f"The backup needs more than {limit}, so nothing was changed. To restore it, {remedy}."
+        return (
+            f"The store has no room for this write: it uses {self.store_bytes:,} of {limit}. Delete keys, or {remedy}."
+        )
+
+
+@define(eq=False)
 class UpgradeNeeded(NodeError):
     """A member runs an older version, which does not understand the command; nothing was proposed."""
 

@@ -13,7 +13,6 @@ from twisted.python.failure import Failure
 
 from minicloud.kv.commands import Command, Keyed, Outcome, Record
 from minicloud.kv.history import History, Position, WatchedKeys
-from minicloud.kv.outcomes import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
 from minicloud.kv.store import Store
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, OutcomesFull, Suspended, fire
@@ -94,7 +93,9 @@ class Node:
         self._reactor = reactor
         self._store_limits: dict[str, int] = {}
         """The largest store that each node can hold, in bytes, as it last reported; 0 for no limit."""
-        self._load = partial(Driver, settings, storage, reactor, random, on_failed, instruments or NodeInstruments())
+        self._load = partial(
+            Driver, settings, storage, reactor, random, on_failed, instruments or NodeInstruments(), self._store_limits
+        )
         self._tick_call: IDelayedCall | None = None
         self._tick_due_s = 0.0
         self._paused_until_s = -math.inf
@@ -264,7 +265,7 @@ class Node:
         if rejection is None and type(command) is Keyed:
             if self._was_paused():
                 rejection = _too_old()
-            elif self._has_no_room(command):
+            elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):
                 rejection = OutcomesFull()
         if rejection is None:
             driver.proposals.propose(command, timeout_s, on_outcome)
@@ -284,13 +285,6 @@ class Node:
     def _was_paused(self) -> bool:
         """Return whether a long pause of this process has ended just now."""
         return self._notice_pause() < self._paused_until_s + AFTER_PAUSE_S
-
-    def _has_no_room(self, command: Keyed) -> bool:
-        """Return whether the store would remember too many outcomes after applying this and all pending commands."""
-        outcomes, raft, waiting = self.store.outcomes, self._driver.raft, self._driver.proposals.pending
-        count = len(outcomes) + raft.log.last_index - self.store.applied_index + waiting
-        is_full = count >= MAX_REMEMBERED_OUTCOMES or outcomes.result_bytes >= MAX_REMEMBERED_BYTES
-        return is_full and raft.role is Role.LEADER and outcomes.get(command.id) is None
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """Call ``on_readable`` when the store is current enough for a linearizable read. The callback must read the store at once.

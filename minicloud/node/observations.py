@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from minicloud.kv.sizes import store_bytes
 from minicloud.node.driver import Driver
 from minicloud.node.settings import TICK_MS
 from minicloud.node.status import MemberStatus, NodeStatus
@@ -53,6 +54,9 @@ def status_of(driver: Driver, node_id: str, is_founding: bool) -> NodeStatus:
         committed_configuration=raft.committed_configuration[1],
         problem=driver.suspension or driver.disk_problem,
         is_founding=is_founding,
+        store_bytes=store_bytes(driver.store),
+        max_store_bytes=driver.quota.limit()[0] or None,
+        memory_limit_bytes=driver.quota.budget.memory_bytes or None,
     )
 
 

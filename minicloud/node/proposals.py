@@ -25,6 +25,7 @@ from minicloud.node.errors import (
 )
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
+from minicloud.node.quota import Quota
 from minicloud.node.settings import NO_LEADER_TIMEOUT_S
 from minicloud.raft.configuration import Member
 from minicloud.raft.entries import Entry
@@ -86,12 +87,16 @@ class Proposals:
         leader: Callable[[], Member | None],
         instruments: NodeInstruments,
         now: Callable[[], float],
+        quota: Quota,
     ) -> None:
         self._raft = gate.raft
         self._gate = gate
         self._leader = leader
         self._instruments = instruments
         self._now = now
+        self._quota = quota
+        self._is_holding = False
+        """Whether ``_new`` waits until the log is applied, because the store is near a limit. See :mod:`minicloud.node.quota`."""
         self._new: list[_Proposal] = []
         """Proposals not yet in the log. They wait here for the next drain, or until an election or a leadership transfer has ended."""
         self._batches: deque[_ProposalBatch] = deque()
@@ -109,7 +114,9 @@ class Proposals:
         """Whether there are new proposals that can be proposed or rejected now."""
         if not self._new or self._raft.transfer_target is not None:
             return False
-        return self._raft.role is Role.LEADER or self._leader() is not None
+        if self._raft.role is Role.LEADER:
+            return not self._is_holding or self._quota.is_settled
+        return self._leader() is not None
 
     def propose(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
         """Propose a command in the next drain; see Node.submit."""
@@ -131,7 +138,7 @@ class Proposals:
         """Propose the new commands, or reject them if this node does not lead."""
         if not self.has_work:
             return
-        new, self._new = self._new, []
+        new, self._new, self._is_holding = self._new, [], False
         if self._raft.role is not Role.LEADER:
             self._fail(new, NotLeader(self._leader()))
             self.deliver()
@@ -143,6 +150,9 @@ class Proposals:
             return
         if log.configuration.format < FORMAT:
             new = self._understood(new, log.configuration.format)
+        size_bytes = self._pending_bytes + ENTRY_OVERHEAD_BYTES * len(new)
+        if not self._quota.surely_fit([proposal.command for proposal in new], size_bytes):
+            new = self._fitting(new)
         for proposals in _batches(new):
             commands = [proposal.command for proposal in proposals]
             first, term = self._gate.tell(self._raft.propose, commands, encode_entries)
@@ -151,6 +161,17 @@ class Proposals:
                 self._batches.clear()
             deadline_s = min([proposal.deadline_s for proposal in proposals])
             self._batches.append(_ProposalBatch(term, first, list(proposals), deadline_s))
+        self.deliver()
+
+    def _fitting(self, new: list[_Proposal]) -> list[_Proposal]:
+        """Return the proposals that fit into the store, and reject those that do not. Hold back those that cannot be judged yet."""
+        verdicts = self._quota.verdicts([proposal.command for proposal in new]) if self._quota.is_settled else []
+        self._new[:0] = new[len(verdicts) :]
+        self._is_holding = len(verdicts) < len(new)
+        for proposal, verdict in zip(new, verdicts, strict=False):
+            if verdict is not None:
+                self._fail([proposal], verdict)
+        return [proposal for proposal, verdict in zip(new, verdicts, strict=False) if verdict is None]
 
     def _understood(self, new: list[_Proposal], cluster_format: int) -> list[_Proposal]:
         """Return the proposals that all members understand, and reject the others."""
@@ -221,7 +242,8 @@ class Proposals:
 
     def _sweep_new(self, now: float) -> None:
         """Reject commands that timed out before they were proposed. Without a leader, they wait at most NO_LEADER_TIMEOUT_S."""
-        timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None else float("inf")
+        is_held = self._is_holding and self._raft.role is Role.LEADER
+        timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None and not is_held else float("inf")
         new, self._new = self._new, []
         for proposal in new:
             # Drop an Expire once this node stops leading: the next leader restarts all ttls, so the keys are no longer due.
@@ -229,7 +251,7 @@ class Proposals:
             if not is_outdated and now < min(proposal.deadline_s, proposal.started_s + timeout_s):
                 self._new.append(proposal)
             else:
-                self._fail([proposal], NotLeader(self._leader()))
+                self._fail([proposal], Overloaded(self.pending) if is_held else NotLeader(self._leader()))
 
     def _drop_settled(self) -> None:
         self._batches = deque(batch for batch in self._batches if any(batch.proposals))

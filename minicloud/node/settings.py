@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import field, frozen
 
+from minicloud.node.memory import MemoryBudget
 from minicloud.raft.settings import RaftSettings
 
 TICK_MS = 10
@@ -29,6 +30,8 @@ class NodeSettings:
     log is large, see ``snapshots.LOG_SHARE``."""
     snapshot_trailing_entries: int
     """Compaction keeps this many old entries in the log, for followers that lag a little."""
+    memory: MemoryBudget = field(factory=MemoryBudget)
+    """By default, the store has no limit."""
 
     def raft_settings(self) -> RaftSettings:
         """Return the Raft settings, with milliseconds converted to ticks."""

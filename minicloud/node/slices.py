@@ -40,6 +40,11 @@ class SlicedWork:
             self._call.cancel()
         self._call = None
 
+    def hurry(self) -> None:
+        """Run the next slice now, without its pause."""
+        self.stop()
+        self._run()
+
     def _run(self) -> None:
         self._call = None
         self._guard(self._slice)

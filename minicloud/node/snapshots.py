@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator
 
 from twisted.internet.interfaces import IReactorTime
@@ -39,6 +40,13 @@ is about eight times slower than loading a key from a snapshot."""
 
 MIN_LOG_BYTES = 8 * 1024 * 1024
 """Minimum growth of the log before LOG_SHARE triggers a snapshot. A restart replays that many bytes in half a second."""
+
+PACE = 2
+"""Once the log has grown by MIN_LOG_BYTES during a snapshot, the snapshot must grow PACE times as fast as the log. The log is compacted
+only after the snapshot. At the leisurely speed of SlicedWork, a flood of large writes could fill the memory before that."""
+
+MAX_HURRY_S = 0.1
+"""Time limit for keeping PACE in one drain, well below an election timeout."""
 
 KEPT_INTERVALS = 4
 """Limit on the old entries kept for a lagging follower, in snapshot intervals. If the last two snapshots were 1,000 entries apart,
@@ -136,18 +144,23 @@ class SnapshotTaker:
         self._work: SlicedWork | None = None
         self._view: FrozenView | None = None
         self._writer: SnapshotWriter | None = None
+        self._written_bytes = 0
+        """Size of the snapshot under way so far."""
         self._not_before_s = 0.0
 
     def consider(self, store: Store) -> bool:
         """Start a snapshot if one is due, and return whether that was so."""
-        if self._work is not None or not self._is_due(store) or self._reactor.seconds() < self._not_before_s:
+        if self._work is not None:
+            self._keep_pace(store)
+            return False
+        if not self._is_due(store) or self._reactor.seconds() < self._not_before_s:
             return False
         index = store.applied_index
         term = self._raft.log.term_at(index)
         assert term is not None, f"the last applied entry, {index}, is not in the log"
         configuration_index, configuration = self._raft.log.configuration_at(index)
         meta = SnapshotMeta(index, term, configuration, configuration_index)
-        self._view = store.freeze()
+        self._view, self._written_bytes = store.freeze(), 0
         self._work = SlicedWork(self._reactor, self._steps(meta, self._view), self._guarded)
         return True
 
@@ -164,12 +177,20 @@ class SnapshotTaker:
             count += store.staged.records.count
             store_bytes += store.staged.bytes_used
         store_bytes += count * ENTRY_OVERHEAD_BYTES
-        return entries * self._entry_bytes() > max(MIN_LOG_BYTES, store_bytes / LOG_SHARE)
+        return self._log_bytes(newest, store.applied_index) > max(MIN_LOG_BYTES, store_bytes / LOG_SHARE)
 
-    def _entry_bytes(self) -> float:
-        """Return the average size of a log entry, in bytes."""
+    def _log_bytes(self, after: int, through: int) -> int:
+        """Return the size of the log entries between two indexes, in bytes."""
         log = self._raft.log
-        return log.byte_size / max(1, log.last_index - log.base_index)
+        return log.bytes_after(after) - log.bytes_after(through)
+
+    def _keep_pace(self, store: Store) -> None:
+        """Do more steps of the snapshot under way if the log grows faster than the snapshot is written, see PACE."""
+        assert self._view is not None, "a snapshot is under way"
+        due_bytes = PACE * (self._log_bytes(self._view.applied_index, store.applied_index) - MIN_LOG_BYTES)
+        until_s = self._reactor.seconds() + MAX_HURRY_S
+        while self._work is not None and self._written_bytes < due_bytes and self._reactor.seconds() < until_s:
+            self._work.hurry()
 
     def stop(self) -> None:
         """Give up the snapshot under way."""
@@ -197,22 +218,27 @@ class SnapshotTaker:
     def _steps(self, meta: SnapshotMeta, view: FrozenView) -> Iterator[None]:
         started_s = self._reactor.seconds()
         writer = self._writer = self._storage.create_snapshot(meta)
+
+        def write(payload: bytes) -> None:
+            writer.write(payload)
+            self._written_bytes += len(payload)
+
         while records := view.next_records():
-            writer.write(encode_items(records))
+            write(encode_items(records))
             yield
         outcome_count = 0
         while outcomes := view.next_outcomes():
-            writer.write(encode_outcomes(outcomes))
+            write(encode_outcomes(outcomes))
             outcome_count += len(outcomes)
             yield
         staged_count = 0
         if view.staged is not None:
-            writer.write(encode_staged(view.restore_id, {}))
+            write(encode_staged(view.restore_id, {}))
             while records := view.staged.next_records():
-                writer.write(encode_staged(view.restore_id, records))
+                write(encode_staged(view.restore_id, records))
                 yield
             staged_count = view.staged.count
-        writer.write(encode_snapshot_footer(SnapshotFooter(view.count, outcome_count, staged_count)))
+        write(encode_snapshot_footer(SnapshotFooter(view.count, outcome_count, staged_count)))
         yield
         is_newest = writer.commit()
         self._writer = self._view = self._work = None
@@ -241,7 +267,9 @@ class SnapshotTaker:
         another under constant load. KEPT_INTERVALS limits how many are kept.
         """
         raft, settings = self._raft, self._settings
-        kept = min(settings.snapshot_trailing_entries, int(MAX_TRAILING_BYTES / max(1.0, self._entry_bytes())))
+        counts = range(1, min(settings.snapshot_trailing_entries, index - raft.log.base_index) + 1)
+        max_bytes = MAX_TRAILING_BYTES * settings.memory.scale
+        kept = bisect_right(counts, max_bytes, key=lambda count: self._log_bytes(index - count, index))
         previous = raft.snapshot.index if raft.snapshot is not None else 0
         for node_id, progress in raft.progress.items():
             if raft.is_active(node_id):

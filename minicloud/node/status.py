@@ -38,6 +38,12 @@ class NodeStatus:
     """Why this node rejects requests, and what the operator can do. Empty if it accepts them."""
     is_founding: bool = False
     """Whether this node is looking for an existing cluster, and will create one if there is none."""
+    store_bytes: int = 0
+    """Size of this node's store, as ``max_store_bytes`` counts it."""
+    max_store_bytes: int | None = None
+    """The smallest limit of the voters that this node has heard from; None if none reports one."""
+    memory_limit_bytes: int | None = None
+    """How much memory this process may use; None if that is unknown."""
 
     @property
     def is_leader(self) -> bool:

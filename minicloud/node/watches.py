@@ -14,7 +14,7 @@ from attrs import define, field
 from twisted.logger import Logger
 
 from minicloud.kv.commands import Change
-from minicloud.kv.history import History, Position, WatchedKeys, byte_size_of, fits_part
+from minicloud.kv.history import MAX_BYTES, MAX_CHANGES, History, Position, WatchedKeys, byte_size_of, fits_part
 from minicloud.kv.store import Store
 from minicloud.node.errors import HistoryCompacted, NodeStopping
 
@@ -98,8 +98,10 @@ class _WatchGroup:
 class Watches:
     """All watches of a node, and the history that they read."""
 
-    def __init__(self, store: Store) -> None:
-        self.history = History(store.applied_index)
+    def __init__(self, store: Store, scale: float = 1.0) -> None:
+        """``scale`` is the factor for the limits of the history."""
+        self._history_limits = int(MAX_CHANGES * scale), int(MAX_BYTES * scale)
+        self.history = History(store.applied_index, *self._history_limits)
         self._read_from(store)
         self._by_key: dict[str, _WatchGroup] = {}
         self._by_prefix: dict[str, _WatchGroup] = {}
@@ -116,7 +118,7 @@ class Watches:
     def _begin_history(self, revision: int, position: Position) -> None:
         """Begin a new history after ``revision``. The old history ended at ``position``. Existing watches fail with HistoryCompacted."""
         self._store.discarded.append(self.history.free_in_steps())
-        self.history = History(revision)
+        self.history = History(revision, *self._history_limits)
         self._interrupt(position)
 
     def __len__(self) -> int:

@@ -10,12 +10,14 @@ from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, inlineCallbacks
+from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.config import Settings
 from minicloud.http.sending.sender import Sender
 from minicloud.http.server import Server
 from minicloud.metrics import ConnectionCounters, Metrics, NodeGauges
+from minicloud.node.memory import MemoryBudget
 from minicloud.node.node import Node
 from minicloud.node.settings import NodeSettings
 from minicloud.peer.endpoints import Endpoints
@@ -26,6 +28,7 @@ from minicloud.service.errors import StartError
 from minicloud.service.https import authority_pem
 from minicloud.service.joining import Dependencies, rebuild
 from minicloud.service.members import MemberClient
+from minicloud.service.memory_limit import memory_limit
 from minicloud.service.open_files import allowance
 from minicloud.service.participation import Participation
 from minicloud.service.reactor_lag import ReactorLag
@@ -40,6 +43,8 @@ from minicloud.web.settings import WebSettings, both
 
 ID_BYTES = 16
 """Number of random bytes in a cluster id or instance id: enough to make every id unique."""
+
+_log = Logger()
 
 
 class Assembly:
@@ -61,6 +66,7 @@ class Assembly:
         self._on_failed = on_failed
         self._begun_s = reactor.seconds()
         self._random = random.Random(os.urandom(ID_BYTES))
+        self._memory = _memory_budget(settings)
         self._files = RealFiles(settings.data_dir)
         self._secret = settings.cluster_secret.encode("utf-8") or secret_from_token(settings.auth_token)
         self._web_settings = _web_settings(settings, self._secret)
@@ -103,11 +109,13 @@ class Assembly:
             lambda: self._storage.identity.cluster_id,
             lambda: self.node.status().configuration_index,
             cluster_format=lambda: self.node.cluster_format,
+            max_store_bytes=self._memory.max_store_bytes,
         )
         self._links = PeerLinks(reactor, local, self._secret, self.node, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self.server = self._make_server()
+        self.server.max_body_bytes = int(self.server.max_body_bytes * self._memory.scale)
         self._metrics.register(ConnectionCounters(self.server))
         self._participation = Participation(
             settings, self._storage, self.node, self._links, self._dependencies, self._on_failed
@@ -123,6 +131,7 @@ class Assembly:
                 heartbeat_ms=settings.heartbeat_ms,
                 snapshot_entries=settings.snapshot_entries,
                 snapshot_trailing_entries=settings.snapshot_trailing_entries,
+                memory=self._memory,
             ),
             storage=self._storage,
             reactor=self._reactor,
@@ -176,6 +185,19 @@ class Assembly:
 
 def _new_id() -> str:
     return os.urandom(ID_BYTES).hex()
+
+
+def _memory_budget(settings: Settings) -> MemoryBudget:
+    budget = MemoryBudget(memory_limit(), settings.max_store_bytes)
+    if not budget.max_store_bytes:
+        _log.warn("this node cannot tell how much memory it may use: set max_store_bytes")
+    elif budget.max_store_bytes > budget.share_bytes > 0:
+        _log.warn(
+            "this node may run out of memory: it may use {memory} bytes, so max_store_bytes should be at most {safe}",
+            memory=budget.memory_bytes,
+            safe=budget.share_bytes,
+        )
+    return budget
 
 
 def _web_settings(settings: Settings, secret: bytes) -> WebSettings:

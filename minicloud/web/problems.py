@@ -124,6 +124,17 @@ _NODE_ERRORS: dict[type[errors.NodeError], Callable[[Any], Problem]] = {
     errors.OutcomesFull: lambda error: overloaded(
         "The store has no room for another Idempotency-Key; nothing was proposed."
     ),
+    errors.ResultsFull: lambda error: overloaded(
+        f"The store has no room to remember the {error.result_bytes} bytes that this transaction returns; nothing was proposed. "
+        "Read less, wait a minute, or send it without an Idempotency-Key."
+    ),
+    errors.StoreFull: lambda error: Problem(
+        507,
+        "store_full",
+        "Store is full",
+        error.detail,
+        extra={"store_bytes": error.store_bytes, "max_store_bytes": error.max_store_bytes},
+    ),
     errors.UpgradeNeeded: lambda error: unavailable(
         "upgrade_needed", "Upgrade needed", "A member runs an older version that cannot do this; nothing was proposed."
     ),

@@ -57,6 +57,27 @@ STATUS = {
 }
 
 
+@pytest.mark.parametrize(
+    ("used", "limit", "line"),
+    [
+        (900, None, "Store: 900 B, no limit."),
+        (3 * 2**19, 2**30, "Store: 1.5 MiB of 1.0 GiB (0 %)."),
+        (
+            8192,
+            10240,
+            "Store: 8.0 KiB of 10.0 KiB (80 %). Writes that do not fit are rejected: delete keys, or raise max_store_bytes.",
+        ),
+    ],
+)
+def test_status_says_how_full_the_store_is(
+    network: Network, cloudctl: Cloudctl, used: int, limit: int | None, line: str
+) -> None:
+    status = STATUS | {"store_bytes": used, "max_store_bytes": limit}
+    network.serve(SERVER, members(member("node1", SERVER)), document(status))
+    done = cloudctl("status", "--check")
+    assert (done.status, done.err) == (0, f"{line}\n")
+
+
 def test_status_shows_every_member_even_if_unreachable(network: Network, cloudctl: Cloudctl) -> None:
     network.serve(SERVER, members(member("node1", SERVER), member("node2", "127.0.0.1:9002")), document(STATUS))
     done = cloudctl("status", "-o", "table")

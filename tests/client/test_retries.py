@@ -11,6 +11,7 @@ from minicloud.client import (
     InvalidResponse,
     OutcomeUnknown,
     PreconditionFailed,
+    StoreFull,
     Unavailable,
     exchange,
 )
@@ -398,3 +399,24 @@ def test_a_write_with_a_response_that_is_too_long_has_an_unknown_outcome(network
     network.serve(B)
     with pytest.raises(OutcomeUnknown, match="longer than"):
         network.result(network.client(A, B).put("k", b"v"))
+
+
+@pytest.mark.parametrize("written", [0, 1000])
+def test_a_full_store_is_reported_at_once_even_midway_through_an_import(network: Network, written: int) -> None:
+    network.serve(A, always=problem(507, "store_full", written=written))
+    network.serve(B, always=DONE)
+    client = network.client(A, B)
+    for write in (client.put("k", b"v"), client.import_lines(b'{"key":"k","value":"v"}\n')):
+        with pytest.raises(StoreFull) as caught:
+            network.result(write)
+        assert caught.value.problem.document["written"] == written
+    assert len(network.seen) == 2
+
+
+@pytest.mark.parametrize(("otherwise", "has_key"), [({"get": {"key": "b"}}, False), ({"delete": {"key": "b"}}, True)])
+def test_a_transaction_that_only_reads_is_retried_without_an_idempotency_key(
+    network: Network, otherwise: Any, has_key: bool
+) -> None:
+    network.serve(A, problem(504, "outcome_unknown"), document({"succeeded": True, "revision": 3, "results": [None]}))
+    assert network.result(network.client(A).txn(then=[{"get": {"key": "a"}}], otherwise=[otherwise])).revision == 3
+    assert ["idempotency-key" in seen.headers for seen in network.seen] == [has_key] * 2

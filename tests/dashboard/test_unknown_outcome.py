@@ -41,6 +41,8 @@ WITHOUT_EFFECT = [
     errors.ProposalLost(None),
     errors.Overloaded(3),
     errors.OutcomesFull(),
+    errors.ResultsFull(9000),
+    errors.StoreFull(9000, 9000, "n"),
     errors.UpgradeNeeded(),
     errors.ReadTimeout("late"),
     errors.HistoryCompacted(3),

@@ -138,3 +138,19 @@ tests:
           - {labels: 'ALERTS{alertname="MinicloudErrors", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
           - {labels: 'ALERTS{alertname="MinicloudRestarting", alertstate="firing", severity="warning", job="minicloud", instance="node3:9001"}', value: 1}
           - {labels: 'ALERTS{alertname="MinicloudConnectionsRefused", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+
+  - name: the store fills up, and keys are deleted
+    interval: 1m
+    input_series:
+      - {series: 'kv_store_bytes{job="minicloud", instance="node1:9001"}', values: '790x4 800x4 500x4'}
+      - {series: 'kv_store_bytes{job="minicloud", instance="node2:9001"}', values: '790x4 800x4 500x4'}
+      - {series: 'kv_store_bytes{job="minicloud", instance="node3:9001"}', values: '790x4 800x4 500x4'}   # node3 knows no limit
+      - {series: 'kv_max_store_bytes{job="minicloud", instance="node1:9001"}', values: '1000x14'}
+      - {series: 'kv_max_store_bytes{job="minicloud", instance="node2:9001"}', values: '1000x14'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudStoreNearlyFull", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}

@@ -4,8 +4,9 @@ import pytest
 from attrs import evolve
 from twisted.internet.task import Clock
 
+from minicloud.kv import views
 from minicloud.kv.commands import DeletePrefix, Put
-from minicloud.node import snapshots
+from minicloud.node import slices, snapshots
 from minicloud.node.driver import MAX_DRAIN_S
 from minicloud.node.slices import MAX_STEPS, PAUSE_S, SLICE_S, SlicedWork
 from tests.sim.stage import (
@@ -52,6 +53,42 @@ def test_a_larger_store_has_fewer_snapshots(small_log):
         write(world, f"k{number}", size_bytes=VALUE_BYTES)
     large = entries_between_snapshots(world, "k")
     assert 200 / snapshots.LOG_SHARE / 2 < large < 200 / snapshots.LOG_SHARE * 2
+
+
+@pytest.mark.parametrize(("before", "after", "expected"), [(0, 10_000, 2), (10_000, 0, 150)])
+def test_snapshots_follow_the_real_sizes_when_the_values_change(small_log, before, after, expected):
+    world = world_of(1, snapshot_entries=None, snapshot_trailing_entries=5000)
+    node = elect(world).node
+
+    def writes_until_a_snapshot(size_bytes):
+        index, writes = node.status().snapshot_index, 0
+        while node.status().snapshot_index == index:
+            write(world, size_bytes=size_bytes)
+            writes += 1
+        return writes
+
+    writes_until_a_snapshot(before)
+    assert writes_until_a_snapshot(after) == pytest.approx(expected, abs=1, rel=0.05)
+
+
+def test_the_trailing_entries_are_limited_by_their_real_size(monkeypatch):
+    monkeypatch.setattr(snapshots, "MAX_TRAILING_BYTES", 25_000)
+    world = world_of(1, snapshot_entries=50, snapshot_trailing_entries=5000)
+    process = elect(world)
+    while process.raft.snapshot is None:
+        write(world, size_bytes=10_000 if process.raft.log.last_index >= 40 else 0)
+    assert process.raft.snapshot.index - process.raft.log.base_index == 2
+
+
+def test_a_snapshot_keeps_pace_with_a_fast_growing_log(small_log, monkeypatch):
+    monkeypatch.setattr(slices, "MAX_STEPS", 1)
+    monkeypatch.setattr(slices, "PAUSE_S", 1000.0)
+    monkeypatch.setattr(views, "MAX_SLICE_BYTES", 1)
+    world = world_of(1, snapshot_entries=None, snapshot_trailing_entries=0)
+    log = elect(world).raft.log
+    for number in range(100):
+        write(world, f"k{number % 10}", size_bytes=5000)
+        assert log.byte_size < 30 * 5000
 
 
 def test_snapshot_entries_limits_the_entries_between_snapshots(small_log):

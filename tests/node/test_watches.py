@@ -8,7 +8,7 @@ from twisted.logger import capturedLogs
 
 from minicloud.kv import history as history_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany, Restore, Stage
-from minicloud.kv.history import History, Position, WatchedKeys
+from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.store import Store
 from minicloud.node import watches as watches_module
 from minicloud.node.errors import HistoryCompacted, NodeStopping
@@ -189,7 +189,7 @@ def test_a_slow_watcher_has_no_queue_and_reads_the_history():
 
 
 def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
-    monkeypatch.setattr(watches_module, "History", lambda revision: History(revision, max_changes=3))
+    monkeypatch.setattr(watches_module, "MAX_CHANGES", 3)
     stage = Watched()
     reader, idle = Reader(stage.watch, K), Reader(stage.watch, WatchedKeys("idle", is_prefix=False))
     reader.is_busy = True

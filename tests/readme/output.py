@@ -32,7 +32,7 @@ _VARYING = re.compile(
     | ^Minicloud-(?:Expires-In|Last-Contact-Ms):\ .*
     | \d{4}-\d\d-\d\dT[\d:.]+Z
     # The machine
-    | "(?:memory|data_dir|disk_free|disk_total)_bytes":\ ?\d+
+    | "(?:memory|memory_limit|store|max_store|data_dir|disk_free|disk_total)_bytes":\ ?\d+
     # The size of the whole store, and metrics: they depend on the guides that ran before, and on keys that expire
     | "(?:keys|restored)":\d+
     | \d+\ keys\ (?:saved|restored)
@@ -48,6 +48,9 @@ _VARYING_COLUMNS = re.compile(
 )
 _GAP = re.compile(r" {2,}|\t")
 """Between the cells of a table."""
+
+_STORE_SIZE = re.compile(r"(?<=^Store: ).* of .* \(\d+ %\)")
+"""In ``cloudctl status``. Even the units depend on the machine."""
 
 _ROLE = re.compile(r"\b(?:Leader|Follower)\b")
 """Any node may lead, but only one."""
@@ -88,7 +91,8 @@ def _lines(text: str) -> Iterator[str]:
     """Yield the lines of a text, with 0 for each number that may differ."""
     heading: list[str] = []
     for line in plain(text).splitlines():
-        cells = _GAP.split(_VARYING.sub(lambda found: _NUMBER.sub("0", found[0]), _ID.sub("0", line)).strip())
+        text = _STORE_SIZE.sub("0", _ID.sub("0", line))
+        cells = _GAP.split(_VARYING.sub(lambda found: _NUMBER.sub("0", found[0]), text).strip())
         if len(cells) == 1 or any(map(_VARYING_COLUMNS.fullmatch, cells)):
             heading = cells
         else:

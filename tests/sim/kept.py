@@ -34,6 +34,7 @@ def load(path: Path) -> Kept:
     plan = content["plan"]
     settings = plan["settings"]
     settings["election_timeout_ms"] = tuple(settings["election_timeout_ms"])
+    settings["store_limits"] = tuple(map(tuple, settings.get("store_limits", ())))
     return Kept(
         content["story"],
         Plan(

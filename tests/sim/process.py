@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 from minicloud.addresses import Address
 from minicloud.config import Settings
 from minicloud.node.instruments import NodeInstruments
+from minicloud.node.memory import MemoryBudget
 from minicloud.node.node import Node
 from minicloud.node.settings import NodeSettings
 from minicloud.peer.identity import LocalPeer
@@ -217,6 +218,7 @@ class Process:
             lambda: self.node.status().configuration_index,
             machine.format,
             lambda: self.node.cluster_format,
+            max_store_bytes=self._settings().memory.max_store_bytes,
         )
         self.links = PeerLinks(
             self.clock, local, SECRET, self.node, random, endpoints=SimEndpoints(self), new_nonce=world.new_id
@@ -238,6 +240,7 @@ class Process:
             heartbeat_ms=settings.heartbeat_ms,
             snapshot_entries=settings.snapshot_entries,
             snapshot_trailing_entries=settings.snapshot_trailing_entries,
+            memory=MemoryBudget(configured_bytes=dict(settings.store_limits).get(self.node_id)),
         )
 
     def start(self) -> None:

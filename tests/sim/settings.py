@@ -39,6 +39,9 @@ class SimSettings:
     all_operations: bool = False
     """Whether clients use all commands, and not only puts and deletes."""
 
+    store_limits: tuple[tuple[str, int], ...] = ()
+    """Pairs of a node id and its ``max_store_bytes``. Other nodes report no limit, like older versions."""
+
     @property
     def election_timeout_s(self) -> float:
         """The longest election timeout, in seconds."""

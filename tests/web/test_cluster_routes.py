@@ -71,6 +71,9 @@ def test_raft_status_of_the_leader(world):
         "data_dir_bytes",
         "disk_free_bytes",
         "disk_total_bytes",
+        "store_bytes",
+        "max_store_bytes",
+        "memory_limit_bytes",
     ], "update the example in docs/http.md, too"
     assert (status["node_id"], status["state"], status["is_leader"]) == (leader.node_id, "Leader", True)
     assert (status["leader"], status["leader_id"]) == (leader.raft_addr, leader.node_id)

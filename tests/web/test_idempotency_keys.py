@@ -73,9 +73,9 @@ def test_a_repeated_request_may_have_other_options_for_its_transport(world, quer
     assert world.ask("PUT", f"/kv/a?{query}", KEY, b"1").json == first.json
 
 
-@pytest.mark.parametrize(("limit", "value"), [("MAX_REMEMBERED_OUTCOMES", 2), ("MAX_REMEMBERED_BYTES", 2000)])
+@pytest.mark.parametrize(("limit", "value"), [("MAX_REMEMBERED_OUTCOMES", 2), ("MAX_REMEMBERED_BYTES", 3000)])
 def test_without_room_for_outcomes_only_writes_with_a_new_key_return_503(world, node, monkeypatch, limit, value):
-    monkeypatch.setattr(f"minicloud.node.node.{limit}", value)
+    monkeypatch.setattr(f"minicloud.node.quota.{limit}", value)
     world.put("a", b"x" * 1000)
 
     def transact(key):

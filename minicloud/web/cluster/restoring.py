@@ -115,6 +115,7 @@ def _begin(site: Services, request: KvRequest) -> None:
         "409 restore_lost",
         "415 unsupported_media_type",
         *CHANGE_PROBLEMS,
+        "507 store_full",
     ),
     begin=_begin,
 )

@@ -46,6 +46,12 @@ class RaftStatusDocument(msgspec.Struct):
     data_dir_bytes: int | None
     disk_free_bytes: int | None
     disk_total_bytes: int | None
+    store_bytes: int
+    """Size of this node's store, including the overhead of each key."""
+    max_store_bytes: int | None
+    """The limit on ``store_bytes``: that of the smallest voter."""
+    memory_limit_bytes: int | None
+    """How much memory this node may use."""
 
 
 class ServerDocument(msgspec.Struct, kw_only=True):
@@ -145,6 +151,9 @@ def raft_status_document(site: Services) -> RaftStatusDocument:
         version=__version__,
         problem=status.problem or None,
         **asdict(site.resources()),
+        store_bytes=status.store_bytes,
+        max_store_bytes=status.max_store_bytes,
+        memory_limit_bytes=status.memory_limit_bytes,
     )
 
 

@@ -139,7 +139,7 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     options=WriteOptions,
     body=NDJSON_TYPE,
     returns=ImportDocument,
-    otherwise=("400 bad_line", "415 unsupported_media_type"),
+    otherwise=("400 bad_line", "415 unsupported_media_type", "507 store_full"),
     begin=_begin,
 )
 def import_keys(site: Services, request: KvRequest) -> Deferred[Response]:

@@ -133,7 +133,7 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     headers=(IDEMPOTENCY_KEY,),
     body=TransactionBody,
     returns=TransactionDocument,
-    otherwise=("409 not_a_number", "409 results_too_large", "413 value_too_large"),
+    otherwise=("409 not_a_number", "409 results_too_large", "413 value_too_large", "507 store_full"),
     begin=_begin,
 )
 def transact(site: Services, request: KvRequest) -> Result:

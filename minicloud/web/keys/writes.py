@@ -59,7 +59,7 @@ class PutOptions(WriteOptions):
     headers=(*CONDITIONS, IDEMPOTENCY_KEY),
     body=VALUE_TYPE,
     returns=PutDocument,
-    otherwise=("413 value_too_large",),
+    otherwise=("413 value_too_large", "507 store_full"),
     begin=begin_write,
 )
 def put_key(site: Services, request: KvRequest) -> Result:
@@ -105,7 +105,7 @@ class AddOptions(WriteOptions):
     options=AddOptions,
     headers=(IDEMPOTENCY_KEY,),
     returns=AddDocument,
-    otherwise=("409 not_a_number",),
+    otherwise=("409 not_a_number", "507 store_full"),
     begin=begin_write,
 )
 def add_to_key(site: Services, request: KvRequest) -> Result:

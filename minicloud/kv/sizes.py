@@ -1,0 +1,86 @@
+"""How much memory a store needs, and how much a write would add. Nothing here changes the store."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from minicloud.kv.commands import Add, Delete, Get, Put, PutMany, Record, Stage, Transaction
+from minicloud.kv.contents import byte_size
+from minicloud.kv.ordered import OrderedRecords
+from minicloud.kv.outcomes import result_bytes_of
+from minicloud.kv.store import Store
+
+KEY_OVERHEAD_BYTES = 300
+"""Memory that a key needs besides its text and its value, in bytes: its record, its revisions and its place in a dict."""
+
+KeyWrite = Put | Delete | Add | PutMany | Transaction
+"""The writes that name all keys that they read or change."""
+
+
+def store_bytes(store: Store) -> int:
+    """Return the size of a store as ``max_store_bytes`` counts it: keys and values, plus KEY_OVERHEAD_BYTES for each key."""
+    return store.bytes_used + KEY_OVERHEAD_BYTES * len(store)
+
+
+def staged_bytes(store: Store) -> int:
+    """Return the size of the keys of a restore in progress, counted like :func:`store_bytes`."""
+    staged = store.staged
+    return 0 if staged is None else staged.bytes_used + KEY_OVERHEAD_BYTES * staged.records.count
+
+
+def stage_bytes(command: Stage) -> int:
+    """Return how much a Stage adds to :func:`staged_bytes`."""
+    return sum([len(key.encode("utf-8")) + len(value) + KEY_OVERHEAD_BYTES for key, value, _ttl_ms in command.puts])
+
+
+@frozen
+class Effect:
+    """What a write would do."""
+
+    before: dict[str, Record | None]
+    """The record of each key that the write names; None if the key does not exist."""
+    after: dict[str, Record | None]
+    growth_bytes: int
+    """The change of :func:`store_bytes`. Negative if the store shrinks."""
+    result_bytes: int
+    """See ``RememberedOutcome.result_bytes``."""
+
+
+class Trial:
+    """Tries writes one after another, each on a copy of the keys that it names."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._kept: dict[str, Record | None] = {}
+        self.tried_keys = 0
+        """How many keys were copied so far: a measure of the time spent."""
+
+    def effect_of(self, index: int, write: KeyWrite) -> Effect:
+        """Return what a write would do at that log index, after the writes that were passed to :meth:`keep`."""
+        before = {key: self._kept[key] if key in self._kept else self._store.get(key) for key in _keys_of(write)}
+        self.tried_keys += len(before)
+        existing = {key: record for key, record in before.items() if record is not None}
+        records = OrderedRecords[Record]()
+        for key, record in existing.items():
+            records.put(key, record)
+        copy = Store(self._store.applied_index, byte_size(existing), records)
+        size = store_bytes(copy)
+        outcome = copy.apply(index, write)
+        after = {key: copy.get(key) for key in before}
+        return Effect(before, after, store_bytes(copy) - size, result_bytes_of(outcome))
+
+    def keep(self, effect: Effect) -> None:
+        """Let later writes see an effect."""
+        self._kept.update(effect.after)
+
+
+def _keys_of(write: KeyWrite | Get) -> list[str]:
+    if isinstance(write, Get):
+        return [write.key]
+    keys = [] if write.fence is None else [write.fence.key]
+    if isinstance(write, PutMany):
+        return keys + [key for key, _value, _ttl_ms in write.puts]
+    if isinstance(write, Transaction):
+        keys += [condition.key for condition in write.conditions]
+        return keys + [key for operation in (*write.then, *write.otherwise) for key in _keys_of(operation)]
+    return [*keys, write.key]

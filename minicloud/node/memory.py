@@ -1,0 +1,58 @@
+"""How a node divides its memory between the store and everything else."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+_MIB = 1024 * 1024
+
+PROGRAM_BYTES = 64 * _MIB
+"""Memory that a node needs before it stores anything: Python, the libraries and the dashboard's files."""
+
+STORE_SHARE = 4
+"""By default, the store may use 1/STORE_SHARE of the remaining memory. A second share is for a second copy of the store: a node holds
+one while it receives a snapshot or a restore. The third is for the log, and the last for buffers, see :func:`buffer_scale`."""
+
+SMALLEST_SHARE_BYTES = 4 * _MIB
+"""The store gets this much even if the memory is hardly enough for the program."""
+
+FULL_BUFFERS_BYTES = 256 * _MIB
+"""With a share of this size, the buffers have their full size. That takes a little more than 1 GiB of memory."""
+
+SMALLEST_SCALE = 1 / 8
+"""The buffers never shrink below this fraction of their full size, so that the largest value still fits into each."""
+
+
+def buffer_scale(share_bytes: int) -> float:
+    """Return the factor for the limits on the watch history, remembered outcomes, old log entries and request bodies.
+
+    At their full size, these buffers alone would end a small node. ``share_bytes`` is 0 if the memory is unknown.
+    """
+    return min(1.0, max(SMALLEST_SCALE, share_bytes / FULL_BUFFERS_BYTES)) if share_bytes else 1.0
+
+
+@frozen
+class MemoryBudget:
+    """The memory of one node."""
+
+    memory_bytes: int = 0
+    """How much memory the process may use; 0 if that is unknown."""
+    configured_bytes: int | None = None
+    """The setting ``max_store_bytes``; None for ``auto``."""
+
+    @property
+    def share_bytes(self) -> int:
+        """The largest store that is safe with this memory, see STORE_SHARE; 0 if the memory is unknown."""
+        if not self.memory_bytes:
+            return 0
+        return max(SMALLEST_SHARE_BYTES, (self.memory_bytes - PROGRAM_BYTES) // STORE_SHARE)
+
+    @property
+    def max_store_bytes(self) -> int:
+        """The limit that this node reports to its peers; 0 for none."""
+        return self.configured_bytes or self.share_bytes
+
+    @property
+    def scale(self) -> float:
+        """The factor for this node's buffers, see :func:`buffer_scale`."""
+        return buffer_scale(self.share_bytes)

@@ -1,0 +1,294 @@
+"""Keeps the store and the remembered outcomes within their limits.
+
+The leader decides before it proposes. Applying a command never depends on a limit, so nodes with different memory, settings or
+versions keep the same data, and a store that is already too large still opens.
+
+Far from the limits, one estimate covers all new commands and all that are in flight, see :meth:`Quota.surely_fit`. Near a limit, new
+commands wait until those in flight are applied. Each is then tried out, so only a command that really needs the room is rejected.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+
+from twisted.logger import Logger
+
+from minicloud.kv.commands import (
+    ALWAYS,
+    OPERATION_OVERHEAD_BYTES,
+    Command,
+    Delete,
+    DeletePrefix,
+    Get,
+    Keyed,
+    Put,
+    Stage,
+    Transaction,
+)
+from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.kv.outcomes import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
+from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
+from minicloud.kv.store import Store
+from minicloud.node.errors import NodeError, ResultsFull, StoreFull
+from minicloud.node.memory import SMALLEST_SCALE, MemoryBudget, buffer_scale
+from minicloud.raft.core import Raft
+
+GROWTH_PER_LOG_BYTE = KEY_OVERHEAD_BYTES // OPERATION_OVERHEAD_BYTES + 2
+"""No entry adds more to the store than this multiple of its size in the log. The worst case is a transaction that creates counters."""
+
+RESERVE_SHARE = 32
+"""Locks may exceed the limit by 1/RESERVE_SHARE of it. The job that cleans up a full store may need a lock."""
+
+MIN_RESERVE_BYTES = 16 * 1024
+"""Smallest reserve: enough for about 40 locks."""
+
+MAX_LOCK_BYTES = 4096
+"""How much of the reserve one write may take. A lock's value only names its holder."""
+
+BULKY_SHARE = 0.75
+"""Share of the room for remembered results that any transaction may fill. The rest is kept for smaller results."""
+
+SPARED_RESULTS = 1000
+"""Beyond BULKY_SHARE, a transaction must leave room for this many results of its own size. So smaller ones still fit."""
+
+VITAL_OUTCOMES = 1.1
+"""Deletes and locks may exceed the limit on the number of remembered outcomes by this factor."""
+
+MAX_TRIED_KEYS = 5000
+"""Limit on the keys that one drain tries out. That takes about 20 ms. Further commands wait for the next drain."""
+
+WARNING_INTERVAL_S = 60.0
+"""Shortest time between two warnings that the store is full."""
+
+_log = Logger()
+
+
+class Quota:
+    """Decides which commands the leader may propose."""
+
+    def __init__(
+        self,
+        raft: Raft,
+        store: Callable[[], Store],
+        budget: MemoryBudget,
+        reported: Mapping[str, int],
+        now: Callable[[], float],
+    ) -> None:
+        """``reported`` holds the newest ``max_store_bytes`` of each peer; 0 for no limit."""
+        self._raft = raft
+        self._store = store
+        self.budget = budget
+        self._own_bytes = budget.max_store_bytes
+        self._reported = reported
+        self._now = now
+        self._promised: deque[tuple[int, int]] = deque()
+        """Room for the results of transactions in flight: pairs of a log index and the bytes promised to the entries up to it."""
+        self._promised_bytes = 0
+        self._oversize = (0, 0)
+        """A limit that the store exceeds by more than the reserve, and the smallest size that the store has had since."""
+        self._warned_s = -math.inf
+
+    def limit(self) -> tuple[int, str]:
+        """Return the smallest limit of a voter in bytes, and that voter's id. Return 0 and no id if no voter reports a limit."""
+        own_id, smallest = self._raft.node_id, (0, "")
+        for voter in self._raft.log.configuration.voters:
+            limit = self._own_bytes if voter == own_id else self._reported.get(voter, 0)
+            if limit and (not smallest[0] or (limit, voter) < smallest):
+                smallest = limit, voter
+        return smallest
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the whole log is applied. Only then may :meth:`verdicts` be called."""
+        return self._store().applied_index >= self._raft.log.last_index
+
+    def surely_fit(self, commands: Sequence[Command], size_bytes: int) -> bool:
+        """Return whether all commands fit, whatever they and the entries in flight do. If so, the caller must propose them now.
+
+        ``size_bytes`` is at least their size in the log.
+        """
+        store, (limit, _voter) = self._store(), self.limit()
+        log_bytes = self._raft.log.bytes_after(store.applied_index) + size_bytes
+        if limit and max(store_bytes(store), staged_bytes(store)) + GROWTH_PER_LOG_BYTE * log_bytes > limit:
+            return False
+        remembered = [each.command for each in commands if type(each) is Keyed and type(each.command) is Transaction]
+        if not remembered:
+            return True
+        if store.applied_index < self._raft.leading.term_start_index:
+            return False  # ``_promised`` does not cover the entries of earlier leaders
+        result_bytes = sum([_most_results(store, transaction, log_bytes) for transaction in remembered])
+        if self._result_bytes(store) + result_bytes > BULKY_SHARE * self._max_result_bytes():
+            return False
+        self._promise(len(commands), result_bytes)
+        return True
+
+    def verdicts(self, commands: Sequence[Command]) -> list[NodeError | None]:
+        """Try out the first commands, at least one. Return an error for each that does not fit, and None for the others.
+
+        The caller must propose those others now, in order.
+        """
+        assert self.is_settled, "the store must show the effects of all earlier commands"
+        store, (limit, voter) = self._store(), self.limit()
+        self._promised.clear()
+        self._promised_bytes = 0
+        room = _Room(store, limit, voter, self._lock_limit(store_bytes(store), limit), self._max_result_bytes())
+        verdicts: list[NodeError | None] = []
+        for command in commands:
+            if not room.can_judge(command):
+                break
+            verdicts.append(room.take(command))
+        self._promise(verdicts.count(None), room.result_bytes - store.outcomes.result_bytes)
+        self._warn(verdicts)
+        return verdicts
+
+    def _lock_limit(self, size: int, limit: int) -> int:
+        """Return the size up to which locks may fill the store. A store that is already larger gets a reserve on top of its size."""
+        reserve = _reserve(limit)
+        if size <= limit + reserve:
+            self._oversize = (0, 0)
+            return limit + reserve
+        known_limit, smallest = self._oversize
+        self._oversize = limit, min(smallest, size) if known_limit == limit else size
+        return self._oversize[1] + reserve
+
+    def _warn(self, verdicts: list[NodeError | None]) -> None:
+        full = next((verdict for verdict in verdicts if isinstance(verdict, StoreFull)), None)
+        if full is not None and self._now() >= self._warned_s + WARNING_INTERVAL_S:
+            self._warned_s = self._now()
+            _log.warn("rejecting writes: {detail}", detail=full.detail)
+
+    # Remembered outcomes
+
+    def has_no_outcome_for(self, command: Keyed, waiting: int) -> bool:
+        """Return whether the store would remember too many outcomes after this command and ``waiting`` others."""
+        store = self._store()
+        count = len(store.outcomes) + self._raft.log.last_index - store.applied_index + waiting
+        if count < MAX_REMEMBERED_OUTCOMES * SMALLEST_SCALE or store.outcomes.get(command.id) is not None:
+            return False
+        if self._raft.lead is None:
+            return False
+        is_vital = isinstance(command.command, Delete | DeletePrefix) or _is_conditional_lease(command.command)
+        return count >= MAX_REMEMBERED_OUTCOMES * self._scale() * (VITAL_OUTCOMES if is_vital else 1)
+
+    def _scale(self) -> float:
+        """Return the factor for the limits on outcomes. All nodes remember them, so with ``auto`` the smallest voter decides."""
+        return self.budget.scale if self.budget.configured_bytes else buffer_scale(self.limit()[0])
+
+    def _max_result_bytes(self) -> int:
+        """Return the limit on the remembered results. At a quarter of the full limit, the largest result still fits."""
+        return int(MAX_REMEMBERED_BYTES * max(1 / 4, self._scale()))
+
+    def _result_bytes(self, store: Store) -> int:
+        """Return the size of the remembered results, including the room promised to transactions in flight."""
+        while self._promised and self._promised[0][0] <= store.applied_index:
+            self._promised_bytes -= self._promised.popleft()[1]
+        return store.outcomes.result_bytes + self._promised_bytes
+
+    def _promise(self, count: int, result_bytes: int) -> None:
+        """Keep room for the results of the next ``count`` entries."""
+        if result_bytes:
+            self._promised.append((self._raft.log.last_index + count, result_bytes))
+            self._promised_bytes += result_bytes
+
+
+class _Room:
+    """The room that is left, while commands are tried out one after another."""
+
+    def __init__(self, store: Store, limit: int, voter: str, lock_limit: int, max_result_bytes: int) -> None:
+        self._store = store
+        self._limit = limit
+        self._voter = voter
+        self._lock_limit = lock_limit
+        self._max_result_bytes = max_result_bytes
+        self._trial = Trial(store)
+        self._index = store.applied_index
+        self._size = store_bytes(store)
+        self._staged = staged_bytes(store)
+        self.result_bytes = store.outcomes.result_bytes
+        self._request_ids: set[str] = set()
+        self._is_outdated = False
+        """Whether a command was accepted whose effect on the keys was not tried out, such as a DeletePrefix."""
+
+    def can_judge(self, command: Command) -> bool:
+        """Return whether :meth:`take` may be called for the command. If not, it must wait until the earlier ones are applied."""
+        is_tried = isinstance(_inner(command), KeyWrite)
+        return self._trial.tried_keys < MAX_TRIED_KEYS and not (is_tried and self._is_outdated)
+
+    def take(self, command: Command) -> NodeError | None:
+        """Take the room that a command needs, or return why there is none."""
+        write, error = _inner(command), None
+        if isinstance(command, Keyed) and (command.id in self._request_ids or self._store.outcomes.get(command.id)):
+            pass  # a retry only returns the first outcome
+        elif isinstance(write, KeyWrite):
+            error = self._write(write, is_remembered=write is not command)
+        elif isinstance(write, Stage):
+            error = self._stage(write)
+        else:
+            self._is_outdated = True
+        if error is None:
+            self._index += 1
+            if isinstance(command, Keyed):
+                self._request_ids.add(command.id)
+        return error
+
+    def _write(self, write: KeyWrite, is_remembered: bool) -> NodeError | None:
+        effect = self._trial.effect_of(self._index + 1, write)
+        size = self._size + effect.growth_bytes
+        is_beyond = effect.growth_bytes > 0 and 0 < self._limit < size
+        if is_beyond and not (size <= self._lock_limit and _is_lock(write, effect)):
+            return StoreFull(self._size, self._limit, self._voter)
+        if is_remembered and effect.result_bytes:
+            spared = min((1 - BULKY_SHARE) * self._max_result_bytes, SPARED_RESULTS * effect.result_bytes)
+            if self.result_bytes + effect.result_bytes + spared > self._max_result_bytes:
+                return ResultsFull(effect.result_bytes)
+            self.result_bytes += effect.result_bytes
+        self._size = size
+        self._trial.keep(effect)
+        return None
+
+    def _stage(self, command: Stage) -> NodeError | None:
+        """A backup replaces the store, so only its own size counts. A backup of a full store includes the locks in the reserve."""
+        staged = (self._staged if command.begin else 0) + stage_bytes(command)
+        if self._limit and staged > self._limit + _reserve(self._limit):
+            return StoreFull(self._size, self._limit, self._voter, is_restore=True)
+        self._staged = staged
+        return None
+
+
+def _inner(command: Command) -> Command:
+    return command.command if isinstance(command, Keyed) else command
+
+
+def _reserve(limit: int) -> int:
+    return max(MIN_RESERVE_BYTES, limit // RESERVE_SHARE)
+
+
+def _is_conditional_lease(write: Command) -> bool:
+    """Return whether a write looks like taking or renewing a lock: it sets a ttl, and only under a condition."""
+    if isinstance(write, Transaction):
+        return bool(write.conditions) and any(isinstance(each, Put) and each.ttl_ms for each in write.then)
+    if not isinstance(write, Put) or not write.ttl_ms:
+        return False
+    return write.precondition != ALWAYS or (write.fence is not None and write.fence.key == write.key)
+
+
+def _is_lock(write: KeyWrite, effect: Effect) -> bool:
+    """Return whether a write may use the reserve: it is small, and takes a lock or renews keys that have a ttl."""
+    written = [(effect.before[key], new) for key, new in effect.after.items() if new and new != effect.before[key]]
+    if effect.growth_bytes > MAX_LOCK_BYTES or not all(new.ttl_ms for _old, new in written):
+        return False
+    return _is_conditional_lease(write) or all(old is not None and old.ttl_ms for old, _new in written)
+
+
+def _most_results(store: Store, transaction: Transaction, log_bytes: int) -> int:
+    """Return an upper bound for the size of a transaction's results.
+
+    A value that it reads is in the store now, or in the ``log_bytes`` that are not applied yet, or in a restore in progress.
+    """
+    operations = (*transaction.then, *transaction.otherwise)
+    unknown = log_bytes + staged_bytes(store)
+    records = [store.get(operation.key) for operation in operations if isinstance(operation, Get)]
+    values = sum([max(unknown, 0 if record is None else len(record.value)) for record in records])
+    return OPERATION_OVERHEAD_BYTES * len(operations) + min(values, MAX_RESULT_BYTES)
