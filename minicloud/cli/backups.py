@@ -21,6 +21,11 @@ if TYPE_CHECKING:
     from minicloud.cli.session import Session
     from minicloud.client.results import RestoreResult
 
+_LOWER_REVISIONS = (
+    "The revisions are now lower than in the backup, so old ETags, fences and watch positions may match other writes. "
+    "Upgrade all members and restore again, or restart all clients."
+)
+
 _LINES_WITHOUT_KEYS = 2
 """A backup's first and last lines hold no key."""
 
@@ -84,6 +89,9 @@ def restore(ctx: click.Context, file: str, yes: bool) -> int:
 
         with progress.display() as display:
             done = session.run(options, send)
+    # A leader of version 0.2 gives no warning, but it shows if the revisions have gone back.
+    if warning := done.warning or (_LOWER_REVISIONS if done.revision <= start.revision else ""):
+        output.write_message(f"Warning: {warning}")
     document = {"restored": done.restored, "revision": done.revision}
     write_result(options, document, f"{count_text(done.restored)} restored, revision {done.revision}")
     return exits.OK

@@ -152,7 +152,8 @@ def imported(response: NodeResponse) -> int:
 def restored(response: NodeResponse) -> RestoreResult:
     """Return the result of a restore, or raise its error."""
     document = json_object(response)
-    return RestoreResult(_number(response, document, "restored"), _number(response, document, "revision"))
+    count, revision = _number(response, document, "restored"), _number(response, document, "revision")
+    return RestoreResult(count, revision, str(document.get("warning", "")))
 
 
 def count(response: NodeResponse) -> int:

@@ -56,6 +56,8 @@ class RestoreResult:
     """Number of keys."""
     revision: int
     """The new revision of every key."""
+    warning: str = ""
+    """What the operator must know about this restore; usually empty."""
 
 
 @frozen

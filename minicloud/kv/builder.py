@@ -23,6 +23,7 @@ class StoreBuilder:
 
     _contents: Contents = field(factory=Contents, init=False)
     _last_revision: int = field(default=0, init=False)
+    _revision_offset: int = field(default=0, init=False)
     _outcomes: RememberedOutcomes = field(factory=RememberedOutcomes, init=False)
     _staged: Staged | None = field(default=None, init=False)
 
@@ -43,6 +44,10 @@ class StoreBuilder:
             raise ValueError("there can only be one restore in progress")
         self._staged.add(records)
 
+    def offset_revisions(self, offset: int) -> None:
+        """Set ``Store.revision_offset``."""
+        self._revision_offset = offset
+
     def remember(self, outcomes: Iterable[RememberedOutcome]) -> None:
         """Add the next remembered outcomes. Raises ValueError if they are not in order, or an id occurs twice."""
         self._outcomes.add(outcomes)
@@ -60,10 +65,10 @@ class StoreBuilder:
             applied_index: index of the last log entry that the snapshot covers.
 
         Raises:
-            ValueError: a record or an outcome has a revision above ``applied_index``.
+            ValueError: a record or an outcome has a revision above that of this entry.
         """
         last_revision = max(self._last_revision, self._outcomes.newest_revision)
-        if last_revision > applied_index:
+        if last_revision > applied_index + self._revision_offset:
             raise ValueError(f"the snapshot ends at entry {applied_index}, but contains revision {last_revision}")
         contents = self._contents
         return Store(
@@ -73,4 +78,5 @@ class StoreBuilder:
             self._outcomes,
             ttl_changes=contents.keys_with_ttl,
             staged=self._staged,
+            revision_offset=self._revision_offset,
         )

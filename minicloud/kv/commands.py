@@ -1,4 +1,7 @@
-"""The commands that change the store, their outcomes, and the changes that they cause."""
+"""The commands that change the store, their outcomes, and the changes that they cause.
+
+Each log entry has a *revision*: its index plus ``Store.revision_offset``. The offset is 0 until a backup of another cluster is restored.
+"""
 
 from __future__ import annotations
 
@@ -197,7 +200,7 @@ class Expire(_Command, frozen=True, tag="expire"):
     keys: tuple[tuple[str, int], ...] = ()
     """Pairs ``(key, ttl_revision)``. If a client has renewed the key in the meantime, ``ttl_revision`` differs and the key is kept."""
     outcomes_through: int = 0
-    """Forget the remembered outcomes of log entries up to this index, see Keyed."""
+    """Forget the remembered outcomes of log entries up to this revision, see Keyed."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -222,11 +225,13 @@ class Stage(_Command, frozen=True, tag="stage"):
 
 
 class Restore(_Command, frozen=True, tag="restore"):
-    """Replace all keys by the staged ones. Each gets the index of this log entry as its revision."""
+    """Replace all keys by the staged ones. Each gets the revision of this log entry."""
 
     restore_id: str
     count: int
     """Number of keys in the backup. All of them must be staged."""
+    min_revision: int = 0
+    """If the revision of this entry would be lower, it is raised to this one. Later entries count on from there."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -253,15 +258,15 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
 
     value: bytes
     revision: int
-    """Index of the log entry that wrote this value."""
+    """Revision of the log entry that wrote this value."""
     create_revision: int
-    """Index of the log entry that created the key. Writing a deleted key creates it again."""
+    """Revision of the log entry that created the key. Writing a deleted key creates it again."""
     version: int
     """Number of writes to the key, including the one that created it."""
     ttl_ms: int = 0
     """Time after which the key expires, in milliseconds; 0 if it is permanent."""
     ttl_revision: int = 0
-    """Index of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
+    """Revision of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
 
 
 # Outcomes. Snapshots store the outcomes of Keyed commands, so each outcome needs a ``type`` tag for decoding.
@@ -275,7 +280,7 @@ class PutDone(_Outcome, frozen=True, tag="put"):
     """A Put was applied."""
 
     revision: int
-    """The key's new revision: the index of the log entry with the Put."""
+    """The key's new revision: that of the log entry with the Put."""
     created: bool
     """Whether the key did not exist before."""
 
@@ -284,7 +289,7 @@ class DeleteDone(_Outcome, frozen=True, tag="delete"):
     """A Delete was applied."""
 
     revision: int
-    """Index of the log entry with the Delete."""
+    """Revision of the log entry with the Delete."""
     deleted: bool
     """Whether the key existed."""
 
@@ -304,7 +309,7 @@ class DeletePrefixDone(_Outcome, frozen=True, tag="delete_prefix"):
     """A DeletePrefix was applied."""
 
     revision: int
-    """Index of its log entry."""
+    """Revision of its log entry."""
     deleted: int
     """Number of keys that were deleted."""
     more: bool
@@ -315,7 +320,7 @@ class PutManyDone(_Outcome, frozen=True, tag="put_many"):
     """A PutMany was applied."""
 
     revision: int
-    """Index of its log entry, and the new revision of its keys."""
+    """Revision of its log entry, and the new revision of its keys."""
     written: int
     """Number of puts."""
 
@@ -356,7 +361,7 @@ class TransactionDone(_Outcome, frozen=True, tag="transaction"):
     """A Transaction was applied."""
 
     revision: int
-    """Index of its log entry."""
+    """Revision of its log entry."""
     succeeded: bool
     """Whether the conditions held, and ``then`` was carried out."""
     results: tuple[PutDone | DeleteDone | AddDone | GetDone, ...]
@@ -383,14 +388,14 @@ class KeyReused(_Outcome, frozen=True, tag="key_reused"):
     """A different request used the same ``Keyed.id``; nothing was changed."""
 
     revision: int
-    """Index of the log entry with the other request."""
+    """Revision of the log entry with the other request."""
 
 
 class ExpireDone(_Outcome, frozen=True, tag="expire"):
     """An Expire was applied."""
 
     revision: int
-    """Index of its log entry."""
+    """Revision of its log entry."""
     expired: int
     """Number of keys that were removed."""
     forgotten: int
@@ -401,7 +406,7 @@ class StageDone(_Outcome, frozen=True, tag="stage"):
     """A Stage or an Abandon was applied."""
 
     revision: int
-    """Index of its log entry."""
+    """Revision of its log entry."""
     staged: int
     """Number of keys that are staged now."""
 
@@ -410,7 +415,7 @@ class RestoreDone(_Outcome, frozen=True, tag="restore"):
     """A Restore was applied."""
 
     revision: int
-    """Index of its log entry, and the new revision of all keys."""
+    """Revision of its log entry, and the new revision of all keys."""
     restored: int
     """Number of keys."""
 
@@ -443,7 +448,7 @@ class Change(Struct, frozen=True, gc=False):
     """What a log entry changed about one key."""
 
     revision: int
-    """Index of the log entry."""
+    """Revision of the log entry."""
     number: int
     """Position of this change among the entry's changes, from 1; 0 if the entry changed only this key."""
     key: str

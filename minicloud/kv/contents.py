@@ -51,7 +51,7 @@ class Contents:
 class Staged(Contents):
     """The keys of a restore in progress. They become readable when the Restore command is applied.
 
-    Staged records have revision 0, because the index of the Restore is not known yet. They keep revision 0 afterwards, because
+    Staged records have revision 0, because the revision of the Restore is not known yet. They keep revision 0 afterwards, because
     updating a million records would take too long. Reads fill in the real revision, see :func:`restored`.
     """
 
@@ -59,7 +59,7 @@ class Staged(Contents):
 
 
 def restored(record: Record, revision: int) -> Record:
-    """Return a staged record with its revisions set to ``revision``, the index of the Restore. Return other records unchanged."""
+    """Return a staged record with its revisions set to ``revision``, that of the Restore. Return other records unchanged."""
     if record.revision:
         return record
     return replace(record, revision=revision, create_revision=revision, ttl_revision=revision if record.ttl_ms else 0)

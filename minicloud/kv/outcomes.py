@@ -26,7 +26,7 @@ class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=Tru
     id: str
     fingerprint: bytes
     revision: int
-    """Index of the request's log entry."""
+    """Revision of the request's log entry."""
     outcome: WriteOutcome
 
     @property
@@ -67,12 +67,12 @@ class RememberedOutcomes:
 
     @property
     def oldest_revision(self) -> int:
-        """Index of the log entry with the oldest request; 0 if there is none."""
+        """Revision of the log entry with the oldest request; 0 if there is none."""
         return self._in_order[0].revision if self._in_order else 0
 
     @property
     def newest_revision(self) -> int:
-        """Index of the log entry with the newest request; 0 if there is none."""
+        """Revision of the log entry with the newest request; 0 if there is none."""
         return self._in_order[-1].revision if self._in_order else 0
 
     def add(self, remembered: Iterable[RememberedOutcome]) -> None:
@@ -95,7 +95,7 @@ class RememberedOutcomes:
             self.result_bytes += each.result_bytes
 
     def forget(self, through: int) -> int:
-        """Forget the outcomes of entries up to that index, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""
+        """Forget the outcomes of entries up to that revision, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""
         forgotten = 0
         while self._in_order and self._in_order[0].revision <= through and forgotten < MAX_FORGOTTEN_OUTCOMES:
             oldest = self._in_order.popleft()

@@ -75,8 +75,10 @@ class Store:
     """Keys whose ttl may have changed. The node updates their expiry timers and removes them from this list."""
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
+    revision_offset: int = 0
+    """How far the revision of an entry is ahead of its index. Only a Restore raises it."""
     restored_at: int = field(default=0, init=False)
-    """Index of the newest Restore that this object applied, or 0. The node detects a Restore by this index, because a Restore adds
+    """Revision of the newest Restore that this object applied, or 0. The node detects a Restore by it, because a Restore adds
     nothing to ``changes``."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
     """Pending cleanups, for example after a Restore. Each iterator frees old data in steps. The node runs them and empties this list."""
@@ -86,6 +88,11 @@ class Store:
     def __len__(self) -> int:
         """Return the number of keys."""
         return self._records.count
+
+    @property
+    def revision(self) -> int:
+        """The revision of the newest entry that was applied or skipped. Never decreases."""
+        return self.applied_index + self.revision_offset
 
     def get(self, key: str) -> Record | None:
         """Return the record of that key, or None."""
@@ -105,24 +112,25 @@ class Store:
         """Apply a committed command.
 
         Args:
-            index: the command's log index, above ``applied_index``. It becomes the revision of each written key.
+            index: the command's log index, above ``applied_index``. With the offset, it becomes the revision of each written key.
             command: a valid command.
         """
         assert index > self.applied_index, f"got entry {index}, but {self.applied_index} is already applied"
         self.applied_index = index
+        revision = index + self.revision_offset
         if type(command) is Put or type(command) is Delete:  # nearly always
-            return self._put_or_delete(index, command)
+            return self._put_or_delete(revision, command)
         if isinstance(command, Keyed):
-            return self._apply_once(index, command)
+            return self._apply_once(revision, command)
         if isinstance(command, Expire):
-            return self._together(lambda: self._expire(index, command))
+            return self._together(lambda: self._expire(revision, command))
         if isinstance(command, Stage):
-            return self._stage(index, command)
+            return self._stage(revision, command)
         if isinstance(command, Restore):
-            return self._restore(index, command)
+            return self._restore(revision, command)
         if isinstance(command, Abandon):
-            return self._abandon(index, command)
-        return self._write(index, command)
+            return self._abandon(revision, command)
+        return self._write(revision, command)
 
     def skip(self, index: int) -> None:
         """Skip an entry without a command (a no-op or a configuration)."""
@@ -137,6 +145,7 @@ class Store:
         outcomes = list(self.outcomes)[::-1]
         blocks, staged = self._records.freeze()[::-1], self.staged
         view = FrozenView(self.applied_index, len(self), self.bytes_used, blocks, outcomes, self.restored_at)
+        view.revision_offset = self.revision_offset
         if staged is not None:
             view.restore_id = staged.restore_id
             view.staged = FrozenView(0, staged.records.count, staged.bytes_used, staged.records.freeze()[::-1])
@@ -145,7 +154,9 @@ class Store:
     def freeze_range(self, keys: KeyRange) -> FrozenView:
         """Return a view of a range of keys, without outcomes. It holds whole blocks, so it may also have keys outside the range."""
         blocks = self._records.freeze_range(keys)[::-1]
-        return FrozenView(self.applied_index, len(self), self.bytes_used, blocks, restored_at=self.restored_at)
+        view = FrozenView(self.applied_index, len(self), self.bytes_used, blocks, restored_at=self.restored_at)
+        view.revision_offset = self.revision_offset
+        return view
 
     # Commands for a single key
 
@@ -219,7 +230,7 @@ class Store:
             self.ttl_changes.append(key)
         if self.changes is not None:
             number, previous_revision = self._next_number, None if old is None else old.revision
-            self.changes.append(Change(self.applied_index, number, key, kind, new, previous_revision))
+            self.changes.append(Change(self.revision, number, key, kind, new, previous_revision))
             if number:
                 self._next_number = number + 1
 
@@ -311,10 +322,11 @@ class Store:
             return RestoreLost()
         self.discarded.append(self._records.free_in_steps())
         self._records, self.bytes_used, self.ttl_changes = staged.records, staged.bytes_used, staged.keys_with_ttl
-        self.staged, self.restored_at = None, index
+        self.revision_offset += max(0, command.min_revision - index)
+        self.staged, self.restored_at = None, self.revision
         if self.changes is not None:
             self.changes = []
-        return RestoreDone(index, command.count)
+        return RestoreDone(self.revision, command.count)
 
     def _abandon(self, index: int, command: Abandon) -> StageDone:
         if self.staged is not None and self.staged.restore_id == command.restore_id:

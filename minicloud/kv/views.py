@@ -40,6 +40,13 @@ class FrozenView:
     """Id of the restore in progress at that moment; empty if there is none."""
     staged: FrozenView | None = None
     """The keys staged by that restore. They keep revision 0, see Staged."""
+    revision_offset: int = 0
+    """See ``Store.revision_offset``."""
+
+    @property
+    def revision(self) -> int:
+        """The store's revision at that moment."""
+        return self.applied_index + self.revision_offset
 
     def next_records(self) -> Block:
         """Return the next records in key order; an empty dict at the end.

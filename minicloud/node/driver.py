@@ -274,6 +274,7 @@ class Driver:
             self.reads.confirmed(state.request_id, state.read_index)
         # Call back the waiting clients last. A callback may make a new request, which consensus cannot accept during a Ready.
         self.proposals.deliver()
+        self.reads.follow_offset(self.store.revision_offset)
         self.reads.applied(self.store.applied_index)
 
     def _finish_drain(self) -> None:
@@ -316,13 +317,13 @@ class Driver:
         store, now = self.store, self._reactor.seconds
         assert entries[0].index == store.applied_index + 1, f"entry {entries[0].index} after {store.applied_index}"
         outcomes: list[Outcome | None] = []
-        until_s = now() + MAX_APPLY_S
+        before, until_s = store.revision, now() + MAX_APPLY_S
         for entry in entries:
             outcomes.append(self._apply_one(store, entry))
             if now() > until_s:
                 break
         entries = entries[: len(outcomes)]
-        self.watches.applied(entries[0].index - 1)
+        self.watches.applied(before)
         if self.proposals.pending:
             self.proposals.applied(entries, outcomes)
         while store.discarded:

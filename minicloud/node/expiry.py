@@ -31,7 +31,7 @@ OUTCOME_S = 60.0
 """Outcomes are remembered for at least this many seconds. Clients stop retrying sooner, so a retried write is not applied twice."""
 
 SAMPLE_S = 1.0
-"""Shortest time between two samples of the applied index, see ``Expiry._samples``."""
+"""Shortest time between two samples of the store's revision, see ``Expiry._samples``."""
 
 MAX_KEYS_PER_TICK = 1000
 """Limit on the changed keys that one tick handles, and separately on the due keys. It keeps a tick within a few milliseconds."""
@@ -68,7 +68,7 @@ class Expiry:
         """The term in which this node leads; 0 if it does not lead."""
         self._leads_since_s = 0.0
         self._samples: deque[tuple[float, int]] = deque()
-        """On the leader: (time, applied index) pairs that cover the last OUTCOME_S seconds. They tell how old an outcome is."""
+        """On the leader: (time, revision) pairs that cover the last OUTCOME_S seconds. They tell how old an outcome is."""
         self._not_before_s = 0.0
         """Earliest time for the next Expire. Infinite while an Expire is pending."""
 
@@ -151,16 +151,16 @@ class Expiry:
     # Outcomes
 
     def _outcomes_through(self, store: Store, now: float) -> int:
-        """Return the log index up to which outcomes can be forgotten, or 0 if no outcome is OUTCOME_S old yet."""
+        """Return the revision up to which outcomes can be forgotten, or 0 if no outcome is OUTCOME_S old yet."""
         if not store.outcomes:
             return 0
         samples = self._samples
         if not samples or now - samples[-1][0] >= SAMPLE_S:
-            samples.append((now, store.applied_index))
+            samples.append((now, store.revision))
         while len(samples) > 1 and now - samples[1][0] >= OUTCOME_S:
             samples.popleft()
-        sampled_s, index = samples[0]
-        return index if now - sampled_s >= OUTCOME_S and index >= store.outcomes.oldest_revision else 0
+        sampled_s, revision = samples[0]
+        return revision if now - sampled_s >= OUTCOME_S and revision >= store.outcomes.oldest_revision else 0
 
 
 def _place(due_s: float, key: str) -> str:

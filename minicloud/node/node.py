@@ -304,7 +304,10 @@ class Node:
         """Fire once this node has applied ``revision``. Fails with ReadTimeout or NodeStopping."""
         if rejection := self._driver.rejection():
             return fail(rejection)
-        return self._driver.reads.wait_applied(revision, self.store.applied_index, timeout_s)
+        store = self.store
+        return self._driver.reads.wait_applied(
+            revision - store.revision_offset, store.applied_index, timeout_s, revision
+        )
 
     @property
     def history(self) -> History:

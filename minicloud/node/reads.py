@@ -38,6 +38,8 @@ class Read(Struct, eq=False):
     started_s: float
     """When it began to wait, on the reactor's clock."""
     deadline_s: float
+    index: int = 0
+    """The log index to wait for; 0 for a read that needs a confirmation."""
     revision: int = 0
     """The revision to wait for; 0 if the client named none."""
 
@@ -97,6 +99,7 @@ class Reads:
         """For each log index, the reads that complete once the store has applied it."""
         self._heap: list[int] = []
         """A heap of the keys of ``_confirmed``. It may also hold keys that were deleted."""
+        self._revision_offset = 0
         self._next_deadline_s = math.inf
         """Earliest deadline of the waiting reads. It may be too early, because it is not updated when a read completes."""
 
@@ -106,15 +109,25 @@ class Reads:
         self._new[read] = None
         return read
 
-    def wait_applied(self, index: int, applied_index: int, timeout_s: float) -> Deferred[None]:
-        """See Node.wait_applied."""
+    def wait_applied(self, index: int, applied_index: int, timeout_s: float, revision: int = 0) -> Deferred[None]:
+        """Fire once the store has applied ``index``. If the index stands for a ``revision``, a restore may reach that earlier."""
         if index <= applied_index:
             return succeed(None)
         applied: Deferred[None] = Deferred(lambda _: read.cancel())
         read = self._begin(timeout_s, partial(fire, applied))
-        read.revision = index
+        read.index, read.revision = index, revision
         self._confirm(index, {read: None})
         return applied
+
+    def follow_offset(self, revision_offset: int) -> None:
+        """Take the store's revision offset. If it has grown, the awaited revisions belong to lower indexes than before."""
+        if revision_offset == self._revision_offset:
+            return
+        self._revision_offset = revision_offset
+        for read in [read for group in self._confirmed.values() for read in group if read.revision]:
+            self._forget(read)
+            read.index = max(1, read.revision - revision_offset)
+            self._confirm(read.index, {read: None})
 
     def _begin(self, timeout_s: float, on_readable: OnReadable) -> Read:
         now = self._now()
@@ -204,8 +217,8 @@ class Reads:
                 read.fail(self._timeout(read))
 
     def _timeout(self, read: Read) -> NodeError:
-        if read.revision:
-            return ReadTimeout(f"Revision {read.revision} was not reached before the timeout.")
+        if read.index:
+            return ReadTimeout(f"Revision {read.revision or read.index} was not reached before the timeout.")
         if self._raft.leader_id is None:
             return NotLeader(None)
         return ReadTimeout("The read timed out: the leader did not confirm it, or this node did not catch up.")
@@ -224,7 +237,7 @@ class Reads:
         """Remove a read that has timed out or was cancelled."""
         for group in (self._new, self._to_retry, *(request.reads for request in self._requests.values())):
             group.pop(read, None)
-        indexes = [read.revision] if read.revision else list(self._confirmed)
+        indexes = [read.index] if read.index else list(self._confirmed)
         for index in indexes:
             group = self._confirmed.get(index, {})
             if group.pop(read, self) is None and not group:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 
+from attrs import evolve
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -84,7 +85,8 @@ class RestoredStore:
             self._builder.stage(part.restore_id, part.records)
             self._staged += len(part.records)
         elif isinstance(part, SnapshotFooter):
-            self._footer = part
+            self._footer = evolve(part, revision_offset=0)
+            self._builder.offset_revisions(part.revision_offset)
         else:
             raise WireError("snapshot payload: a second header")
 
@@ -238,7 +240,7 @@ class SnapshotTaker:
                 write(encode_staged(view.restore_id, records))
                 yield
             staged_count = view.staged.count
-        write(encode_snapshot_footer(SnapshotFooter(view.count, outcome_count, staged_count)))
+        write(encode_snapshot_footer(SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset)))
         yield
         is_newest = writer.commit()
         self._writer = self._view = self._work = None

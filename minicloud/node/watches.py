@@ -101,7 +101,7 @@ class Watches:
     def __init__(self, store: Store, scale: float = 1.0) -> None:
         """``scale`` is the factor for the limits of the history."""
         self._history_limits = int(MAX_CHANGES * scale), int(MAX_BYTES * scale)
-        self.history = History(store.applied_index, *self._history_limits)
+        self.history = History(store.revision, *self._history_limits)
         self._read_from(store)
         self._by_key: dict[str, _WatchGroup] = {}
         self._by_prefix: dict[str, _WatchGroup] = {}
@@ -132,7 +132,7 @@ class Watches:
     @property
     def position(self) -> Position:
         """The end of the history."""
-        return Position(self._store.applied_index)
+        return Position(self._store.revision)
 
     # Watchers
 
@@ -180,7 +180,7 @@ class Watches:
     # Called by the driver
 
     def applied(self, before: int) -> None:
-        """Hand over the new changes. Call this whenever entries were applied. ``before`` is the previous applied index."""
+        """Hand over the new changes. Call this whenever entries were applied. ``before`` is the store's previous revision."""
         restored_at = self._store.restored_at
         if restored_at > before:
             self._begin_history(restored_at, Position(before))
@@ -216,7 +216,7 @@ class Watches:
         """Begin a new history after a snapshot has replaced the store. A snapshot does not contain the changes that led to it."""
         position = self.position
         self._read_from(store)
-        self._begin_history(store.applied_index, position)
+        self._begin_history(store.revision, position)
 
     def snapshot_begins(self) -> None:
         """Tell all watchers that the node begins a snapshot."""

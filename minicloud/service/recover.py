@@ -24,12 +24,12 @@ from msgspec.structs import replace
 from minicloud.addresses import parse_address
 from minicloud.cli.streams import is_interactive
 from minicloud.config import ConfigError, Settings, load_settings
+from minicloud.kv.revisions import first_revision
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import load_newest
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import EntryKind, SnapshotMeta
 from minicloud.service.errors import StartError
-from minicloud.service.first_content import first_revision
 from minicloud.service.participation import founding_configuration
 from minicloud.shipped import find_config
 from minicloud.storage.errors import StorageError
@@ -58,9 +58,9 @@ class Survivor:
     """Term of the last entry."""
 
     @property
-    def index(self) -> int:
-        """Index of the last entry."""
-        return self.store.applied_index
+    def revision(self) -> int:
+        """Revision of the last entry. It is at least that entry's index."""
+        return self.store.revision
 
 
 def open_survivor(files: Files, settings: Settings) -> Storage:
@@ -100,7 +100,7 @@ def recover(settings: Settings, storage: Storage, survivor: Survivor) -> str:
         raise StartError(
             "this cluster was recovered too often; create a new one with 'cloudctl backup' and bootstrap_from"
         )
-    index, term = first_revision(survivor.index, time.time()), storage.recovered.hard_state.current_term
+    index, term = first_revision(survivor.revision, time.time()), storage.recovered.hard_state.current_term
     meta = SnapshotMeta(index, term, founding_configuration(settings, storage), configuration_index=index)
     storage.recover(cluster_id, meta, _payloads(survivor.store, index))
     return cluster_id
@@ -152,7 +152,7 @@ def _recover_if_confirmed(settings: Settings, storage: Storage, yes: bool) -> in
         return _DONE
     _check_stopped(survivor.configuration.without(node_id).members)
     _print(
-        f"Keys in {settings.data_dir}: {len(survivor.store)}. Its log ends in term {survivor.last_term}, at revision {survivor.index}.\n"
+        f"Keys in {settings.data_dir}: {len(survivor.store)}. Its log ends in term {survivor.last_term}, at revision {survivor.revision}.\n"
         f"The voters were {', '.join(voters)}. {node_id} goes on alone, with everything in its log:\n"
         "- Writes that reached only the other nodes are lost, even if they were acknowledged.\n"
         "- Writes that were never acknowledged may appear.\n"

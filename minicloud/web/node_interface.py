@@ -22,8 +22,8 @@ class StoreInterface(Protocol):
     """Read access to the replicated store."""
 
     @property
-    def applied_index(self) -> int:
-        """Index of the last entry that was applied to the store."""
+    def revision(self) -> int:
+        """Revision of the last entry that was applied to the store."""
 
     @property
     def bytes_used(self) -> int:
@@ -81,6 +81,10 @@ class NodeInterface(Protocol):
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """Call ``on_readable`` when a read of the store is linearizable."""
+
+    @property
+    def cluster_format(self) -> int:
+        """The newest format that all members understand."""
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
         """Fire once this node has applied the entry with the index ``revision``."""

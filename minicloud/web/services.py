@@ -60,12 +60,12 @@ class Services:
             poll.errback(NodeStopping())
 
     def identity_lines(self, revision: int | None = None) -> bytes:
-        """Return the header lines with this node's id, the leader's id and a revision (default: the applied index)."""
+        """Return the header lines with this node's id, the leader's id and a revision (default: that of the store)."""
         leader = self.node.leader
         if leader is not self._leader:
             self._leader = leader
             leader_line = b"" if leader is None else b"Minicloud-Leader: %b\r\n" % leader.node_id.encode("ascii")
             self._node_lines = self._own_line + leader_line
         if revision is None:
-            revision = self.node.store.applied_index
+            revision = self.node.store.revision
         return b"%bMinicloud-Revision: %d\r\n" % (self._node_lines, revision)

@@ -35,7 +35,7 @@ from minicloud.kv.commands import (
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
-from minicloud.wire.handshake import COMMANDS_FORMAT, FIRST_FORMAT
+from minicloud.wire.handshake import COMMANDS_FORMAT, FIRST_FORMAT, OFFSET_FORMAT
 from minicloud.wire.limits import (
     MAX_FINGERPRINT_BYTES,
     MAX_INT,
@@ -72,6 +72,8 @@ def format_of(command: Command) -> int:
     """Return the oldest format that supports the command, see ``minicloud.wire.handshake.FORMAT``."""
     if isinstance(command, Put) and not command.ttl_ms and command.fence is None:
         return FIRST_FORMAT
+    if isinstance(command, Restore) and command.min_revision:
+        return OFFSET_FORMAT
     return FIRST_FORMAT if isinstance(command, Delete) and command.fence is None else COMMANDS_FORMAT
 
 
@@ -168,6 +170,8 @@ def _check_stage(command: Stage) -> None:
 def _check_restore(command: Restore) -> None:
     _check_restore_id(command)
     _check_numbers((command.count,))
+    if not 0 <= command.min_revision <= MAX_INT // 2:  # later revisions must fit, too
+        raise WireError(f"a restore raises the revision to at most {MAX_INT // 2}")
 
 
 def _check_restore_id(command: Stage | Restore | Abandon) -> None:

@@ -27,7 +27,7 @@ from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTE
 PROTOCOL_VERSION = 1
 """Version of the protocol between peers. It changes when members with the old version could misunderstand the new one."""
 
-FORMAT = 3
+FORMAT = 4
 """The newest format of log entries and messages that this version understands. Unlike PROTOCOL_VERSION, it may differ between two
 nodes: each sends only formats that its peer understands. A peer is rejected only if its FORMAT is below the one that the cluster
 uses (``Configuration.format``)."""
@@ -38,6 +38,9 @@ FIRST_FORMAT = 1
 COMMANDS_FORMAT = 3
 """The format that added ttls, fences, and all commands except Put and Delete.
 For format 2, see ``peer.link.OWN_LINES_FORMAT``."""
+
+OFFSET_FORMAT = 4
+"""The format that added ``Restore.min_revision``, and with it the revision offset in snapshots."""
 
 NONCE_BYTES = 16
 """Size of a nonce. With 128 random bits, none repeats. Sent as 32 hex digits."""

@@ -11,7 +11,8 @@ Each payload is one JSON value with a ``type``, so that a later version can add 
 Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. Ttls are stored separately,
 in the payload's ``ttls`` field.
 
-Older versions cannot read ttls, outcomes or staged keys. A cluster uses these features only after all its members support them.
+Older versions cannot read ttls, outcomes, staged keys or a revision offset.
+A cluster uses these features only after all its members support them.
 
 A snapshot can have millions of keys, so this module leaves per-key work to msgspec and to built-in functions where it can.
 """
@@ -94,6 +95,8 @@ class SnapshotFooter:
     """Total number of remembered outcomes."""
     staged: int = 0
     """Total number of keys of a restore in progress."""
+    revision_offset: int = 0
+    """See ``Store.revision_offset``."""
 
 
 SnapshotPayload: TypeAlias = SnapshotHeader | SnapshotItems | SnapshotOutcomes | SnapshotStaged | SnapshotFooter
@@ -133,6 +136,7 @@ class FooterLine(TaggedLine, frozen=True, tag="footer"):
     items: Count
     outcomes: Count = 0
     staged: Count = 0
+    revision_offset: Count = 0
 
 
 _PayloadLine: TypeAlias = HeaderLine | ItemsLine | OutcomesLine | StagedPartLine | FooterLine
@@ -182,7 +186,7 @@ def encode_staged(restore_id: str, records: Mapping[str, Record]) -> bytes:
 
 def encode_snapshot_footer(footer: SnapshotFooter) -> bytes:
     """Return the footer as one JSON value without a newline."""
-    return ENCODER.encode(FooterLine(footer.items, footer.outcomes, footer.staged))
+    return ENCODER.encode(FooterLine(footer.items, footer.outcomes, footer.staged, footer.revision_offset))
 
 
 def decode_snapshot_payload(data: bytes) -> SnapshotPayload:
@@ -197,7 +201,7 @@ def decode_snapshot_payload(data: bytes) -> SnapshotPayload:
     if isinstance(line, OutcomesLine):
         return SnapshotOutcomes(line.outcomes)
     if isinstance(line, FooterLine):
-        return SnapshotFooter(line.items, line.outcomes, line.staged)
+        return SnapshotFooter(line.items, line.outcomes, line.staged, line.revision_offset)
     if isinstance(line, StagedPartLine):
         return _read_staged(line, len(data))
     return SnapshotHeader(line.cluster_id, read_meta(line.snapshot))

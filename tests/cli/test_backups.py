@@ -100,6 +100,23 @@ def test_a_restore_sends_the_whole_file(network: Network, cloudctl: Cloudctl, fi
     assert network.seen[0].headers["content-type"] == "application/x-ndjson"
 
 
+@pytest.mark.parametrize(
+    ("response", "warning"),
+    [
+        ({"revision": 9}, ""),
+        ({"revision": 9, "warning": "Not raised."}, "Warning: Not raised."),
+        ({"revision": 4}, "Warning: The revisions are now lower than in the backup"),
+    ],
+)
+def test_a_restore_warns_if_old_revisions_may_be_valid_again(
+    network: Network, cloudctl: Cloudctl, file: Path, response: dict[str, object], warning: str
+) -> None:
+    network.serve(SERVER, document({"restored": 2, **response}))
+    done = cloudctl("restore", "--yes", str(file))
+    assert (done.status, bool(done.err)) == (0, bool(warning))
+    assert done.err.startswith(warning)
+
+
 def test_a_restore_is_sent_again_until_a_node_has_carried_it_out(
     network: Network, cloudctl: Cloudctl, file: Path
 ) -> None:

@@ -10,4 +10,4 @@ def state_of(store: Store) -> object:
     """Return the whole state of a store. Only equal stores have equal states."""
     staged = store.staged
     restore = None if staged is None else (staged.restore_id, staged.records.count, *staged.records.items(KeyRange()))
-    return store.applied_index, restore, (*store.items(KeyRange()),), (*store.outcomes,)
+    return store.applied_index, store.revision, restore, (*store.items(KeyRange()),), (*store.outcomes,)

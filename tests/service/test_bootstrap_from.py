@@ -11,9 +11,9 @@ from attrs import evolve
 
 from minicloud.kv.commands import Record
 from minicloud.kv.history import Position
+from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry, EntryKind
-from minicloud.service.first_content import REVISION_GAP, first_revision
 from minicloud.wire.handshake import FORMAT
 from tests.harness.memory_files import MachineStopped
 from tests.inputs.saved import powershell

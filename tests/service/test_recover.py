@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from minicloud.kv.commands import Keyed, Put
+from minicloud.kv.commands import Keyed, Put, Restore, Stage
 from minicloud.kv.history import Position
+from minicloud.kv.revisions import REVISION_GAP
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind, HardState, SnapshotMeta
 from minicloud.service.errors import StartError
-from minicloud.service.first_content import REVISION_GAP
 from minicloud.service.recover import main, open_survivor, read_survivor, recover
 from minicloud.storage.errors import FolderInUse
 from minicloud.storage.files import Files
@@ -94,6 +94,18 @@ def test_clients_of_the_old_cluster_notice_that_writes_were_lost() -> None:
     assert again.node.store.get("b").revision > lost, "a client that waits for the next change gets the older value"
 
 
+def test_revisions_that_a_restore_has_raised_do_not_go_back() -> None:
+    files, raised = survivor(), 2**60
+    storage = open_survivor(files, Startup().settings)
+    storage.append([Entry(3, 5, Stage("r", 0, (("a", b"1", 0),))), Entry(3, 6, Restore("r", 1, raised))])
+    storage.sync()
+    storage.close()
+    run(files)
+    again = Startup(files=files).start()
+    again.advance(2)
+    assert again.put().revision > again.node.store.get("a").revision > raised
+
+
 def test_after_a_crash_at_any_step_the_folder_has_the_old_state_or_the_new_one() -> None:
     seen = []
     for last_step in range(1000):
@@ -107,7 +119,7 @@ def test_after_a_crash_at_any_step_the_folder_has_the_old_state_or_the_new_one()
         found = read_survivor(storage)
         is_old = storage.identity.cluster_id == OLD
         assert found.configuration == VOTERS if is_old else found.configuration.voters == ("node1",)
-        assert found.index == 4 if is_old else found.index >= 4 + REVISION_GAP
+        assert found.revision == 4 if is_old else found.revision >= 4 + REVISION_GAP
         assert {key: found.store.get(key).value for key in KEYS} == KEYS
         assert storage.recovered.hard_state == HardState(4, "node2")
         seen.append(is_old)

@@ -75,7 +75,7 @@ def _check_result(call: Call, model: Model) -> None:
         if call.outcome != model.outcomes[call.place]:
             raise Violation("linearizable", f"{call} should get {model.outcomes[call.place]}")
         return
-    if call.place < call.min_revision:
+    if model.revisions[call.place] < call.min_revision:
         raise Violation("reads wait for their revision", str(call))
     record = model.states[call.place].get(call.key)
     if call.record != record:

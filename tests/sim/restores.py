@@ -38,6 +38,9 @@ MAX_PART_KEYS = 3
 
 _TTLS_MS = (0, 0, 0, 400, 1500)
 
+_MIN_REVISIONS = (0, 0, 40, 150, 10**6, 10**14)
+"""0 for the cluster's own backup. The revisions of another cluster may be behind ours, a little ahead, or far ahead."""
+
 
 class RestoreClient:
     """Restores one small backup."""
@@ -70,7 +73,8 @@ class RestoreClient:
             if self._random.random() < LEAVING_SHARE:
                 return True
             await self._pause(self._random.choice(PAUSES_S))
-        return isinstance(await self._propose(Restore(restore_id, staged)), RestoreDone)
+        min_revision = self._random.choice(_MIN_REVISIONS)
+        return isinstance(await self._propose(Restore(restore_id, staged, min_revision)), RestoreDone)
 
     def _parts(self) -> Iterator[tuple[tuple[str, bytes, int], ...]]:
         """Yield the backup in parts. An empty backup has one empty part."""

@@ -283,7 +283,7 @@ class Run:
     def _end_watches(self) -> None:
         """Wait until all watchers are up to date, and check them."""
         model = self.world.invariants.expected_store.model
-        revision = model.applied_index
+        revision = model.revisions[-1]
         for watcher in self.watchers:
             watcher.hurry()
         self.world.until(

@@ -158,7 +158,7 @@ class Watcher:
         node = connection.process.node
         after = None
         if self._starts_over:
-            start = Position(node.store.applied_index)
+            start = Position(node.store.revision)
             self.streams.append(Stream(self._keys, start, start))
         if not self._starts_over or self._random.random() < 0.5:  # the watch begins at the same place in both cases
             after = self.streams[-1].end
@@ -276,7 +276,7 @@ def check_streams(streams: Iterable[Stream], model: Model) -> None:
             raise Violation("watchers start over after a restore", f"{keys} continues from {start} to {end}")
         expected = [
             change
-            for changes in model.changes[start.revision : end.revision + 1]
+            for changes in model.changes[model.index_of(start.revision) : model.index_of(end.revision) + 1]
             for change in changes
             if start < (change.revision, change.number) <= end and _concerns(change, keys)
         ]
@@ -287,10 +287,13 @@ def check_streams(streams: Iterable[Stream], model: Model) -> None:
             raise Violation("watchers see every change once and in order", detail)
         if stream.compacted is not None:
             snapshot_index, applied_index = stream.compacted
-            later = chain.from_iterable(model.changes[end.revision : applied_index + 1])
+            later = chain.from_iterable(model.changes[model.index_of(end.revision) : applied_index + 1])
             missed = sum((change.revision, change.number) > end for change in later)
-            is_restored = any(end.revision < restored_at <= applied_index for restored_at in model.restores)
-            if not is_restored and Position(snapshot_index) <= end and missed <= MAX_CHANGES - MAX_PART_CHANGES:
+            is_restored = any(
+                end.revision < restored_at <= model.revisions[applied_index] for restored_at in model.restores
+            )
+            is_after_snapshot = Position(model.revisions[snapshot_index]) <= end
+            if not is_restored and is_after_snapshot and missed <= MAX_CHANGES - MAX_PART_CHANGES:
                 detail = f"{keys} has everything up to {end}, the snapshot is at {snapshot_index}, and {missed} changes come after it"
                 raise Violation("watchers start over only if necessary", detail)
 

@@ -9,6 +9,7 @@ from minicloud.storage.errors import REBUILD_ADVICE, Damaged, StorageError, Unsu
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.segment import read_header, read_newest_segment
 from minicloud.wire.entries import encode_entries
+from minicloud.wire.handshake import FORMAT
 from tests.harness.memory_files import MemoryFiles
 from tests.storage.helpers import (
     append_synced,
@@ -238,7 +239,7 @@ def test_a_record_of_a_later_version_is_rejected():
     storage._log.append([entry(2)], b'[{"term":1,"index":2,"data":{"type":"increment","key":"k"}}]')
     storage.sync()
     files = files.kill()
-    with pytest.raises(UnsupportedFormat, match=r"newer than 3 .* start the version that wrote it"):
+    with pytest.raises(UnsupportedFormat, match=rf"newer than {FORMAT} .* start the version that wrote it"):
         open_storage(files)
 
 

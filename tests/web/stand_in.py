@@ -10,6 +10,7 @@ from minicloud.node.errors import NodeError, NotLeader, ReadTimeout, UnknownMemb
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.node.watches import Watches
 from minicloud.raft.configuration import Configuration, Member, Suffrage
+from minicloud.wire.handshake import FORMAT
 
 
 class StandInStore:
@@ -21,6 +22,10 @@ class StandInStore:
 
     def __len__(self):
         return len(self.records)
+
+    @property
+    def revision(self):
+        return self.applied_index
 
     @property
     def bytes_used(self):
@@ -93,6 +98,8 @@ def _holds(precondition, record):
 
 class StandInNode:
     """A node. ``script`` has the errors and Deferreds that the next calls return."""
+
+    cluster_format = FORMAT
 
     def __init__(self, cluster, member):
         self.cluster = cluster

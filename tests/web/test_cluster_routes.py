@@ -61,6 +61,7 @@ def test_raft_status_of_the_leader(world):
         "term",
         "commit_index",
         "applied_index",
+        "revision",
         "last_log_index",
         "snapshot_index",
         "last_contact_ms",

@@ -141,7 +141,7 @@ class CountingStore:
         self.store = Store()
         for index, key in enumerate(keys, start=1):
             self.store.apply(index, Put(key, b""))
-        self.applied_index = self.store.applied_index
+        self.revision = self.store.revision
         self.items_read = 0
 
     def get(self, key):

@@ -78,7 +78,7 @@ class World:
         return self.nodes[self.id_of(role)]
 
     def revision(self, role="leader"):
-        return self.node(role).store.applied_index
+        return self.node(role).store.revision
 
     def value(self, key, role="leader"):
         record = self.node(role).store.get(key)

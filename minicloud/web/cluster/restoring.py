@@ -12,11 +12,13 @@ import secrets
 
 import msgspec
 from twisted.internet.defer import Deferred
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.backups import IF_RESAVED, NDJSON_TYPE, BadBackup
+from minicloud.backups import IF_RESAVED, MAX_BACKUP_REVISION, NDJSON_TYPE, BackupStart, BadBackup
 from minicloud.http.messages import Problem, Response, Result, json_response, overloaded
 from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
+from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.node.errors import NodeError
 from minicloud.web.bodies import require_type
 from minicloud.web.cluster.backup import BackupKeys
@@ -27,13 +29,24 @@ from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 from minicloud.web.services import Services
+from minicloud.wire.handshake import OFFSET_FORMAT
+
+REVISIONS_NOT_RAISED = (
+    "This backup comes from another cluster, but the revisions were not raised above that cluster's, because a member runs an older "
+    "version. Its ETags, fences and watch positions may match other writes here. Upgrade all members and restore again, or restart "
+    "the clients of that cluster."
+)
+
+_log = Logger()
 
 
-class RestoreDocument(msgspec.Struct):
+class RestoreDocument(msgspec.Struct, omit_defaults=True):
     """Body of the response to a restore."""
 
     restored: int
     revision: int
+    warning: str = ""
+    """Only if there is something that the operator must know."""
 
 
 class _RestoreRequest:
@@ -54,8 +67,10 @@ class _RestoreRequest:
         """
         self._site.imports += 1
         try:
-            await self._stage_all()
-            outcome = await self._site.node.propose(Restore(self._id, self._staged), self._timeout_s)
+            min_revision, warning = self._min_revision(await self._stage_all()), ""
+            if min_revision and self._site.node.cluster_format < OFFSET_FORMAT:
+                min_revision, warning = 0, REVISIONS_NOT_RAISED
+            outcome = await self._site.node.propose(Restore(self._id, self._staged, min_revision), self._timeout_s)
             if not isinstance(outcome, RestoreDone):
                 raise rejected(outcome)
         except Exception:  # includes a client disconnect
@@ -64,22 +79,41 @@ class _RestoreRequest:
         finally:
             self._lines.close()
             self._site.imports -= 1
-        return json_response(RestoreDocument(outcome.restored, outcome.revision))
+        if warning:
+            _log.warn("{warning}", warning=warning)
+        return json_response(RestoreDocument(outcome.restored, outcome.revision, warning))
 
-    async def _stage_all(self) -> None:
-        """Stage all keys. Raises Problem if the body is not a complete backup."""
+    def _min_revision(self, backup: BackupStart) -> int:
+        """Return a revision above all that the backup's cluster has used; 0 if this cluster's revisions are above them anyway.
+
+        A backup with our cluster id is ahead of us if all data folders were put back to an earlier state. Raises Problem.
+        """
+        node = self._site.node
+        if backup.cluster_id == node.status().cluster_id and backup.revision <= node.store.revision:
+            return 0
+        revision = first_revision(backup.revision, self._site.wall_clock())
+        if revision > MAX_BACKUP_REVISION - REVISION_GAP:  # our own backups would soon be invalid
+            raise self._damaged(BadBackup(1, "its revision is too high to continue from"))
+        return revision
+
+    async def _stage_all(self) -> BackupStart:
+        """Stage all keys, and return the backup's first line. Raises Problem if the body is not a complete backup."""
         try:
             while batch := await self._lines.next_batch():
                 if puts := self._keys.add(batch):
                     await self._stage(puts)
-            self._keys.finish()
+            start = self._keys.finish()
         except BadBackup as error:
-            detail = f"The backup is damaged at {error}. Nothing was changed."
-            if self._lines.recoder.is_resaved:
-                detail += f" {IF_RESAVED}"
-            raise Problem(400, "bad_backup", "Damaged backup", detail, extra={"line": error.line}) from None
+            raise self._damaged(error) from None
         if not self._staged:
             await self._stage([])
+        return start
+
+    def _damaged(self, error: BadBackup) -> Problem:
+        detail = f"The backup is damaged at {error}. Nothing was changed."
+        if self._lines.recoder.is_resaved:
+            detail += f" {IF_RESAVED}"
+        return Problem(400, "bad_backup", "Damaged backup", detail, extra={"line": error.line})
 
     async def _stage(self, puts: list[tuple[str, bytes, int]]) -> None:
         outcome = await self._site.node.propose(Stage(self._id, self._staged, tuple(puts)), self._timeout_s)

@@ -34,6 +34,8 @@ class RaftStatusDocument(msgspec.Struct):
     term: int
     commit_index: int
     applied_index: int
+    revision: int
+    """The newest revision on this node. It is ahead of ``applied_index`` once another cluster's backup was restored."""
     last_log_index: int
     snapshot_index: int
     last_contact_ms: int | None
@@ -144,6 +146,7 @@ def raft_status_document(site: Services) -> RaftStatusDocument:
         term=status.term,
         commit_index=status.commit_index,
         applied_index=status.applied_index,
+        revision=site.node.store.revision,
         last_log_index=status.last_log_index,
         snapshot_index=status.snapshot_index,
         last_contact_ms=status.last_contact_ms,

@@ -47,7 +47,7 @@ class ExportedLines:
     def __init__(self, site: Services, keys: KeyRange, contains: str, keys_only: bool) -> None:
         self._site = site
         self._view: FrozenView = site.node.store.freeze_range(keys)
-        self.revision = self._view.applied_index
+        self.revision = self._view.revision
         self._first, self._end = keys.first, keys.end
         self._contains = contains
         self._item = item_without_value if keys_only else item

@@ -142,7 +142,7 @@ def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
     """Build the page. The store may have applied more writes since the consistency check; a newer state is just as valid."""
     store = site.node.store
     if options.counts:
-        return json_line(CountDocument(store.count(keys), store.applied_index))
+        return json_line(CountDocument(store.count(keys), store.revision))
     return json_line(_page(site.node, options, keys))
 
 
@@ -179,7 +179,7 @@ def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocu
         last = Place(name, rolled_up=record is None)
     page = PageDocument(
         items=items,
-        revision=store.applied_index,
+        revision=store.revision,
         next_cursor=None if end is None else make_cursor(options.prefix, end),
     )
     if options.delimiter:

@@ -100,7 +100,7 @@ def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> 
     If this node has applied ``revision``, it need not ask the leader. Otherwise, use a linearizable read, which makes the node catch up.
     If the node is still behind after that, this cluster has never reached ``revision``: the client got it from another cluster.
     """
-    if revision <= node.store.applied_index:
+    if revision <= node.store.revision:
         return options.at_least(revision)
     return ReadOptions(timeout_s=options.timeout_s)
 
@@ -116,7 +116,7 @@ def _last_event(headers: Headers) -> Position | None:
 
 def _resume(site: Services, keys: WatchedKeys, position: Position, header_lines: bytes) -> Response:
     history = site.node.history
-    if position.revision > site.node.store.applied_index or not history.covers(position):
+    if position.revision > site.node.store.revision or not history.covers(position):
         raise HistoryCompacted(history.start.revision)
     _check_room(site)
     return event_stream(partial(_send_changes, site, keys, position), header_lines)
@@ -144,7 +144,7 @@ def _id_block(position: Position) -> bytes:
 
 def _send_changes(site: Services, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
     """Send the changes that follow the position ``after``. If it is None, send only future changes."""
-    stream.write(RETRY_LINE + _id_block(after or Position(site.node.store.applied_index)))
+    stream.write(RETRY_LINE + _id_block(after or Position(site.node.store.revision)))
     _ChangeSender(site, keys, after, stream)
 
 
@@ -246,7 +246,7 @@ class _CurrentKeys:
 
     def __init__(self, site: Services, keys: WatchedKeys) -> None:
         store = site.node.store
-        self.revision = store.applied_index
+        self.revision = store.revision
         self._site = site
         self._prefix = keys.name
         records = _few_records(store, keys)
@@ -337,7 +337,7 @@ def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:
     If the key does not exist, search the history: the key may have been deleted since that revision.
     Return True if ``after`` is ahead of this node: such a revision comes from another cluster (see ``_options_after``).
     """
-    if after > node.store.applied_index:
+    if after > node.store.revision:
         return True
     record = node.store.get(key)
     if record is not None:

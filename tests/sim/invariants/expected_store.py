@@ -39,11 +39,13 @@ class ExpectedStore:
         while (entry := self._entries.get(model.applied_index + 1)) is not None:
             if isinstance(entry.data, Expire):
                 self._check_time(process, entry, entry.data)
-            self._began[entry.index] = self._now
             model.apply(entry.data)
+            self._began[model.revisions[-1]] = self._now
         if store.applied_index == process.seen.get("compared", 0):
             return
         process.seen["compared"] = store.applied_index
+        if store.revision != (revision := model.revisions[store.applied_index]):
+            raise Violation("stores match the model", f"{process.name} is at revision {store.revision}, not {revision}")
         found, expected = dict(store.items(KeyRange())), model.states[store.applied_index]
         if found != expected:
             what = self._entries[store.applied_index].data

@@ -29,7 +29,7 @@ def snapshot_changes_restored_revisions(patcher: Patcher) -> None:
     def freeze(self):
         view = original(self)
         if view._restored_at:
-            view._restored_at = view.applied_index
+            view._restored_at = view.revision
         return view
 
     patcher.set(Store, "freeze", freeze)
@@ -72,7 +72,7 @@ def restore_forgets_outcomes(patcher: Patcher) -> None:
 
     def restore(self, index, command):
         outcome = original(self, index, command)
-        if self.restored_at == index:
+        if self.restored_at >= index:
             self.outcomes = RememberedOutcomes()
         return outcome
 
@@ -85,7 +85,7 @@ def restored_keys_stay(patcher: Patcher) -> None:
 
     def restore(self, index, command):
         outcome = original(self, index, command)
-        if self.restored_at == index:
+        if self.restored_at >= index:
             self.ttl_changes = []
         return outcome
 
@@ -95,3 +95,21 @@ def restored_keys_stay(patcher: Patcher) -> None:
 @bug("The staged keys of an unfinished restore stay for ever.")
 def unfinished_restores_stay(patcher: Patcher) -> None:
     patcher.set(UnfinishedRestore, "tick", lambda unfinished, store: None)
+
+
+@bug("A restore of another cluster's backup does not raise the revisions.")
+def foreign_restore_reuses_revisions(patcher: Patcher) -> None:
+    original = Store._restore
+    patcher.set(Store, "_restore", lambda self, index, command: original(self, index, replace(command, min_revision=0)))
+
+
+@bug("A snapshot does not bring back the revision offset.")
+def snapshot_forgets_revision_offset(patcher: Patcher) -> None:
+    original = StoreBuilder.finish
+
+    def finish(builder, applied_index):
+        store = original(builder, applied_index)
+        store.revision_offset = 0
+        return store
+
+    patcher.set(StoreBuilder, "finish", finish)

@@ -168,6 +168,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "restore_forgets_outcomes": (2, "stores match the model"),
     "restored_keys_stay": (20, "liveness"),
     "unfinished_restores_stay": (0, "liveness"),
+    "foreign_restore_reuses_revisions": (2, "stores match the model"),
+    "snapshot_forgets_revision_offset": (2, "state machine safety"),
 }
 """For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.

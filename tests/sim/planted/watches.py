@@ -68,7 +68,7 @@ def rest_of_a_revision_missing(patcher: Patcher) -> None:
 
 def _never_wait(patcher: Patcher) -> None:
     """Let watchers resume on a node that lags behind them."""
-    patcher.set(Reads, "wait_applied", lambda reads, index, applied_index, timeout_s: succeed(None))
+    patcher.set(Reads, "wait_applied", lambda reads, index, applied_index, timeout_s, revision=0: succeed(None))
 
 
 @bug("If a node lags behind its watcher, heartbeats have the node's revision (etcd 20221).")
