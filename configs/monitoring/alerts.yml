@@ -199,16 +199,20 @@ groups:
             MinicloudQuorumAtRisk). 503 overloaded means that clients send more than the cluster can handle
             (raft_proposals_pending). A 500 is a bug: its log line has the X-Request-ID of the response.
 
+      # A snapshot is due by bytes, and an entry counts for at least 128. So a large store allows many small entries.
       - alert: MinicloudLogGrowing
-        expr: raft_log_entries{job="minicloud"} > 100000 + kv_keys{job="minicloud"}
+        expr: >-
+          (raft_log_entries{job="minicloud"} > 100000 + kv_keys{job="minicloud"}
+            unless raft_log_entries{job="minicloud"} < 100000 + kv_bytes{job="minicloud"} / 128)
+          or raft_log_bytes{job="minicloud"} > 100e6 + kv_bytes{job="minicloud"} + 128 * kv_keys{job="minicloud"}
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The log of {{ $labels.instance }} has {{ $value }} entries."
+          summary: "The log of {{ $labels.instance }} is far larger than its store needs."
           description: >-
-            With the defaults, snapshots usually keep it below 50,000 entries plus a quarter of the number of keys.
+            With the defaults, a snapshot is due when the log has grown by 8 MiB, or by a quarter of a larger store.
             It grows while a member lags far behind (MinicloudReplicaLagging), and if snapshots fail or take too
             long: look for "no snapshot was taken" in the node's log, and check the free space in data_dir and
             raft_snapshot_duration_seconds. A long log makes restarts slow. If you have set
-            snapshot_trailing_entries, add it to the number in this rule.
+            snapshot_trailing_entries, add it to each 100000 in this rule.

@@ -34,6 +34,7 @@ class NodeGauges(Collector):
             "Entries in this node's log, including some that the last snapshot covers.",
             status.log_entries,
         )
+        yield _gauge("raft_log_bytes", "Size of the entries in this node's log.", status.log_bytes)
         yield _gauge("raft_proposals_pending", "Proposals of this node without an outcome.", status.pending_proposals)
         if status.last_contact_ms is not None:
             seconds = status.last_contact_ms / 1000

@@ -44,6 +44,7 @@ def status_of(driver: Driver, node_id: str, is_founding: bool) -> NodeStatus:
         last_log_index=raft.log.last_index,
         snapshot_index=raft.snapshot.index if raft.snapshot is not None else 0,
         log_entries=raft.log.last_index - raft.log.base_index,
+        log_bytes=raft.log.byte_size,
         last_contact_ms=driver.contact.age_ms,
         pending_proposals=driver.proposals.pending,
         caught_up=catch_up_index is not None and applied_index >= catch_up_index,

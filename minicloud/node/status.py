@@ -44,6 +44,8 @@ class NodeStatus:
     """The smallest limit of the voters that this node has heard from; None if none reports one."""
     memory_limit_bytes: int | None = None
     """How much memory this process may use; None if that is unknown."""
+    log_bytes: int = 0
+    """Size of the entries that ``log_entries`` counts."""
 
     @property
     def is_leader(self) -> bool:

@@ -20,6 +20,10 @@ from minicloud.web.routes import Access, Declaration, RouteTable, app, route
 _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
 _SCHEMAS, _PROBLEM = "#/components/schemas/", "#/components/responses/Problem"
 
+_TEXT = {"type": "string"}
+_BINARY = {"type": "string", "format": "binary"}
+"""OpenAPI 3.1 needs no schema for raw bytes. But without this one, generators leave out the body or the whole operation."""
+
 _ALWAYS = (
     "400 bad_condition",
     "400 bad_request",
@@ -80,6 +84,26 @@ def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
         }
 
 
+def _for_generators(part: Any) -> Any:
+    """Return a part of the document with details that JSON Schema does not need, but generators of clients do."""
+    if isinstance(part, list):
+        return [_for_generators(each) for each in part]
+    if not isinstance(part, dict):
+        return part
+    part = {name: _for_generators(each) for name, each in part.items()}
+    if part.get("type") == "integer":
+        part["format"] = "int64"  # the default is 32 bits in Go and Java
+    elif part.get("type") == "array" and "prefixItems" not in part:
+        part.setdefault("items", {})
+    elif "enum" in part and all(isinstance(each, str) for each in part["enum"]):
+        part["type"] = "string"
+    if isinstance(part.get("pattern"), str):
+        part["pattern"] = part["pattern"].removesuffix(r"(?!\n)")  # only Python needs it, and Go cannot compile it
+        if part.get("default") == "":
+            del part["default"]  # it stands for a missing field, and need not match
+    return part
+
+
 class Description:
     """Describes routes. ``guarded`` lists the access levels that need the token."""
 
@@ -95,23 +119,26 @@ class Description:
     def document(self) -> dict[str, Any]:
         """Return the whole description."""
         problem = {"description": "An error", "content": self._content((ProblemDocument,), PROBLEM_TYPE)}
-        return {
-            "openapi": "3.1.0",
-            "info": {"title": "minicloud", "version": __version__, "description": _DESCRIPTION},
-            "paths": {
-                each.template: {
-                    method.decode("ascii").lower(): self._operation(declared, app.endpoints[function].__doc__)
-                    for method, (function, declared) in sorted(each.endpoints.items())
-                    if method != b"HEAD"
-                }
-                for each in self._routes.routes
-            },
-            "components": {
-                "schemas": self._schemas,
-                "responses": {"Problem": problem},
-                "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
-            },
-        }
+        document: dict[str, Any] = _for_generators(
+            {
+                "openapi": "3.1.0",
+                "info": {"title": "minicloud", "version": __version__, "description": _DESCRIPTION},
+                "paths": {
+                    each.template: {
+                        method.decode("ascii").lower(): self._operation(declared, app.endpoints[function].__doc__)
+                        for method, (function, declared) in sorted(each.endpoints.items())
+                        if method != b"HEAD"
+                    }
+                    for each in self._routes.routes
+                },
+                "components": {
+                    "schemas": self._schemas,
+                    "responses": {"Problem": problem},
+                    "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+                },
+            }
+        )
+        return document
 
     def _operation(self, declared: Declaration, summary: str | None) -> dict[str, Any]:
         operation: dict[str, Any] = {
@@ -122,8 +149,7 @@ class Description:
         }
         if declared.body is not None:
             body, *others = get_args(declared.body) or (declared.body,)
-            is_required = others != [NoneType] and not isinstance(body, bytes)
-            operation["requestBody"] = {"required": is_required, "content": self._content((body,))}
+            operation["requestBody"] = {"required": others != [NoneType], "content": self._content((body,))}
         if declared.access in self._guarded:
             operation["security"] = [{"token": []}]
         return operation
@@ -165,8 +191,12 @@ class Description:
             yield "415 unsupported_media_type"
 
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
-        """Return OpenAPI's ``content`` map, with one entry per content type. Only JSON has a schema."""
-        content: dict[str, Any] = {each.decode("ascii"): {} for each in returned if isinstance(each, bytes)}
+        """Return OpenAPI's ``content`` map, with one entry per content type."""
+        content: dict[str, Any] = {
+            each.decode("ascii"): {"schema": _TEXT if each.startswith(b"text/") else _BINARY}
+            for each in returned
+            if isinstance(each, bytes)
+        }
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
         if schemas:
             content[json_type.decode("ascii")] = {"schema": schemas[0] if len(schemas) == 1 else {"anyOf": schemas}}

@@ -154,3 +154,22 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="MinicloudStoreNearlyFull", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
       - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}
+
+  - name: with large values, the log is judged by its size
+    interval: 15s
+    input_series:
+      # Healthy: many small writes since the last snapshot of 200 large values.
+      - {series: 'raft_log_entries{job="minicloud", instance="node1:9001"}', values: '380000x80'}
+      - {series: 'raft_log_bytes{job="minicloud", instance="node1:9001"}', values: '50000000x80'}
+      - {series: 'kv_keys{job="minicloud", instance="node1:9001"}', values: '200x80'}
+      - {series: 'kv_bytes{job="minicloud", instance="node1:9001"}', values: '200000000x80'}
+      # Its snapshots fail: few entries, but large ones.
+      - {series: 'raft_log_entries{job="minicloud", instance="node2:9001"}', values: '1000x80'}
+      - {series: 'raft_log_bytes{job="minicloud", instance="node2:9001"}', values: '1000000000x80'}
+      - {series: 'kv_keys{job="minicloud", instance="node2:9001"}', values: '200x80'}
+      - {series: 'kv_bytes{job="minicloud", instance="node2:9001"}', values: '200000000x80'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudLogGrowing", alertstate="firing", severity="warning", job="minicloud", instance="node2:9001"}', value: 1}

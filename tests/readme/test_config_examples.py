@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import os
 import re
 import shutil
 import subprocess
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -25,6 +27,8 @@ CONFIGS = TOP / "configs"
 
 def program(name: str) -> str:
     """Return the path of a program. Skips if it is not installed."""
+    if sys.platform == "win32":
+        pytest.skip("the examples are for Linux")
     found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
     if found is None:
         pytest.skip(f"{name} is not installed")
@@ -38,8 +42,7 @@ def run(*command: str) -> subprocess.CompletedProcess[str]:
 class Proxy:
     """nginx with the shipped example, in front of a cluster."""
 
-    def __init__(self, port: int, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, port: int) -> None:
         self._port = port
 
     def ask(self, method: str, path: str, body: bytes | None = None, **headers: str) -> tuple[int, bytes]:
@@ -53,33 +56,44 @@ class Proxy:
             connection.close()
 
 
-@pytest.fixture
-def proxy(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Proxy]:
+@contextlib.contextmanager
+def nginx_for(folder: Path, node_ports: Sequence[int], location: str = "/") -> Iterator[Proxy]:
+    """Run nginx with the shipped example. Only what the guide names is changed: the addresses and the location."""
     nginx = program("nginx")
     (port,) = free_ports(1)
-    location = getattr(request, "param", "/")
+    example = (CONFIGS / "nginx.conf").read_text(encoding="utf-8")
+    example = example.replace("listen 80;", f"listen 127.0.0.1:{port};")
+    example = example.replace("location / {", f"location {location} {{")
+    for number, node_port in enumerate(node_ports, 1):
+        example = example.replace(f"10.0.0.{number}:9001", f"127.0.0.1:{node_port}")
+    assert "10.0.0." not in example
+    config = folder / "nginx.conf"
+    folders = "".join(
+        f"{name}_temp_path {folder}/{name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    )
+    config.write_text(
+        f"daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events {{}}\n"
+        f"http {{ access_log off; {folders}\n{example} }}"
+    )
+    with subprocess.Popen([nginx, "-p", str(folder), "-e", "stderr", "-c", str(config)]) as process:
+        try:
+            wait_until_it_listens(port, process)
+            yield Proxy(port)
+        finally:
+            process.terminate()
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    program("nginx")
     with cluster_in(tmp_path, follower_writes="forward", allowed_hosts=[HOST]) as cluster:
-        example = (CONFIGS / "nginx.conf").read_text(encoding="utf-8")
-        example = example.replace("listen 80;", f"listen 127.0.0.1:{port};")
-        example = example.replace("location / {", f"location {location} {{")
-        for number, node in enumerate(cluster.members.values(), 1):
-            # Without max_fails=0, nginx would not use a dead node again for ten seconds.
-            example = example.replace(f"10.0.0.{number}:9001", f"127.0.0.1:{node.http_port} max_fails=0")
-        assert "10.0.0." not in example
-        config = tmp_path / "nginx.conf"
-        folders = "".join(
-            f"{name}_temp_path {tmp_path}/{name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-        )
-        config.write_text(
-            f"daemon off; master_process off; pid {tmp_path}/nginx.pid; error_log stderr; events {{}}\n"
-            f"http {{ access_log off; {folders}\n{example} }}"
-        )
-        with subprocess.Popen([nginx, "-p", str(tmp_path), "-e", "stderr", "-c", str(config)]) as process:
-            try:
-                wait_until_it_listens(port, process)
-                yield Proxy(port, cluster)
-            finally:
-                process.terminate()
+        yield cluster
+
+
+@pytest.fixture
+def proxy(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Proxy]:
+    with nginx_for(cluster.folder, cluster.ports, getattr(request, "param", "/")) as proxy:
+        yield proxy
 
 
 def wait_until_it_listens(port: int, process: subprocess.Popen[bytes]) -> None:
@@ -112,13 +126,12 @@ def test_keys_dashboard_and_events_work_through_nginx_also_under_a_path(proxy: P
     assert b"event: cluster" in proxy.ask("GET", f"{path}/events")[1]
 
 
-@pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
-def test_nginx_retries_reads_but_no_writes(proxy: Proxy) -> None:
+@pytest.mark.thorough
+def test_reads_and_writes_go_on_through_nginx_if_a_node_is_killed(proxy: Proxy, cluster: Cluster) -> None:
     assert proxy.ask("PUT", "/kv/color", b"blue")[0] == 200
-    proxy.cluster.kill(proxy.cluster.others(proxy.cluster.leader())[0])
-    assert [proxy.ask("GET", "/kv/color") for _each_node in range(3)] == [(200, b"blue")] * 3
-    writes = [proxy.ask("PUT", "/kv/color", b"red")[0] for _each_node_twice in range(6)]
-    assert set(writes) == {200, 502}, "the dead node gets some of them"
+    cluster.kill(cluster.others(cluster.leader())[0])
+    assert [proxy.ask("PUT", "/kv/color", b"red")[0] for _each_node in range(3)] == [200] * 3
+    assert [proxy.ask("GET", "/kv/color") for _each_node in range(3)] == [(200, b"red")] * 3
 
 
 NGINX = """\

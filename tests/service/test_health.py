@@ -5,8 +5,15 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
+import pytest_twisted
+from twisted.internet.threads import deferToThread
 
+from minicloud.config import TlsSettings
+from minicloud.service import health
 from minicloud.service.health import main
+from minicloud.service.https import server_tls
+from tests.harness.certificates import Authority
+from tests.http.test_tcp import Port
 
 
 @pytest.fixture
@@ -43,3 +50,18 @@ def test_any_other_status_is_printed(server: str, path: str, capsys: pytest.Capt
 def test_a_missing_response_is_printed(url: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([url]) == 1
     assert capsys.readouterr().out.startswith(f"{url}: ")
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest_twisted.ensureDeferred
+async def test_the_own_node_is_checked_with_its_scheme_whatever_its_certificate_says(scheme, tmp_path, monkeypatch):
+    cert, key = Authority(tmp_path).issue()  # for no name, and by an unknown authority
+    port = Port(server_tls(TlsSettings(cert=cert, key=key)) if scheme == "https" else None)
+    monkeypatch.setattr(health, "DEFAULT_URL", f"http://127.0.0.1:{port.address[1]}/livez")
+    monkeypatch.setattr(health, "TIMEOUT_S", 30.0)  # the machine may be busy
+    try:
+        assert await deferToThread(main, []) == 0
+        assert await deferToThread(main, [f"{scheme}://127.0.0.1:{port.address[1]}/readyz"]) == 0
+    finally:
+        await port.stop()
+    assert await deferToThread(main, []) == 1
