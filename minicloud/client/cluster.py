@@ -6,7 +6,8 @@ configured servers (the addresses that the user gave), and matches them to membe
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from attrs import frozen
 
@@ -60,7 +61,7 @@ class ClusterQuery:
         reports = await self._transport.together(
             self._report(member, known.server, configured) for member in known.members
         )
-        return reports + _suspended_nodes(configured, {member.node_id for member in known.members})
+        return reports + _suspended_nodes(configured, reports)
 
     def _servers_to_try(self, leader: ClusterMember, named_by: str) -> Iterator[str]:
         """Yield the servers that may be the leader. ``named_by``: the server that sent the member list."""
@@ -76,14 +77,23 @@ class ClusterQuery:
         by_node: dict[str, str] = {}
         for server, outcome in outcomes.items():
             node_id = _node_id(outcome)
-            if node_id is not None:
-                by_node.setdefault(node_id, server)
+            # Two servers may have the same id. The one that is a copy, or was displaced, reports a problem.
+            if node_id is not None and (
+                node_id not in by_node or _has_problem(outcomes[by_node[node_id]]) > _has_problem(outcome)
+            ):
+                by_node[node_id] = server
         return _ConfiguredServers(outcomes, by_node)
 
     async def _report(self, member: ClusterMember, named_by: str, configured: _ConfiguredServers) -> NodeReport:
         server = configured.by_node.get(member.node_id) or member_server(member.http_addr, named_by)
         if server is None:
             return NodeReport(member.node_id, "", None, "it has no HTTP address", member)
+        advertised = member_server(member.http_addr, named_by)
+        if advertised is not None and advertised != server and _has_problem(configured.outcomes[server]):
+            # The configured server may be a copy of the member, or have lost its id to another machine.
+            listed = configured.outcomes.get(advertised) or await self._ask_status(advertised)
+            if _node_id(listed) == member.node_id and not _has_problem(listed):
+                return NodeReport(member.node_id, advertised, _status(listed), "", member)
         outcome = configured.outcomes.get(server) or await self._ask_status(server)
         if isinstance(outcome, FailedAttempt):
             return NodeReport(member.node_id, server, None, outcome.reason, member)
@@ -99,16 +109,17 @@ class ClusterQuery:
         return self._deadline - self._transport.now()
 
 
-def _suspended_nodes(configured: _ConfiguredServers, members: set[str]) -> list[NodeReport]:
+def _suspended_nodes(configured: _ConfiguredServers, members: Sequence[NodeReport]) -> list[NodeReport]:
     """Return reports for the configured servers that are suspended and not members.
 
     A suspended node runs, but rejects writes and linearizable reads. Its status contains the reason.
     """
     reports: list[NodeReport] = []
-    for node_id, server in configured.by_node.items():
-        outcome = configured.outcomes[server]
-        status = responses.json_object(outcome) if not isinstance(outcome, FailedAttempt) else {}
-        if node_id not in members and status.get("problem"):
+    shown = [(each.node_id, each.status.get("problem")) for each in members if each.status is not None]
+    for server, outcome in configured.outcomes.items():
+        node_id, status = _node_id(outcome), _status(outcome)
+        if node_id is not None and status.get("problem") and (node_id, status["problem"]) not in shown:
+            shown.append((node_id, status["problem"]))
             reports.append(NodeReport(node_id, server, status, "", None))
     return reports
 
@@ -121,12 +132,21 @@ def _members_or(found: ClusterMembers, response: NodeResponse) -> ClusterMembers
         return found
 
 
+def _status(outcome: NodeResponse | FailedAttempt) -> Mapping[str, Any]:
+    """Return the status in a response; empty if there is none."""
+    if isinstance(outcome, FailedAttempt):
+        return {}
+    try:
+        return responses.json_object(outcome)
+    except ClientError:
+        return {}
+
+
+def _has_problem(outcome: NodeResponse | FailedAttempt) -> bool:
+    return bool(_status(outcome).get("problem"))
+
+
 def _node_id(outcome: NodeResponse | FailedAttempt) -> str | None:
     """Return the id of the node that responded, or None if no node did."""
-    if isinstance(outcome, FailedAttempt):
-        return None
-    try:
-        node_id = responses.json_object(outcome).get("node_id")
-    except ClientError:
-        return None
+    node_id = _status(outcome).get("node_id")
     return node_id if isinstance(node_id, str) else None

@@ -30,6 +30,7 @@ from minicloud.node.snapshot_receiving import SnapshotReceiver
 from minicloud.node.snapshot_sending import SnapshotSender
 from minicloud.node.snapshots import SnapshotTaker, load_newest
 from minicloud.node.watches import Watches
+from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import Network, PeerAddress
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.core import Raft
@@ -102,6 +103,10 @@ class Driver:
         self.is_running = False
         self.suspension = ""
         """The reason that was passed to Node.suspend. Empty if this node is not suspended."""
+        self.exclusion = ""
+        """Why this data folder takes no part in the cluster, see :meth:`exclude`; empty if it does."""
+        self.displacement = ""
+        """Set if a peer says that another data folder has this node's id. It counts while ``raft.is_removal_claimed``."""
         self.disk_problem = ""
         """An error message while the disk is full, otherwise empty. While it is set, this node takes no part in the cluster and serves only
         stale reads."""
@@ -156,15 +161,24 @@ class Driver:
 
     def rejection(self) -> NodeError | None:
         """Return why this node rejects requests, or None if it accepts them."""
-        if self.suspension or self.disk_problem:
-            return Suspended(self.suspension or self.disk_problem)
+        if problem := self.exclusion or self.suspension or self.disk_problem:
+            return Suspended(problem)
         if self.is_running:
             return None
         return NodeStarting() if self.network is None else NodeStopping()
 
+    def exclude(self, problem: str) -> None:
+        """Take no more part in the cluster: close all links, neither vote nor lead, and serve only stale reads."""
+        self.exclusion = problem
+        self.gate.tell(self.raft.step_down)
+        self.proposals.stop(partial(Suspended, problem))
+        self.reads.stop(partial(Suspended, problem))
+        if self.network is not None:
+            self._update_links()
+
     def wake(self) -> None:
         """Schedule a drain for the next turn of the reactor."""
-        if self._call is None and self.is_running and not self.disk_problem:
+        if self._call is None and self.is_running and not self.disk_problem and not self.exclusion:
             self._call = self._reactor.callLater(0, self._drain)
 
     def leader(self) -> Member | None:
@@ -193,6 +207,8 @@ class Driver:
 
     def _drain(self) -> None:
         self._call = None
+        if self.exclusion:
+            return
         self._guard(self._drain_or_wait)
         if self.watches.notify():
             self.wake()
@@ -360,8 +376,13 @@ class Driver:
         if self._call is None and (self.raft.has_ready() or self.proposals.has_work):
             self.wake()
 
+    def process_of(self, member: Member) -> RemotePeer | None:
+        """Return the process that has a link with this node and uses the member's data folder, or None."""
+        linked = None if self.network is None else self.network.linked(member.node_id)
+        return linked if linked is not None and member.instance_id in ("", linked.instance_id) else None
+
     def peer_moved(self, peer: Member, raft_addr: str) -> None:
-        """Dial a member at ``raft_addr`` for as long as the configuration still has its old address.
+        """Dial a member at ``raft_addr``, too, for as long as the configuration still has its old address.
 
         We cannot wait for the configuration to change, because only a leader can change it. If most members have moved, no leader
         can be elected until they dial each other's new addresses.
@@ -374,6 +395,9 @@ class Driver:
     def _update_links(self) -> None:
         """Tell the network which peers to connect to, if the configuration has changed."""
         assert self.network is not None, "started"
+        if self.exclusion:
+            self.network.set_peers({}, 0)
+            return
         committed_index, _configuration = self.raft.committed_configuration
         configuration = self.raft.log.configuration
         updated_for = self._links_updated_for
@@ -384,21 +408,24 @@ class Driver:
         is_removed = configuration.get(self._node_id) is None and committed_index >= self.raft.log.configuration_index
         if not is_removed:  # a removed node needs no links: the members would reject it
             peers = {
-                member.node_id: PeerAddress(self._address_of(member), member.instance_id)
+                member.node_id: PeerAddress(member.raft_addr, member.instance_id, self._moved_to(member))
                 for member in configuration.members
                 if member.node_id != self._node_id
             }
         is_member = configuration.names_instance(self._node_id, self.storage.identity.instance_id)
-        possible_members = {
-            (member.node_id, member.instance_id)
-            for possible in self.raft.log.configurations_from(self.raft.commit_index)
-            for member in possible.members
-        }
-        self.network.set_peers(peers, committed_index if is_member else None, possible_members)
+        possible = [
+            member for each in self.raft.log.configurations_from(self.raft.commit_index) for member in each.members
+        ]
+        self.network.set_peers(
+            peers,
+            committed_index if is_member else None,
+            {(member.node_id, member.instance_id) for member in possible},
+            sorted({member.raft_addr for member in possible}),
+        )
 
-    def _address_of(self, member: Member) -> str:
+    def _moved_to(self, member: Member) -> str:
         old, new = self._moved.get(member.node_id, ("", ""))
         if old == member.raft_addr:
             return new
         self._moved.pop(member.node_id, None)
-        return member.raft_addr
+        return ""

@@ -26,6 +26,7 @@ from minicloud.node.errors import (
     TransferFailed,
     UnknownMember,
 )
+from minicloud.node.moves import Moves
 from minicloud.node.settings import TICK_S
 from minicloud.node.status import JoinRequest
 from minicloud.raft.configuration import Configuration, Member, Suffrage
@@ -58,6 +59,7 @@ class Membership:
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
         """Peers whose instance id differs from the configured one, and the id that each reported."""
+        self.moves = Moves(node_id, driver)
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
         """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
@@ -65,11 +67,18 @@ class Membership:
         self._instances[node_id] = instance_id
         self._formats[node_id] = peer_format
         self._wrong_instances.pop(node_id, None)
+        self.moves.link_up(node_id)
         return previous != instance_id
 
     def record_wrong_instance(self, node_id: str, instance_id: str) -> None:
-        """Record that a peer's instance id differs from the configured one."""
-        self._wrong_instances[node_id] = instance_id
+        """Record that a peer's instance id differs from the configured one, unless the configured one runs."""
+        member = self._raft.log.configuration.get(node_id)
+        if member is None or self._driver.process_of(member) is None:
+            self._wrong_instances[node_id] = instance_id
+
+    def instance_of(self, node_id: str) -> str:
+        """Return the instance id with which a peer last connected; empty if it has not."""
+        return self._instances.get(node_id, "")
 
     # Joining
 
@@ -78,7 +87,7 @@ class Membership:
         return _shielded(self._join(request, self._reactor.seconds() + timeout_s))
 
     async def _join(self, request: JoinRequest, deadline_s: float) -> None:
-        self._notice_move(request)
+        self.moves.notice(request)
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
@@ -89,42 +98,78 @@ class Membership:
                 "To add the node here, start it with an empty data folder."
             )
         member = Member(
-            request.node_id,
-            request.raft_addr,
-            request.http_addr,
-            Suffrage.LEARNER,
-            auto_promote=self._gets_vote(request),
-            instance_id=request.instance_id,
+            request.node_id, request.raft_addr, request.http_addr, Suffrage.LEARNER, instance_id=request.instance_id
         )
+        self._check_limit(self._raft.log.configuration, request)
         if self._replaces_data(member):
-            if self._raft.role is Role.LEADER and member.node_id == self._node_id:
+            if member.node_id == self._node_id:
                 raise ChangeRejected(
                     f"The leader already has the id {member.node_id}. Start the new node with another node_id."
                 )
             await self._until_silent(member, min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S))
-            _log.info("node {peer} has a new data folder: removing the old instance first", peer=member.node_id)
-            await self._change(lambda old: self._without_old_data(old, member), deadline_s)
-            if not member.instance_id:
-                member = evolve(member, instance_id=self._wrong_instances.get(member.node_id, ""))
-        await self._change(lambda old: _with_joiner(old, member), deadline_s)
+        before = self._raft.log.configuration.get(member.node_id)
+        await self._change(lambda old: self._with_joiner(old, member, request), deadline_s)
+        after = self._raft.log.configuration.get(member.node_id)
+        if before is not None and after is not None and before.instance_id not in ("", after.instance_id):
+            _log.warn("{takeover}", takeover=_takeover(before, after))
 
-    def _gets_vote(self, request: JoinRequest) -> bool:
-        """Return whether the node becomes a voter once it has caught up.
+    def _check_limit(self, configuration: Configuration, request: JoinRequest) -> None:
+        """Reject a request that would have to do more than its ``only`` allows."""
+        if request.only and configuration.get(request.node_id) is None:
+            raise ChangeRejected(
+                f"{request.node_id} was removed from the cluster. To add it again: "
+                f"cloudctl join {request.node_id} {request.raft_addr} --http-addr {request.http_addr}"
+            )
+        if request.only == "move" and not configuration.names_instance(request.node_id, request.instance_id):
+            raise ChangeRejected(f"Another data folder has taken over the id {request.node_id}.")
+
+    def _with_joiner(self, old: Configuration, wanted: Member, request: JoinRequest) -> Configuration | None:
+        """Return the configuration with the joining node, or None if nothing needs to change.
 
         When a member itself asks to join again, ``request.voter`` is ignored: an operator may have made it a permanent learner.
         A request without an instance id comes from an operator.
         """
-        present = self._raft.log.configuration.get(request.node_id)
-        return request.voter if present is None or not request.instance_id else present.auto_promote
+        self._check_limit(old, request)
+        present = old.get(wanted.node_id)
+        gets_vote = request.voter if present is None or not request.instance_id else present.auto_promote
+        wanted = evolve(wanted, auto_promote=gets_vote)
+        if present is None:
+            _check_address(old, wanted)
+            if len(old.members) >= MAX_MEMBERS:
+                raise ChangeRejected(f"A cluster has at most {MAX_MEMBERS} members.")
+            return old.with_member(wanted)
+        if self._is_new_data(present, wanted):
+            return self._with_new_data(old, present, wanted)
+        updated = evolve(
+            present,
+            raft_addr=wanted.raft_addr,
+            http_addr=wanted.http_addr,
+            instance_id=present.instance_id or wanted.instance_id,
+            auto_promote=present.auto_promote if present.suffrage is Suffrage.VOTER else wanted.auto_promote,
+        )
+        if updated.addresses == present.addresses:
+            return None if updated.auto_promote == present.auto_promote else old.with_member(updated)
+        if request.instance_id:
+            self.moves.check(old, present, request)
+        elif updated.raft_addr != present.raft_addr:
+            _check_address(old, wanted)
+        return old.with_member(updated)
 
-    def _notice_move(self, request: JoinRequest) -> None:
-        """If there is no leader, dial a member at the address in its join request. See Driver.peer_moved."""
-        identity = request.cluster_id, request.instance_id
-        member = self._raft.log.configuration.get(request.node_id)
-        if member is None or identity != (self._driver.storage.identity.cluster_id, member.instance_id):
-            return
-        if self._driver.leader() is None:
-            self._driver.peer_moved(member, request.raft_addr)
+    def _with_new_data(self, old: Configuration, present: Member, wanted: Member) -> Configuration:
+        """Return the configuration in which a member starts again as a learner, with a new data folder.
+
+        It is one change, so no crash can leave the cluster without the member, and without knowing whether it may vote.
+        """
+        if self._is_running(present) is not False:
+            raise ChangePending  # it has come back while this change waited for another
+        if wanted.raft_addr != present.raft_addr:
+            _check_address(old, wanted)
+        instance_id = wanted.instance_id or self._wrong_instances[wanted.node_id]
+        return self._removal(old, wanted.node_id, force=False).with_member(evolve(wanted, instance_id=instance_id))
+
+    def _is_running(self, member: Member) -> bool | None:
+        """Return whether the member's data folder is in use: it has a link, or has just responded. None if that is not known yet."""
+        return self._driver.process_of(member) is not None or self._raft.is_healthy(member.node_id)
 
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's old instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
@@ -134,20 +179,17 @@ class Membership:
 
         A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
         """
-        while self._replaces_data(member) and (responds := self._raft.is_healthy(member.node_id)) is not False:
+        while (present := self._raft.log.configuration.get(member.node_id)) and self._is_new_data(present, member):
+            self._check_leads()
+            responds = self._is_running(present)
+            if responds is False:
+                break
             if responds and self._reactor.seconds() >= until_s:
                 raise ChangeRejected(
                     f"{member.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id."
                 )
             await self._pause()
         self._check_leads()
-
-    def _without_old_data(self, old: Configuration, member: Member) -> Configuration | None:
-        """Return the configuration without the member's old instance, or None if another request has already removed it."""
-        present = old.get(member.node_id)
-        if present is None or not self._is_new_data(present, member):
-            return None
-        return self._removal(old, member.node_id, force=False)
 
     def _replaces_data(self, member: Member) -> bool:
         """Return whether the node is already a member, but with a different data folder."""
@@ -285,6 +327,17 @@ class Membership:
                 self._try_change(configuration.with_member(evolve(member, instance_id=instance_id)))
                 return
 
+    def record_moves(self) -> None:
+        """On the leader, record the new addresses of a member that has moved. Called at each tick."""
+        moved = self.moves.next_move() if self._raft.role is Role.LEADER else None
+        if moved is not None and self._try_change(self._raft.configuration.with_member(moved)):
+            _log.info(
+                "node {peer} has moved to {raft} and {http}",
+                peer=moved.node_id,
+                raft=moved.raft_addr,
+                http=moved.http_addr,
+            )
+
     def raise_format(self) -> None:
         """Switch the cluster to the newest wire format that all members understand. Called at each tick.
 
@@ -349,25 +402,14 @@ class Membership:
             raise TransferFailed(f"{target} did not take over in time.", has_begun=True)
 
 
-def _with_joiner(old: Configuration, wanted: Member) -> Configuration | None:
-    """Return the configuration with the joining node, or None if nothing needs to change."""
-    present = old.get(wanted.node_id)
-    _check_address(old, wanted)
-    if present is None:
-        if len(old.members) >= MAX_MEMBERS:
-            raise ChangeRejected(f"A cluster has at most {MAX_MEMBERS} members.")
-        return old.with_member(wanted)
-    updated = evolve(
-        present,
-        raft_addr=wanted.raft_addr,
-        http_addr=wanted.http_addr,
-        instance_id=present.instance_id or wanted.instance_id,
-        auto_promote=present.auto_promote if present.suffrage is Suffrage.VOTER else wanted.auto_promote,
+def _takeover(old: Member, new: Member) -> str:
+    """Return the warning for a member whose data folder was replaced."""
+    if old.raft_addr == new.raft_addr:
+        return f"node {new.node_id} has a new data folder, and starts again as a learner"
+    return (
+        f"the machine at {new.raft_addr} has taken over the id {new.node_id} with a new data folder; "
+        f"the one at {old.raft_addr} is no longer a member"
     )
-    same_place = (updated.raft_addr, updated.http_addr) == (present.raft_addr, present.http_addr)
-    if same_place and updated.auto_promote == present.auto_promote:
-        return None
-    return old.with_member(updated)
 
 
 def _check_address(old: Configuration, wanted: Member) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
+import secrets
 from collections.abc import Callable
 from functools import partial
+from typing import cast
 
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -20,6 +22,7 @@ from minicloud.node.expiry import Expiry
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.membership import Membership
 from minicloud.node.observations import members_of, status_of
+from minicloud.node.presence import NodePresence
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
 from minicloud.node.restoring import UnfinishedRestore
@@ -33,7 +36,7 @@ from minicloud.raft.messages import InstallSnapshotReply, Message
 from minicloud.raft.role import Role
 from minicloud.raft.settings import RandomSource
 from minicloud.storage.errors import DiskFull, StorageError
-from minicloud.storage.identity import is_recovered_from
+from minicloud.storage.identity import Identity, is_recovered_from
 from minicloud.storage.storage import Storage
 
 HANDOVER_TIMEOUT_S = 2.0
@@ -75,6 +78,7 @@ class Node:
         random: RandomSource,
         on_failed: Callable[[Exception], None],
         instruments: NodeInstruments | None = None,
+        process_id: str = "",
     ) -> None:
         """Load the state on disk.
 
@@ -85,12 +89,13 @@ class Node:
             random: draws election timeouts.
             on_failed: called once if the disk fails (with a StorageError) or the node has a bug. The process must then end.
             instruments: callbacks for the metrics.
+            process_id: tells this process from others with the same data folder; random by default.
 
         Raises:
             StorageError: the newest snapshot cannot be used.
         """
         self.node_id = settings.node_id
-        self._reactor = reactor
+        self._reactor, self._on_failed = reactor, on_failed
         self._store_limits: dict[str, int] = {}
         """The largest store that each node can hold, in bytes, as it last reported; 0 for no limit."""
         self._load = partial(
@@ -107,6 +112,9 @@ class Node:
         self.on_claimed: Callable[[str, str], object] = lambda node_id, cluster_id: None
         """Called when this node may be in the wrong cluster, see :meth:`claimed` and :meth:`in_other_cluster`. Its arguments are the
         peer's node id and cluster id."""
+        self.unreachable_leader: tuple[Member, str] | None = None
+        """A leader that this node's writes cannot reach, and the explanation for the operator."""
+        self.presence = NodePresence(process_id or secrets.token_hex(16))
         self.load()
 
     # Starting and stopping
@@ -115,6 +123,7 @@ class Node:
         """Load this node's state from disk. The node must not be running. Raises StorageError."""
         self._driver = self._load()
         self._membership = Membership(self.node_id, self._driver, self._reactor)
+        self.presence.load(self._driver, self._membership)
         self._expiry = Expiry(self._driver.raft, self.propose, self._reactor.seconds)
         self._unfinished_restore = UnfinishedRestore(self._driver.raft, self.propose, self._reactor.seconds)
 
@@ -124,6 +133,21 @@ class Node:
             self._tick_call.cancel()
         self._tick_call = None
         self._driver.stop()
+
+    def start_over(self, new: Identity) -> str:
+        """Move the data of this running node aside, and go on with an empty folder; return the path of the old data."""
+        links, storage = self._driver.network, self._driver.storage
+        assert links is not None, "started"
+        self.stop()
+        kept = storage.start_over(new)
+        self.load()
+        self.start(links)
+        return kept
+
+    def fail(self, failure: Failure) -> None:
+        """Stop for good, and end the process because of that error."""
+        self.stop()
+        self._on_failed(cast(Exception, failure.value))
 
     def suspend(self, problem: str) -> None:
         """Reject writes, linearizable reads and membership changes from now on; stale reads still work.
@@ -173,11 +197,12 @@ class Node:
         self._schedule_tick(self._tick_due_s + (1 + missed) * TICK_S)
         driver.reads.sweep()
         driver.proposals.sweep()
-        if driver.disk_problem:
+        if driver.disk_problem or driver.exclusion:
             return
         driver.gate.tell(driver.raft.tick, missed)
         driver.contact.update()
         self._membership.identify()
+        self._membership.record_moves()
         self._membership.promote()
         self._membership.raise_format()
         self._expiry.tick(driver.store)
@@ -337,7 +362,7 @@ class Node:
 
     def status(self) -> NodeStatus:
         """Return the status of this node."""
-        return status_of(self._driver, self.node_id, self.is_founding)
+        return status_of(self._driver, self.node_id, self.is_founding, self.unreachable_leader)
 
     def members(self) -> list[MemberStatus]:
         """Return what this node knows about each member."""
@@ -347,7 +372,7 @@ class Node:
         """Add a node as a learner; fires once that is committed.
 
         If the node is a member already, its address is updated. A member with a new data folder has forgotten its log and its votes,
-        so it is removed and then added again as a learner.
+        so it becomes a learner again.
 
         Fails with NotLeader, ChangeInProgress, ChangeRejected, QuorumAtRisk, ProposalUnresolved, ProposalLost or NodeStopping.
         """
@@ -372,7 +397,7 @@ class Node:
     def message_received(self, sender: str, message: Message) -> None:
         """See PeerEvents."""
         driver = self._driver
-        if not driver.is_running or driver.disk_problem:
+        if not driver.is_running or driver.disk_problem or driver.exclusion:
             return
         driver.take_message(sender, message)
         if isinstance(message, InstallSnapshotReply):

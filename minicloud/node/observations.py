@@ -30,10 +30,11 @@ def state_of(driver: Driver, node_id: str) -> str:
     return "Learner"
 
 
-def status_of(driver: Driver, node_id: str, is_founding: bool) -> NodeStatus:
-    """Return the node's status."""
+def status_of(driver: Driver, node_id: str, is_founding: bool, unreachable: tuple[Member, str] | None) -> NodeStatus:
+    """Return the node's status. For ``unreachable``, see Node.unreachable_leader."""
     raft, applied_index = driver.raft, driver.store.applied_index
     identity, catch_up_index = driver.storage.identity, raft.catch_up_index
+    displacement = driver.displacement if raft.is_removal_claimed else ""
     return NodeStatus(
         node_id=node_id,
         state=state_of(driver, node_id),
@@ -53,11 +54,12 @@ def status_of(driver: Driver, node_id: str, is_founding: bool) -> NodeStatus:
         configuration=raft.log.configuration,
         configuration_index=raft.log.configuration_index,
         committed_configuration=raft.committed_configuration[1],
-        problem=driver.suspension or driver.disk_problem,
+        problem=driver.exclusion or driver.suspension or driver.disk_problem or displacement,
         is_founding=is_founding,
         store_bytes=store_bytes(driver.store),
         max_store_bytes=driver.quota.limit()[0] or None,
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
+        leader_problem=unreachable[1] if unreachable is not None and unreachable[0] == driver.leader() else "",
     )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Literal, TypeAlias
+
 from attrs import frozen
 
 from minicloud.raft.configuration import Configuration, Member, Suffrage
@@ -46,6 +48,8 @@ class NodeStatus:
     """How much memory this process may use; None if that is unknown."""
     log_bytes: int = 0
     """Size of the entries that ``log_entries`` counts."""
+    leader_problem: str = ""
+    """Why writes that this node forwards or redirects cannot reach the leader; empty if they can."""
 
     @property
     def is_leader(self) -> bool:
@@ -78,6 +82,13 @@ def failure_tolerance(members: list[MemberStatus]) -> int | None:
     return at_least if at_least == at_most else None
 
 
+JoinLimit: TypeAlias = Literal["", "move", "replace"]
+"""Keeps a node's own join request from undoing a removal.
+
+``move``: only record new addresses, and only if that data folder is a member.
+``replace``: only give a member a new data folder."""
+
+
 @frozen
 class JoinRequest:
     """A request to add a node to the cluster."""
@@ -91,3 +102,4 @@ class JoinRequest:
     """Id of the node's data folder; empty if unknown."""
     cluster_id: str = ""
     """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""
+    only: JoinLimit = ""

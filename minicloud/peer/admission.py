@@ -100,7 +100,8 @@ class Admission:
             return RejectionReason(
                 Cause.WRONG_INSTANCE,
                 f"{remote.node_id} uses another data folder: its instance is {remote.instance_id}, but the configuration "
-                f"names {known.instance_id}",
+                f"names {known.instance_id} at {known.raft_addr}",
+                self.committed_index,
             )
         return RejectionReason(
             Cause.NOT_MEMBER,

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from twisted.application.internet import ClientService, backoffPolicy
 from twisted.internet.address import IPv4Address
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.internet.interfaces import IAddress, IProtocol, IProtocolFactory, IReactorTime, IStreamClientEndpoint
 from twisted.internet.protocol import Factory, Protocol
 from twisted.python.failure import Failure
@@ -36,26 +36,32 @@ class Dialler:
     def __init__(
         self,
         address: PeerAddress,
-        endpoint: IStreamClientEndpoint,
-        make_link: Callable[[], Link],
+        elsewhere: Callable[[], Sequence[str]],
+        endpoint: Callable[[str], IStreamClientEndpoint],
+        make_link: Callable[[str], Link],
         clock: IReactorTime,
         jitter: random.Random,
-        attempt_failed: Callable[[Failure], None],
+        attempt_failed: Callable[[str, Failure], None],
     ) -> None:
         """Prepare to dial.
 
         Args:
             address: the peer's address.
-            endpoint: connects to the peer.
-            make_link: makes the link of each attempt.
+            elsewhere: returns the other addresses to try, each time that the peer is not at its own.
+            endpoint: returns the endpoint that connects to an address.
+            make_link: makes the link for each connection to an address.
             clock: times the pauses.
             jitter: draws the random part of each pause.
-            attempt_failed: called with the reason when an attempt fails.
+            attempt_failed: called with the address and the reason when an attempt fails.
         """
         self.address = address
         self.link: Link | None = None
         """The link of the newest attempt, whether it succeeded or not."""
+        self.has_met_another = False
+        """Whether another node has answered at the peer's address, and the peer has not since."""
         self._is_connecting = False
+        self._is_stopped = False
+        self._elsewhere = elsewhere
         self._endpoint = endpoint
         self._make_link = make_link
         self._attempt_failed = attempt_failed
@@ -69,9 +75,12 @@ class Dialler:
     def set_address(self, address: PeerAddress) -> bool:
         """Update the instance id that we expect of the peer. Return False if the caller must replace the dialler instead.
 
-        That is the case if the host or port has changed, or if the current connection may lead to the wrong instance.
+        That is the case if the host or port has changed, unless we have found the peer there already. It is also the case if the
+        current connection may lead to the wrong instance.
         """
-        if address.raft_addr != self.address.raft_addr:
+        if self.link is not None and self.link.is_up and self.link.dialled_addr == address.raft_addr:
+            self.has_met_another = False
+        elif address.raft_addr != self.address.raft_addr or address.moved_to not in ("", self.address.moved_to):
             return False
         remote = self.link.remote if self.link is not None else None
         is_pausing = not self._is_connecting and not self._is_linked
@@ -92,17 +101,25 @@ class Dialler:
 
     def stop(self) -> Deferred[None]:
         """Close the link and stop dialling; the Deferred fires when the link is closed."""
+        self._is_stopped = True
         if self.link is not None and self.link.is_up:
             self.link.close()
         return self._service.stopService()
 
     def _attempt(self, factory: IProtocolFactory) -> Deferred[IProtocol]:
-        """Connect and do the handshake; return a protocol that tells ClientService when the link closes."""
-        link = self.link = self._make_link()
+        """Look for the peer at its address, and then elsewhere. Return a protocol that tells ClientService when the link closes."""
+        return self._connect(factory, self.address.raft_addr, set())
+
+    def _connect(self, factory: IProtocolFactory, raft_addr: str, tried: set[str]) -> Deferred[IProtocol]:
+        """Connect and do the handshake. If that fails, go on with an address that is not in ``tried``."""
+        link = self.link = self._make_link(raft_addr)
         self._is_connecting = True
+        tried.add(raft_addr)
 
         def established(_: None) -> IProtocol:
             self._is_connecting = False
+            if raft_addr == self.address.raft_addr:
+                self.has_met_another = False
             session = factory.buildProtocol(_SOME_ADDRESS)
             assert session is not None and link.transport is not None, (
                 "the factory is ours, and the link is established"
@@ -111,13 +128,15 @@ class Dialler:
             link.session = session
             return session
 
-        def failed(failure: Failure) -> Failure:
+        def failed(failure: Failure) -> Deferred[IProtocol]:
             self._is_connecting = False
-            if not failure.check(CancelledError):
-                self._attempt_failed(failure)
-            return failure
+            if self._is_stopped or failure.check(CancelledError):
+                return fail(failure)
+            self._attempt_failed(raft_addr, failure)
+            other = next((each for each in self._elsewhere() if each not in tried), None)
+            return fail(failure) if other is None else self._connect(factory, other, tried)
 
-        connecting: Deferred[IProtocol] = self._endpoint.connect(_OneLink(link))
+        connecting: Deferred[IProtocol] = self._endpoint(raft_addr).connect(_OneLink(link))
         return connecting.addCallback(lambda _: link.when_established()).addCallback(established).addErrback(failed)
 
 

@@ -48,6 +48,12 @@ class Cause(enum.Enum):
     WRONG_SECRET = "wrong_secret"
     WRONG_INSTANCE = "wrong_instance"
     NOT_MEMBER = "not_member"
+    STILL_LINKED = "still_linked"
+    """Another process with the same data folder has a link. It may have ended without our noticing."""
+    SECOND_PROCESS = "second_process"
+    """Another process with the same data folder has answered since this one first dialled."""
+    OLD_COPY = "old_copy"
+    """The data folder of the side that rejects the link is a copy, and must be rebuilt."""
     BAD_LINE = "bad_line"
     BARRED = "barred"
     TOO_SLOW = "too_slow"
@@ -100,7 +106,7 @@ class RejectionReason:
     cause: Cause
     detail: str
     configuration_index: int = 0
-    """For NOT_MEMBER: the log index of the committed configuration that omits the peer."""
+    """For NOT_MEMBER and WRONG_INSTANCE: the log index of the committed configuration that omits the peer."""
 
 
 class DiallerHandshake:
@@ -142,6 +148,7 @@ class DiallerHandshake:
             local.format,
             instance_id,
             max_store_bytes=local.max_store_bytes,
+            introduction=local.introduce(to_id, instance_id),
         )
         """The first line; send it at once."""
 
@@ -163,11 +170,14 @@ class DiallerHandshake:
             challenge.cluster_id,
             format=challenge.format,
             max_store_bytes=challenge.max_store_bytes,
+            introduction=challenge.introduction,
         )
         if problem := _certificate_problem(self._certificate_names(), hello.to_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         if not is_proof(challenge.proof, self._secret, ACCEPTOR, hello, challenge):
             return _reject(Cause.WRONG_SECRET, _secret_problem(challenge.proof, self._secret))
+        if hello.instance_id != self._local.instance_id:
+            return _reject(Cause.OLD_COPY, "this node has just replaced its data folder", remote)
         is_other_instance = self._instance_id not in ("", challenge.instance_id)
         if self._is_foreign(remote) and not self._instance_id:
             return _reject(Cause.WRONG_CLUSTER, f"it belongs to cluster {challenge.cluster_id}", remote)
@@ -175,6 +185,8 @@ class DiallerHandshake:
             return _reject(Cause.VERSION, problem, remote)
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
+        if problem := self._local.check(remote):
+            return _reject(Cause.OLD_COPY, problem, remote)
         # Send the proof even if the acceptor reports another cluster. The acceptor may be one of our members that lost its data
         # and founded its own cluster. It will reject us, but first it learns that we list it as a member (see PeerEvents.claimed).
         self._remote = remote
@@ -245,7 +257,13 @@ class AcceptorHandshake:
         if problem := _format_problem(local, hello.format):
             return _reject(Cause.VERSION, problem)
         unproved = Challenge(
-            cluster_id, local.instance_id, self._nonce, "", local.format, max_store_bytes=local.max_store_bytes
+            cluster_id,
+            local.instance_id,
+            self._nonce,
+            "",
+            local.format,
+            max_store_bytes=local.max_store_bytes,
+            introduction=local.introduce(hello.from_id, hello.instance_id),
         )
         challenge = replace(unproved, proof=prove(self._secret, ACCEPTOR, hello, unproved))
         self._said = (hello, challenge)
@@ -262,7 +280,12 @@ class AcceptorHandshake:
             hello.format,
             hello.to_instance_id,
             max_store_bytes=hello.max_store_bytes,
+            introduction=hello.introduction,
         )
+        if challenge.instance_id != self._local.instance_id:
+            return _reject(Cause.OLD_COPY, "this node has just replaced its data folder", remote)
+        if hello.to_instance_id in ("", challenge.instance_id) and (problem := self._local.check(remote)):
+            return _reject(Cause.OLD_COPY, problem, remote)
         if reason := self._admit(remote):
             return _reject(reason.cause, reason.detail, remote, reason.configuration_index)
         return Complete(remote, Welcome())

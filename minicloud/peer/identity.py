@@ -3,10 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Protocol
 
 from attrs import frozen
 
-from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
+from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, Introduction
+
+
+class Presence(Protocol):
+    """The node's part in making sure that each member is one process, with all the data that it has acknowledged."""
+
+    def introduce(self, node_id: str, instance_id: str) -> Introduction:
+        """Return what to tell the peer that uses that data folder."""
+
+    def check(self, remote: RemotePeer) -> str:
+        """Return why this data folder must not link with an authenticated peer of its cluster; empty if it may."""
+
+    def refused_as_copy(self, node_id: str) -> None:
+        """Record that a peer has proof that another process runs with our data folder."""
+
+    def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
+        """Record that a peer lists our node id with another data folder. The index is that of its committed configuration."""
 
 
 @frozen
@@ -14,8 +31,8 @@ class LocalPeer:
     """This node, as it identifies itself in a handshake."""
 
     node_id: str
-    instance_id: str
-    """Identifies the node's data folder."""
+    _instance_id: str | Callable[[], str]
+    """Identifies the node's data folder. A function if the folder may be replaced while the node runs."""
     cluster_id: Callable[[], str]
     """Returns the cluster that this node belongs to; empty until it belongs to one."""
     configuration_index: Callable[[], int]
@@ -26,6 +43,22 @@ class LocalPeer:
     """Returns the format that the cluster uses. A peer with a lower ``format`` is rejected."""
     max_store_bytes: int = 0
     """The largest store that this node can hold, in bytes; 0 if it knows no limit."""
+    presence: Presence | None = None
+    """Without it, this side acts like minicloud 0.2."""
+
+    @property
+    def instance_id(self) -> str:
+        """The id of the data folder that the node uses now."""
+        return self._instance_id if isinstance(self._instance_id, str) else self._instance_id()
+
+    def introduce(self, node_id: str, instance_id: str) -> Introduction | None:
+        """See Presence."""
+        return None if self.presence is None else self.presence.introduce(node_id, instance_id)
+
+    def check(self, remote: RemotePeer) -> str:
+        """See Presence."""
+        is_ours = self.cluster_id() in ("", remote.cluster_id)
+        return self.presence.check(remote) if self.presence is not None and is_ours else ""
 
 
 @frozen
@@ -44,3 +77,16 @@ class RemotePeer:
     """The instance id that a dialler expects of us; empty if it does not know."""
     max_store_bytes: int = 0
     """The largest store that it can hold, in bytes; 0 if it reports no limit."""
+    introduction: Introduction | None = None
+    reached_at: str = ""
+    """The address at which we have dialled it; empty if it has dialled us. Set only by ``Network.linked``."""
+
+    @property
+    def process_id(self) -> str:
+        """Tells it from other processes with the same data folder; empty for minicloud 0.2."""
+        return "" if self.introduction is None else self.introduction.process_id
+
+    @property
+    def addresses(self) -> tuple[str, str] | None:
+        """See Introduction."""
+        return None if self.introduction is None else self.introduction.addresses

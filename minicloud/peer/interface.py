@@ -7,6 +7,7 @@ from typing import Protocol, TypeAlias
 
 from attrs import frozen
 
+from minicloud.peer.identity import RemotePeer
 from minicloud.raft.messages import Message
 
 PeerIdentity: TypeAlias = tuple[str, str]
@@ -21,6 +22,8 @@ class PeerAddress:
     """``host:port`` to dial."""
     instance_id: str
     """Identifies the data folder that the peer must use; empty accepts any."""
+    moved_to: str = ""
+    """Where to dial if the peer is not at ``raft_addr``; empty if it has told us no other address."""
 
 
 class PeerEvents(Protocol):
@@ -83,6 +86,7 @@ class Network(Protocol):
         peers: Mapping[str, PeerAddress],
         configuration_index: int | None,
         possible_members: Collection[PeerIdentity] = (),
+        addresses: Collection[str] = (),
     ) -> None:
         """Keep links to exactly these peers. Reject all others, with the exceptions below.
 
@@ -93,7 +97,13 @@ class Network(Protocol):
         ``possible_members`` are the members of the last committed configuration and of all later ones. Those that are not in ``peers``
         are accepted as guests, see :class:`minicloud.peer.admission.Standing`. A peer is also accepted as a guest if a member reports
         a newer configuration that lists it.
+
+        ``addresses`` are the Raft addresses of all possible members, including this node. If members turn out to have each other's
+        addresses, we look for each missing peer at all of them.
         """
+
+    def linked(self, node_id: str) -> RemotePeer | None:
+        """Return the process that messages to that node go to, or None if no link is up."""
 
     def send(self, to: str, message: Message) -> bool:
         """Send a message now. Returns False if no link is up or its buffer is full; then the message is lost.

@@ -10,6 +10,8 @@ Besides messages, a link sends control lines. They begin with one of these chara
     ?     a mark: sent after many short lines, to ask for a confirmation
     !     the confirmation of a piece or a mark
     =…    the newest configuration in the sender's log, see ``peer.link``
+    >…    asks whether the other side still runs, because that process has dialled with the same data folder
+    <…    the answer
 """
 
 from __future__ import annotations

@@ -55,6 +55,14 @@ _KEEP_ALIVE = b""
 _MEMBERS = b"="
 """First byte of a line with a MemberList."""
 
+_STILL_THERE = b">"
+_STILL_HERE = b"<"
+"""First bytes of a question and its answer, see ``Link.has_outlived``. A twin's process id follows."""
+
+MAX_TWINS = 16
+"""How many *twins* a link remembers: other processes with its peer's data folder. A copy that is
+restarted in a loop is a new twin each time."""
+
 OWN_LINES_FORMAT = 2
 """The first format that has control lines (see ``peer.lines``). An older peer would close the link if it received such a line."""
 
@@ -105,6 +113,7 @@ class Link(LineProtocol):
         clock: IReactorTime,
         begin: Callable[[CertificateNames], Handshake],
         dialled_id: str = "",
+        dialled_addr: str = "",
     ) -> None:
         """Prepare for a connection.
 
@@ -113,9 +122,11 @@ class Link(LineProtocol):
             clock: runs the timeouts.
             begin: creates the handshake when the connection opens.
             dialled_id: node id of the peer that this side dials; empty if the other side dialled.
+            dialled_addr: the address that this side dials.
         """
         super().__init__(MAX_HANDSHAKE_LINE_BYTES, self._take_handshake_line, self._take_oversize)
         self.dialled_id = dialled_id
+        self.dialled_addr = dialled_addr
         self.remote: RemotePeer | None = None
         """The other side, once the handshake is complete."""
         self.is_member = False
@@ -141,8 +152,12 @@ class Link(LineProtocol):
             MARK: self._take_mark,
             CONFIRMATION: self._take_confirmation,
             _MEMBERS: self._take_members,
+            _STILL_THERE: self._take_question,
+            _STILL_HERE: self._take_answer,
         }
         """Handlers of control lines, by their first byte. All other lines are messages."""
+        self._twins: dict[bytes, bool] = {}
+        """For each process that ``has_outlived`` was asked about: whether the other side has answered since."""
         self._silent_intervals = 0
         self._is_closing = False
 
@@ -190,6 +205,22 @@ class Link(LineProtocol):
         assert self.remote is not None, "established"
         if self.remote.format >= OWN_LINES_FORMAT:
             self.send_line(_MEMBERS + encode_members(members))
+
+    def has_outlived(self, twin_id: str) -> bool:
+        """Return whether the other side has answered since the first call with that process id. If not, ask it.
+
+        An answer proves that both processes ran at the same time. Other lines do not: they may have waited in the socket.
+        If the other side's machine has restarted, the question makes it reset the connection.
+        """
+        assert self.remote is not None, "established"
+        twin = twin_id.encode("ascii")
+        if self._twins.setdefault(twin, False):
+            return True
+        if len(self._twins) > MAX_TWINS:
+            del self._twins[next(iter(self._twins))]
+        if self.has_room:
+            self.send_line(_STILL_THERE + twin if self.remote.process_id else _KEEP_ALIVE)
+        return False
 
     def keep_alive(self) -> None:
         """Send an empty line and check that the other side is alive. Call this every KEEP_ALIVE_INTERVAL_S on an established link."""
@@ -297,6 +328,14 @@ class Link(LineProtocol):
 
     def _take_members(self, line: bytes) -> None:
         self._owner.told_members(self, decode_members(line))
+
+    def _take_question(self, twin: bytes) -> None:
+        if self.has_room:
+            self.send_line(_STILL_HERE + twin)
+
+    def _take_answer(self, twin: bytes) -> None:
+        if twin in self._twins:
+            self._twins[twin] = True
 
     def _take_oversize(self, size_bytes: int) -> None:
         detail = f"line too long: at least {size_bytes} bytes, and the limit is {self.limit_bytes}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from attrs import frozen
@@ -34,21 +34,22 @@ class LinkFactory:
     endpoints: Endpoints
     owner: LinkOwner
 
-    def dialler(self, node_id: str, address: PeerAddress) -> Dialler:
-        """Return a dialler for the peer. The caller must start it."""
+    def dialler(self, node_id: str, address: PeerAddress, elsewhere: Callable[[], Sequence[str]]) -> Dialler:
+        """Return a dialler for the peer. The caller must start it. For ``elsewhere``, see Dialler."""
 
         def begin(names: CertificateNames) -> DiallerHandshake:
             return DiallerHandshake(self.local, self.secret, node_id, made.address.instance_id, self.new_nonce(), names)
 
-        def attempt_failed(failure: Failure) -> None:
+        def attempt_failed(raft_addr: str, failure: Failure) -> None:
             error = failure.value
             if not (isinstance(error, LinkClosed) and error.is_explained):
-                self.owner.unreachable(node_id, f"at {address.raft_addr}: {failure.getErrorMessage()}")
+                self.owner.unreachable(node_id, f"at {raft_addr}: {failure.getErrorMessage()}")
 
         made = Dialler(
             address,
-            self.endpoints.client(address.raft_addr),
-            lambda: Link(self.owner, self.reactor, begin, node_id),
+            elsewhere,
+            self.endpoints.client,
+            lambda raft_addr: Link(self.owner, self.reactor, begin, node_id, raft_addr),
             self.reactor,
             self.jitter,
             attempt_failed,

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.interfaces import IDelayedCall, IListeningPort
 from twisted.internet.task import LoopingCall
@@ -21,7 +23,7 @@ from minicloud.peer.link import KEEP_ALIVE_INTERVAL_S, Link
 from minicloud.peer.link_factory import LinkFactory, fresh_nonce
 from minicloud.peer.throttled_log import ThrottledLog
 from minicloud.raft.messages import AppendEntries, InstallSnapshot, Message
-from minicloud.wire.handshake import MemberList
+from minicloud.wire.handshake import MemberList, Rejection
 from minicloud.wire.messages import encode_message
 
 MAX_HANDSHAKES = 64
@@ -78,6 +80,8 @@ class PeerLinks:
         self._diallers: dict[str, Dialler] = {}
         self._accepted: dict[str, Link] = {}
         """The newest established incoming link of each peer, by node id."""
+        self._addresses: Collection[str] = ()
+        """See Network.set_peers."""
         self._open: dict[Link, None] = {}
         self._in_handshake: dict[Link, None] = {}
         """Accepted connections in the handshake, the oldest first."""
@@ -118,7 +122,19 @@ class PeerLinks:
     def _admit(self, remote: RemotePeer) -> RejectionReason | None:
         if remote.node_id in self._barred:
             return RejectionReason(Cause.BARRED, f"{remote.node_id} broke the protocol less than {BAR_S:.0f} s ago")
-        return self._admission.admit(remote)
+        return self._twin_problem(remote) or self._admission.admit(remote)
+
+    def _twin_problem(self, remote: RemotePeer) -> RejectionReason | None:
+        """Reject a dialler while another process with the same data folder has a link."""
+        links = (self._dialled(remote.node_id), self._accepted.get(remote.node_id))
+        twins = [link for link in links if link is not None and _is_twin(link, remote)]
+        if not twins:
+            return None
+        if any(link.has_outlived(remote.process_id) for link in twins):
+            return RejectionReason(
+                Cause.SECOND_PROCESS, f"{remote.node_id} already runs, and this is a copy of its data folder"
+            )
+        return RejectionReason(Cause.STILL_LINKED, f"another process of {remote.node_id} still has a link")
 
     # Network
 
@@ -127,11 +143,18 @@ class PeerLinks:
         peers: Mapping[str, PeerAddress],
         configuration_index: int | None,
         possible_members: Collection[PeerIdentity] = (),
+        addresses: Collection[str] = (),
     ) -> None:
         """Set the peers to keep links with (see Network). The links are updated in the next reactor turn."""
         assert self._local.node_id not in peers, "a node is not its own peer"
         self._admission.set_peers(peers, configuration_index, possible_members)
+        self._addresses = addresses
         self._reconcile_soon()
+
+    def linked(self, node_id: str) -> RemotePeer | None:
+        """Return the process that messages to that node go to (see Network)."""
+        link = self._route(node_id)
+        return None if link is None or link.remote is None else evolve(link.remote, reached_at=link.dialled_addr)
 
     def send(self, to: str, message: Message) -> bool:
         """Send a message now, or drop it (see Network)."""
@@ -170,12 +193,24 @@ class PeerLinks:
                 dialler.stop()
         for node_id, address in peers.items():
             if node_id not in self._diallers:
-                dialler = self._diallers[node_id] = self._factory.dialler(node_id, address)
+                dialler = self._diallers[node_id] = self._factory.dialler(
+                    node_id, address, partial(self._elsewhere, node_id)
+                )
                 dialler.start()
         for node_id, link in list(self._accepted.items()):
             self._review(node_id, link)
         for link in self._open:
             self._tell_members(link)
+
+    def _elsewhere(self, node_id: str) -> Sequence[str]:
+        """Return where to look for a peer that is not at its address."""
+        linked = self.linked(node_id)
+        if linked is not None:
+            return () if linked.addresses is None else linked.addresses[:1]
+        address = self._admission.peers.get(node_id)
+        moved_to = [address.moved_to] if address is not None and address.moved_to else []
+        is_shuffled = any(dialler.has_met_another for dialler in self._diallers.values())
+        return [*moved_to, *(self._addresses if is_shuffled else ())]
 
     def _review(self, node_id: str, link: Link) -> None:
         was_member = link.is_member
@@ -240,12 +275,28 @@ class PeerLinks:
         """Record a link after its handshake."""
         self._in_handshake.pop(link, None)
         if link.dialled_id:
+            if not self._prevails(link):
+                link.close()
+                return
             link.is_member = True
             link.deliver = self._events.message_received
             self._announce(link)
         else:
             self._accept(link)
         self._tell_members(link)
+
+    def _prevails(self, dialled: Link) -> bool:
+        """Return whether to keep a new outgoing link. If a twin has dialled us, the process at the member's address wins."""
+        assert dialled.remote is not None, "established"
+        accepted = self._accepted.get(dialled.dialled_id)
+        if accepted is None or not _is_twin(accepted, dialled.remote):
+            return True
+        address = self._admission.peers.get(dialled.dialled_id)
+        if address is None or address.raft_addr != dialled.dialled_addr:
+            return False
+        self._lose(accepted)
+        accepted.abort()
+        return True
 
     def still_arriving(self, link: Link) -> None:
         """Record that the other side has confirmed more data from ``send_in_order``."""
@@ -267,6 +318,9 @@ class PeerLinks:
         node_id = link.dialled_id or link.claimed_id
         about = node_id if node_id in self._admission.peers else ""
         self._warnings.warn(cause, about, f"no link with {link.description}: {failed.detail}")
+        dialler = self._diallers.get(link.dialled_id)
+        if dialler is not None and rejection is not None and rejection.code == Cause.WRONG_NODE.value:
+            dialler.has_met_another |= link.dialled_addr == dialler.address.raft_addr
         if failed.remote is None:
             return
         if failed.cause is Cause.BAD_LINE:
@@ -275,8 +329,18 @@ class PeerLinks:
             self._events.wrong_instance(failed.remote.node_id, failed.remote.instance_id)
         if link.dialled_id and failed.remote.cluster_id not in ("", self._local.cluster_id()):
             self._events.in_other_cluster(failed.remote.node_id, failed.remote.cluster_id)
-        if link.dialled_id and rejection is not None and rejection.code == Cause.NOT_MEMBER.value:
-            self._events.removal_claimed(link.dialled_id, rejection.configuration_index)
+        if link.dialled_id and rejection is not None:
+            self._refused(link.dialled_id, rejection)
+
+    def _refused(self, node_id: str, rejection: Rejection) -> None:
+        """Tell the node why an authenticated peer has rejected it."""
+        presence = self._local.presence
+        if rejection.code == Cause.NOT_MEMBER.value:
+            self._events.removal_claimed(node_id, rejection.configuration_index)
+        elif rejection.code == Cause.SECOND_PROCESS.value and presence is not None:
+            presence.refused_as_copy(node_id)
+        elif rejection.code == Cause.WRONG_INSTANCE.value and presence is not None:
+            presence.refused_as_displaced(node_id, rejection.configuration_index, rejection.detail)
 
     def _bar(self, node_id: str) -> None:
         """Close all links with a peer, and open no new one for BAR_S."""
@@ -358,6 +422,18 @@ class PeerLinks:
             self._keep_alive.stop()
         if self._stopped is not None and not self._stopped.called:
             self._stopped.callback(None)
+
+
+def _is_twin(link: Link, other: RemotePeer) -> bool:
+    """Return whether a link is up, and leads to another process with the data folder of ``other``."""
+    remote = link.remote
+    if remote is None or not link.is_up:
+        return False
+    is_same_folder = (remote.cluster_id or other.cluster_id, remote.instance_id) == (
+        other.cluster_id,
+        other.instance_id,
+    )
+    return is_same_folder and remote.process_id != other.process_id
 
 
 def _nothing(_: object) -> None:

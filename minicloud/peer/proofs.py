@@ -82,5 +82,8 @@ def _transcript(role: str, hello: Hello, challenge: Challenge) -> bytes:
     )
     if FIRST_FORMAT not in (hello.format, challenge.format):  # the proofs of version 0.1 do not cover formats
         parts += (str(hello.format), str(challenge.format), hello.to_instance_id)
+    if hello.introduction is not None and challenge.introduction is not None:
+        for each in (hello.introduction, challenge.introduction):
+            parts += (each.process_id, *(each.addresses or ("", "")), *map(str, each.acknowledged))
     encoded = [part.encode() for part in parts]
     return b"".join(len(part).to_bytes(_LENGTH_BYTES, "big") + part for part in encoded)

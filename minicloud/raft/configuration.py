@@ -33,6 +33,11 @@ class Member:
     """Random id of the member's data folder; empty until it is known. A node that lost its disk returns with a new id. It has
     forgotten its votes, so it must be treated as a new member."""
 
+    @property
+    def addresses(self) -> tuple[str, str]:
+        """The Raft address and the HTTP address."""
+        return self.raft_addr, self.http_addr
+
 
 def _in_order(members: Iterable[Member]) -> tuple[Member, ...]:
     return tuple(sorted(members, key=attrgetter("node_id")))

@@ -80,6 +80,9 @@ class Raft(State):
         """
         self._check_leads()
         membership.check_change(self, configuration)
+        for member in self.configuration.members:
+            if member.instance_id and not configuration.names_instance(member.node_id, member.instance_id):
+                self.progress.pop(member.node_id, None)  # another data folder has acknowledged nothing
         index = self.append(EntryKind.CONFIGURATION, configuration)
         membership.follow_configuration(self, self.leading)
         # If a voter was removed, the current ReadIndex round may now have a quorum.
@@ -117,6 +120,8 @@ class Raft(State):
 
         ``has_new_data`` means that the peer now has a different data folder. If so, its earlier acknowledgements are discarded.
         """
+        if has_new_data:
+            self.once_acknowledged.pop(node_id, None)
         if has_new_data and self.lead is not None:
             self.lead.progress.pop(node_id, None)
             membership.follow_configuration(self, self.lead)

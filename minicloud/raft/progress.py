@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
+from typing import NamedTuple
 
 from attrs import Factory, define
 
@@ -17,6 +18,22 @@ class Mode(enum.Enum):
     """The logs agree. The leader sends entries without waiting for responses (thesis, section 10.2.2)."""
     SNAPSHOT = "snapshot"
     """The leader has compacted entries that the follower needs. The driver sends a snapshot, and the leader sends no entries."""
+
+
+class Acknowledged(NamedTuple):
+    """What a leader has seen a follower acknowledge."""
+
+    term: int = 0
+    match_index: int = 0
+    commit_index: int = 0
+    """How much of it was committed."""
+
+    def is_missing_from(self, current_term: int, last_index: int) -> bool:
+        """Return whether a server in that term and with that log has lost some of it.
+
+        Only the leader of a later term replaces acknowledged entries, and only if they are not committed.
+        """
+        return last_index < self.commit_index or (current_term, last_index) < (self.term, self.match_index)
 
 
 @define

@@ -18,7 +18,7 @@ from minicloud.raft.messages import (
     ReadIndexRequest,
     TimeoutNow,
 )
-from minicloud.raft.progress import Progress
+from minicloud.raft.progress import Acknowledged, Progress
 from minicloud.raft.ready import ReadState, ReceivedChunk
 from minicloud.raft.role import Role
 from minicloud.raft.settings import RaftSettings, RandomSource
@@ -144,6 +144,8 @@ class State:
 
         self.lead: Leadership | None = None
         """The leader's state; None if this server does not lead."""
+        self.once_acknowledged: dict[str, Acknowledged] = {}
+        """What each member had acknowledged when this server last stopped leading."""
         self.reads = ReadRounds()
 
         self._durable = HardState(self.current_term, self.voted_for)
@@ -190,6 +192,13 @@ class State:
     def transfer_target(self) -> str | None:
         """Target of the leadership transfer under way, or None."""
         return self.lead.transfer.target if self.lead is not None and self.lead.transfer is not None else None
+
+    def acknowledged_by(self, node_id: str) -> Acknowledged:
+        """Return the newest acknowledgement of a member that this server has seen as a leader, now or earlier."""
+        progress = self.progress.get(node_id)
+        if progress is None or not progress.match_index:
+            return self.once_acknowledged.get(node_id, Acknowledged())
+        return Acknowledged(self.current_term, progress.match_index, min(progress.match_index, self.commit_index))
 
     def is_active(self, node_id: str) -> bool:
         """Return whether that member has responded to this leader within the shortest election timeout.

@@ -75,6 +75,8 @@ def _respond_to_stale(raft: State, sender: str, message: Message) -> None:
 def become_follower(raft: State, term: int, leader_id: str | None) -> None:
     """Become a follower in that term. In a new term, this server has not voted yet."""
     assert term >= raft.current_term, (term, raft.current_term)
+    for node_id in raft.progress:
+        raft.once_acknowledged[node_id] = raft.acknowledged_by(node_id)
     if term > raft.current_term:
         raft.current_term = term
         raft.voted_for = ""

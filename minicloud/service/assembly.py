@@ -27,6 +27,7 @@ from minicloud.peer.proofs import member_proof, secret_from_token
 from minicloud.service.errors import StartError
 from minicloud.service.https import authority_pem
 from minicloud.service.joining import Dependencies, rebuild
+from minicloud.service.leader_reach import LeaderReach
 from minicloud.service.members import MemberClient
 from minicloud.service.memory_limit import memory_limit
 from minicloud.service.open_files import allowance
@@ -105,11 +106,12 @@ class Assembly:
         self.node = self._make_node(self._on_failed)
         local = LocalPeer(
             settings.node_id,
-            self._storage.identity.instance_id,
+            lambda: self._storage.identity.instance_id,
             lambda: self._storage.identity.cluster_id,
             lambda: self.node.status().configuration_index,
             cluster_format=lambda: self.node.cluster_format,
             max_store_bytes=self._memory.max_store_bytes,
+            presence=self.node.presence,
         )
         self._links = PeerLinks(reactor, local, self._secret, self.node, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))
@@ -117,6 +119,7 @@ class Assembly:
         self.server = self._make_server()
         self.server.max_body_bytes = int(self.server.max_body_bytes * self._memory.scale)
         self._metrics.register(ConnectionCounters(self.server))
+        self._reach = LeaderReach(self.node, Exchange(self._sender), reactor, self._web_settings.scheme)
         self._participation = Participation(
             settings, self._storage, self.node, self._links, self._dependencies, self._on_failed
         )
@@ -162,6 +165,7 @@ class Assembly:
     def start(self) -> None:
         """Find out which cluster this node belongs to, and take part in it."""
         self._lag.start()
+        self._reach.start()
         self.node.record_start(self._begun_s)
         self._participation.start()
 
@@ -178,6 +182,7 @@ class Assembly:
     def stop(self) -> Any:
         """Stop the node and its links, then close the data folder."""
         self._lag.stop()
+        self._reach.stop()
         self.node.stop()
         yield self._links.stop()
         self._storage.close()

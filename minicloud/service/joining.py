@@ -1,25 +1,26 @@
-"""Makes a node a member of its cluster: sends join requests, and replaces damaged data."""
+"""Makes a node a member of its cluster: sends join requests, and replaces damaged or copied data."""
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from random import Random
 
 from attrs import evolve, frozen
+from msgspec import Struct
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from minicloud.config import Settings
-from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.node.errors import NodeError
 from minicloud.node.node import Node
 from minicloud.node.status import JoinRequest
 from minicloud.service.cluster_choice import Action, OwnState, decide
 from minicloud.service.errors import StartError
 from minicloud.service.members import MemberClient
-from minicloud.storage.errors import Damaged, StorageError
+from minicloud.storage.errors import Damaged, DiskFull, StorageError
 from minicloud.storage.files import Files
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity, is_recovered_from, read_identity
@@ -45,6 +46,8 @@ JOINED_CHECK_S = 1.0
 REBUILD_TIMEOUT_S = 15.0
 """How long a node with a damaged data folder tries to join. This leaves the other nodes time to start and elect a leader."""
 
+_RECORD = "joining"
+
 _log = Logger()
 
 
@@ -66,8 +69,27 @@ class Dependencies:
             delay_s = min(delay_s * DELAY_FACTOR, max_delay_s)
 
 
+class Stage(enum.Enum):
+    """How far a data folder has come. Only in the first stage may a node ask to be added: later, that could undo its removal."""
+
+    JOINING = "joining"
+    ADDED = "added"
+    """The cluster has added it, or only an operator can. Its log may not show that yet."""
+    MEMBER = "member"
+    """It has seen itself in a committed configuration."""
+
+
+class JoinRecord(Struct, frozen=True):
+    """What a node must remember about its joining. Its log does not tell an interrupted join from a removal."""
+
+    cluster_id: str
+    stage: Stage
+    first_addresses: tuple[str, str] | None
+    """The addresses with which the node first started; None once it has started with others."""
+
+
 class Joining:
-    """Asks the cluster to list this node with its current addresses.
+    """Makes this node a member that is listed with its current addresses, and replaces its data folder if that is excluded.
 
     ``is_suspended`` tells whether it is unclear which cluster this node belongs to.
     """
@@ -80,11 +102,49 @@ class Joining:
         dependencies: Dependencies,
         is_suspended: Callable[[], bool],
     ) -> None:
+        """Raises StorageError."""
         self._settings = settings
         self._storage = storage
         self._node = node
+        self._dependencies = dependencies
         self._members, self._reactor, self._pauses = dependencies.members, dependencies.reactor, dependencies.pauses
         self._is_suspended = is_suspended
+        self._addresses = str(settings.raft_addr), str(settings.advertise_addr)
+        self._record = storage.read_record(_RECORD, JoinRecord)
+        self._stage = self._stage_at_start()
+        self._has_moved = self._has_other_addresses()
+        self._is_replacing = False
+        # An operator may have added a node without join_url under another name, such as that of a proxy. That name stays until it moves.
+        if settings.join_url or self._has_moved or node.status().configuration.voters == (settings.node_id,):
+            node.presence.announce(self._addresses)
+        node.presence.on_excluded = self._begin_replacing
+
+    def _stage_at_start(self) -> Stage:
+        """Return the recorded stage, unless the log shows a later one: minicloud 0.2 may have run on the folder since."""
+        status, record = self._node.status(), self._record
+        if not status.cluster_id:
+            return Stage.JOINING if self._settings.join_url else Stage.ADDED
+        if self._node.presence.has_been_member:
+            return Stage.MEMBER
+        if record is not None and record.cluster_id in ("", status.cluster_id):
+            return record.stage
+        return Stage.MEMBER if self._node.may_be_member or status.state == "Removed" else Stage.JOINING
+
+    def _has_other_addresses(self) -> bool:
+        """Return whether this data folder has ever run at other addresses."""
+        if self._record is not None:
+            return self._record.first_addresses != self._addresses
+        others = [each for each in self._node.status().configuration.members if each.node_id != self._settings.node_id]
+        return any(self._addresses[0] == other.raft_addr or self._addresses[1] == other.http_addr for other in others)
+
+    def _reach(self, stage: Stage) -> None:
+        """Record the stage. Raises StorageFailed."""
+        self._stage = stage
+        record = JoinRecord(self._storage.identity.cluster_id, stage, None if self._has_moved else self._addresses)
+        if record != self._record:
+            with suppress(DiskFull):  # until there is room, the log does not change either
+                self._storage.write_record(_RECORD, record)
+                self._record = record
 
     async def run(self) -> None:
         """Send join requests until this node is a member, listed with its current addresses."""
@@ -96,8 +156,13 @@ class Joining:
                 raft=str(self._settings.raft_addr),
                 http=str(self._settings.advertise_addr),
             )
-        pauses, has_asked = self._pauses(), False
-        while (self._settings.join_url or self._is_alone) and not self._is_settled(has_asked):
+        if self._node.presence.is_excluded:
+            self._begin_replacing()
+            return
+        # The node may have left its cluster meanwhile.
+        self._reach(self._stage if self._storage.identity.cluster_id else self._stage_at_start())
+        pauses, has_asked, instance_id = self._pauses(), False, self._storage.identity.instance_id
+        while self._settings.join_url and self._uses(instance_id) and not self._is_settled(has_asked):
             has_asked = True
             if await self._request_join():
                 pauses = self._pauses()
@@ -105,23 +170,23 @@ class Joining:
             else:
                 await next(pauses)
 
+    def _uses(self, instance_id: str) -> bool:
+        """Return whether this node still takes part with that data folder."""
+        is_same = self._storage.identity.instance_id == instance_id
+        return is_same and self._node.is_running and not self._node.presence.is_excluded
+
     async def _request_join(self) -> bool:
         """Send a join request with this node's current addresses; return whether it succeeded."""
-        request = join_request(self._settings, self._storage.identity)
-        if not self._node.status().is_leader:
-            return await self._members.request_join(request)
-        # We are the leader, so we record our new addresses ourselves. Another member would forward the request to our old address.
-        try:
-            await self._node.join(request, DEFAULT_TIMEOUT_S)
-        except NodeError as error:
-            _log.warn("the new addresses of this node are not recorded yet: {error}; trying again", error=error)
-            return False
-        return True
-
-    @property
-    def _is_alone(self) -> bool:
-        """Whether this node is the only voter of its cluster."""
-        return self._node.status().configuration.voters == (self._settings.node_id,)
+        status = self._node.status()
+        if status.is_leader:
+            return True  # a leader records its addresses itself
+        may_add = self._stage is Stage.JOINING or not status.cluster_id
+        request = evolve(join_request(self._settings, self._storage.identity), only="" if may_add else "move")
+        # A node that hears from a leader has not been removed.
+        is_granted = await self._members.request_join(request, may_drop_limit=status.leader is not None)
+        if is_granted and self._stage is Stage.JOINING and self._uses(request.instance_id):
+            self._reach(Stage.ADDED)
+        return is_granted
 
     def _is_settled(self, has_asked: bool) -> bool:
         """Return whether this node can stop asking to join.
@@ -131,17 +196,45 @@ class Joining:
 
         After a join request, we check the committed configuration, because an uncommitted one may be lost if the leader fails.
         """
+        if self._is_suspended():
+            return True
+        if self._stage is not Stage.MEMBER:
+            if not self._node.presence.has_been_member:
+                return False
+            self._reach(Stage.MEMBER)
         status = self._node.status()
-        if self._is_suspended() or status.state == "Removed":
+        # Do not ask to join if our own removal is in the log but not known to be committed. This happens when a leader
+        # removes itself and restarts: it forgets its commit index, so its state is not "Removed".
+        if status.state == "Removed" or status.configuration.get(self._settings.node_id) is None:
             return True
         configuration = status.committed_configuration if has_asked else status.configuration
         member = configuration.get(self._settings.node_id)
-        if member is None:
-            # Do not ask to join if our own removal is in the log but not known to be committed. This happens when a leader
-            # removes itself and restarts: it forgets its commit index, so its state is not "Removed".
-            return not has_asked and self._node.may_be_member
-        addresses = str(self._settings.raft_addr), str(self._settings.advertise_addr)
-        return (member.raft_addr, member.http_addr) == addresses
+        return member is not None and member.addresses == self._addresses
+
+    # Replacing an excluded data folder
+
+    def _begin_replacing(self) -> None:
+        if self._settings.join_url and not self._is_replacing:
+            self._is_replacing = True
+            Deferred.fromCoroutine(self._replace()).addErrback(self._node.fail)
+
+    async def _replace(self) -> None:
+        """Like :func:`rebuild`, but while the node runs, and without a time limit: the original of a copy may run for long."""
+        new_id, cluster_id = self._dependencies.new_id(), self._storage.identity.cluster_id
+        pauses = self._pauses(MAX_SETTLING_DELAY_S)
+        identity = None
+        while identity is None:
+            await next(pauses)
+            if not self._node.is_running:
+                return
+            identity = await _ask_to_replace(self._settings, self._members, cluster_id, new_id)
+        if not self._node.is_running:
+            return
+        kept = self._node.start_over(identity)
+        _log.warn("the old copy of the data is in {kept}; delete it when you no longer need it", kept=kept)
+        self._is_replacing, self._record = False, None
+        self._reach(Stage.ADDED)
+        await self.run()
 
 
 def join_request(settings: Settings, identity: Identity) -> JoinRequest:
@@ -159,28 +252,37 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     """Replace a damaged data folder with an empty one, after the cluster has added this node as a new instance.
 
     The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the node joins with
-    a new instance id, and the cluster first removes the member with the old id. The damaged data is kept next to the new data.
+    a new instance id, which takes the place of the old one. The damaged data is kept next to the new data.
 
     Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the members in join_url belong to
     another cluster. In both cases nothing has changed on disk.
     """
     _log.warn("{problem}; this node asks its cluster to rebuild it", problem=damage.problem)
-    own = OwnState(settings.node_id, data_dir=str(settings.data_dir), cluster_id=_cluster_of(files))
-    identity = Identity(settings.node_id, dependencies.new_id(), cluster_id="")
+    cluster_id, new_id = _cluster_of(files), dependencies.new_id()
     pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)
     until_s = dependencies.reactor.seconds() + REBUILD_TIMEOUT_S
     while True:
         # Run one more round after the deadline. Otherwise, an unresponsive member could use up the whole timeout in the first
         # round, and there would be no retry.
         is_last = dependencies.reactor.seconds() >= until_s
-        identity = evolve(identity, cluster_id=await _cluster_to_join(own, dependencies.members))
-        if identity.cluster_id and await dependencies.members.request_join(join_request(settings, identity)):
+        if identity := await _ask_to_replace(settings, dependencies.members, cluster_id, new_id):
             break
         if is_last:
             raise damage
         await next(pauses)
     kept = replace_folder(files, identity)
     _log.warn("the damaged data is in {kept}; delete it when you no longer need it", kept=kept)
+
+
+async def _ask_to_replace(settings: Settings, members: MemberClient, cluster_id: str, new_id: str) -> Identity | None:
+    """Ask once to be listed with the instance id ``new_id``. Return the new identity if that was granted. Raises StartError.
+
+    ``cluster_id`` is that of the old data folder. If that cluster has removed this node, it stays out.
+    """
+    own = OwnState(settings.node_id, data_dir=str(settings.data_dir), cluster_id=cluster_id)
+    identity = Identity(settings.node_id, new_id, await _cluster_to_join(own, members))
+    request = evolve(join_request(settings, identity), only="replace" if identity.cluster_id == cluster_id else "")
+    return identity if identity.cluster_id and await members.request_join(request, may_drop_limit=True) else None
 
 
 async def _cluster_to_join(own: OwnState, members: MemberClient) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 
-from attrs import asdict
+from attrs import asdict, evolve
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 
@@ -70,27 +70,32 @@ class MemberClient:
         lists_us = self._http_addr in peers
         return MemberReport(base, "", False, node_id, cluster_id, lists_us, is_founding is True)
 
-    async def request_join(self, join: JoinRequest) -> bool:
-        """Ask one member after another to add this node to the cluster; return whether one did."""
-        # A leader with version 0.1 rejects the field cluster_id, so a node without a cluster leaves it out.
-        fields = asdict(join, filter=lambda _, value: value != "")
-        body = json.dumps(fields).encode("ascii")
-        request = ClientRequest("POST", "/raft/join", (("Content-Type", "application/json"),), body)
+    async def request_join(self, join: JoinRequest, may_drop_limit: bool = False) -> bool:
+        """Ask one member after another to add this node to the cluster; return whether one did.
+
+        minicloud 0.2 rejects the field ``only``. With ``may_drop_limit``, such a member is asked again without it.
+        """
         for base in self._bases:
-            rejection = await self._ask_to_join(base, request)
-            if rejection is None:
+            status, rejection = await self._ask_to_join(base, join)
+            if status == 400 and join.only and may_drop_limit:
+                status, rejection = await self._ask_to_join(base, evolve(join, only=""))
+            if 200 <= status < 300:
                 self._log_result(base, "has added this node to the cluster")
                 return True
             self._log_result(base, f"did not add this node to the cluster: {rejection}; trying again")
         return False
 
-    async def _ask_to_join(self, base: str, request: ClientRequest) -> str | None:
-        """Return why the member rejected the request, or None if it added this node."""
+    async def _ask_to_join(self, base: str, join: JoinRequest) -> tuple[int, str]:
+        """Return the status of the member's response (0 without one), and a description of it."""
+        # A leader with version 0.1 rejects the field cluster_id, so a node without a cluster leaves it out.
+        fields = asdict(join, filter=lambda _, value: value != "")
+        body = json.dumps(fields).encode("ascii")
+        request = ClientRequest("POST", "/raft/join", (("Content-Type", "application/json"),), body)
         try:
             response = await self._exchange.send(base, request, self._token, JOIN_TIMEOUT_S)
         except (NotSent, NoResponse) as error:
-            return str(error)
-        return None if 200 <= response.status < 300 else f"status {response.status}{_detail(response.body)}"
+            return 0, str(error)
+        return response.status, f"status {response.status}{_detail(response.body)}"
 
     def _log_result(self, base: str, result: str) -> None:
         """Log the result of a request, unless it is the same as the last one."""

@@ -6,19 +6,20 @@ import contextlib
 from collections.abc import Callable, Iterable, Sequence
 
 from attrs import evolve, frozen
+from msgspec import Struct
 
 from minicloud.raft.entries import Entry, HardState, SnapshotMeta
 from minicloud.storage.errors import Damaged, DiskFull
 from minicloud.storage.extent import EXTENT_RECORD, Extent
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import Files, Lock
-from minicloud.storage.folder import FoundFolder, lock_folder, make_folder, read_folder, tidy_folder
+from minicloud.storage.folder import FoundFolder, lock_folder, make_folder, read_folder, replace_folder, tidy_folder
 from minicloud.storage.garbage import Garbage
 from minicloud.storage.hard_state import HARD_STATE_FILE, write_hard_state
 from minicloud.storage.identity import Identity, is_recovered_from, write_identity
 from minicloud.storage.log import Log
 from minicloud.storage.new_snapshots import IncomingSnapshot, SnapshotWriter
-from minicloud.storage.records import write_record
+from minicloud.storage.records import Record, read_record, write_record
 from minicloud.storage.snapshots import SnapshotFolder, SnapshotSource
 from minicloud.storage.whole_files import room_for
 from minicloud.wire.entries import encode_entries
@@ -53,6 +54,7 @@ class Storage:
         self._files = files
         self._fail_stop = fail_stop
         self._lock = lock
+        self._segment_bytes = segment_bytes
         self._old_segments = Garbage(files, in_slices=False)
         self._old_snapshots = Garbage(files, in_slices=True)
         self._hard_state = found.hard_state
@@ -145,6 +147,31 @@ class Storage:
         self._is_closed = True
         self._log.abandon()
         self._lock.release()
+
+    def start_over(self, new: Identity) -> str:
+        """Move all data aside, and go on with an empty folder of that identity; return the path of the old data.
+
+        Raises StorageError. The folder is then closed, and the process must end.
+        """
+        self.close()
+        kept = replace_folder(self._files, new)
+        opened = Storage.open(
+            self._files, node_id=new.node_id, new_instance_id=lambda: new.instance_id, segment_bytes=self._segment_bytes
+        )
+        vars(self).update(vars(opened))
+        return kept
+
+    # Records, see minicloud.storage.records
+
+    def read_record(self, name: str, kind: type[Record]) -> Record | None:
+        """Return a record of this instance, or None. Raises Damaged, UnsupportedFormat, StorageFailed."""
+        with self._fail_stop:
+            return read_record(self._files, name, self._identity.instance_id, kind)
+
+    def write_record(self, name: str, record: Struct) -> None:
+        """Write a record, and return once it is on disk. Raises DiskFull, StorageFailed: see the class."""
+        with self._fail_stop:
+            write_record(self._files, name, self._identity.instance_id, record)
 
     # Identity
 

@@ -21,7 +21,7 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
-from minicloud.wire.fields import ENCODER, Count, Id, OptionalId, Positive, decode_line
+from minicloud.wire.fields import ENCODER, Count, HostPort, Id, OptionalId, Positive, decode_line
 from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES, MAX_MEMBERS
 
 PROTOCOL_VERSION = 1
@@ -47,6 +47,17 @@ NONCE_BYTES = 16
 
 Nonce: TypeAlias = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]
 ProofDigits: TypeAlias = Annotated[str, Meta(pattern=r"\A(?:[0-9a-f]{64})?\Z")]
+
+
+class Introduction(Struct, frozen=True, gc=False):
+    """Tells a process from others with a copy of its data folder, and what it knows of the other side. Not sent by minicloud 0.2."""
+
+    process_id: Id
+    """Random, and new at each start."""
+    addresses: tuple[HostPort, HostPort] | None = None
+    """The Raft and HTTP address that the configuration should have for the sender; None to keep what an operator has entered."""
+    acknowledged: tuple[Count, Count, Count] = (0, 0, 0)
+    """What the sender, as a leader, saw the receiver's data folder acknowledge: see ``raft.progress.Acknowledged``."""
 
 
 class HandshakeLine(Struct, frozen=True, tag_field="type", gc=False):
@@ -75,6 +86,7 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     as a member. An acceptor that has lost its disk learns from this field that it belonged to the dialler's cluster."""
     max_store_bytes: Count = 0
     """The largest store that the dialler can hold, in bytes; 0 if it reports no limit."""
+    introduction: Introduction | None = None
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):
@@ -90,6 +102,7 @@ class Challenge(HandshakeLine, frozen=True, tag="challenge"):
     """The acceptor's FORMAT."""
     max_store_bytes: Count = 0
     """The largest store that the acceptor can hold, in bytes; 0 if it reports no limit."""
+    introduction: Introduction | None = None
 
 
 class Proof(HandshakeLine, frozen=True, tag="proof"):
@@ -110,7 +123,8 @@ class Rejection(HandshakeLine, frozen=True, tag="refused"):
     detail: Annotated[str, Meta(pattern=rf"\A[ -~]{{0,{MAX_DETAIL_CHARACTERS}}}\Z")] = ""
     """An explanation for the other side's log. It is printable ASCII, so that it stays one harmless line."""
     configuration_index: Count = 0
-    """Log index of a committed configuration that does not list the dialler. Set only if the dialler is rejected as a non-member."""
+    """Log index of a committed configuration that does not list the dialler. Set only if the dialler is rejected as a non-member,
+    or because the configuration lists its node id with another data folder."""
 
 
 class MemberList(Struct, frozen=True, gc=False):

@@ -110,18 +110,20 @@ def test_a_node_with_the_address_of_another_member_is_rejected():
     assert world.configuration.get("n9") is None
 
 
-def test_a_member_is_reached_at_its_new_address(monkeypatch):
+def test_a_member_is_reached_at_its_new_address():
     world = world_of()
     leader = elect(world)
-    dialled, set_peers = [], leader.set_peers
-    monkeypatch.setattr(leader, "set_peers", lambda peers, *others: dialled.append(peers) or set_peers(peers, *others))
     name = others(world, leader.node_id)[0]
-    request = JoinRequest(name, f"{name}:7777", f"{name}:9001", instance_id=world.process(name).instance_id)
-    result(world, leader.node.join(request, 10.0))
-    assert world.configuration.get(name).raft_addr == f"{name}:7777"
-    assert dialled[-1][name].raft_addr == f"{name}:7777"
+    world.kill(name)
+    world.run(0.1)
+    world.machines[name].host = "elsewhere"
+    instance_id = world.configuration.get(name).instance_id
+    result(world, leader.node.join(JoinRequest(name, "elsewhere:9011", "elsewhere:9001", True, instance_id), 10.0))
+    assert world.configuration.get(name).raft_addr == "elsewhere:9011"
+    world.start(name)
     write(world)
     settle(world)
+    world.until(lambda: leader.linked(name).reached_at == "elsewhere:9011", 1.0)
 
 
 def test_a_restarted_removed_node_causes_no_election_and_can_join_again():

@@ -92,6 +92,9 @@ class FakeLinks:
     def set_peers(self, *_) -> None:
         pass
 
+    def linked(self, node_id: str) -> None:
+        pass
+
     def send(self, *_) -> bool:
         return False
 

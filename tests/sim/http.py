@@ -40,7 +40,7 @@ class SimExchange:
         response: Deferred[ClientResponse] = Deferred()
         response.addTimeout(timeout_s, self._clock, lambda *_: Failure(NoResponse(f"no response within {timeout_s} s")))
         target = server.removeprefix("http://").partition(":")[0]
-        _SimRequest(self._process, request, response).travel(target)
+        _SimRequest(self._process, request, response).travel(self._process.world.machine_at(target))
         return await response
 
 
@@ -95,7 +95,7 @@ class _SimRequest:
         error = failure.value
         if isinstance(error, NotLeader) and error.leader is not None and not self._hops:
             self._hops += 1
-            self.travel(error.leader.node_id)
+            self.travel(process.world.machine_at(error.leader.http_addr.partition(":")[0]))
             return
         problem = explain(error)
         assert problem is not None, failure

@@ -73,7 +73,7 @@ class NetworkCounts:
 
 
 class SimNetwork:
-    """All connections. Hosts have the names of their nodes."""
+    """All connections. Machines have the names of their nodes."""
 
     def __init__(self, world: World, random: Random) -> None:
         self.world = world
@@ -422,7 +422,8 @@ class SimClient:
         self._target = target
 
     def connect(self, factory: Any) -> Deferred[Any]:
-        return self._process.world.network.connect(self._process, self._target, factory)
+        world = self._process.world
+        return world.network.connect(self._process, world.machine_at(self._target), factory)
 
 
 @implementer(IListeningPort)

@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
-from attrs import define, evolve, field
+from attrs import Factory, define, evolve, field
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
@@ -18,7 +18,7 @@ from minicloud.node.instruments import NodeInstruments
 from minicloud.node.memory import MemoryBudget
 from minicloud.node.node import Node
 from minicloud.node.settings import NodeSettings
-from minicloud.peer.identity import LocalPeer
+from minicloud.peer.identity import LocalPeer, RemotePeer
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.links import PeerLinks
 from minicloud.raft.core import Raft
@@ -51,6 +51,8 @@ class Machine:
     """A machine with one node. It outlasts the node's processes."""
 
     node_id: str
+    host: str = field(default=Factory(lambda machine: machine.node_id, takes_self=True), kw_only=True)
+    """The host in its addresses. Machines may get each other's."""
     disk: Disk = field(factory=Disk)
     clock_rate: float = 1.0
     has_power: bool = True
@@ -76,9 +78,9 @@ class Machine:
         """Return the settings of its config file."""
         return Settings(
             node_id=self.node_id,
-            listen_addr=Address(self.node_id, 9001),
-            raft_addr=Address(self.node_id, 9011),
-            advertise_addr=Address(self.node_id, 9001),
+            listen_addr=Address(self.host, 9001),
+            raft_addr=Address(self.host, 9011),
+            advertise_addr=Address(self.host, 9001),
             data_dir=Path("data"),
             bootstrap=self.has_bootstrap,
             join_url=tuple(f"http://{other}:9001" for other in self.joins_through),
@@ -98,12 +100,12 @@ class Machine:
     @property
     def raft_addr(self) -> str:
         """Address for peers."""
-        return f"{self.node_id}:9011"
+        return f"{self.host}:9011"
 
     @property
     def http_addr(self) -> str:
         """Address for HTTP."""
-        return f"{self.node_id}:9001"
+        return f"{self.host}:9001"
 
 
 class AnyProcess(Protocol):
@@ -204,21 +206,22 @@ class Process:
             random=random,
             on_failed=self._node_failed,
             instruments=NodeInstruments(),
+            process_id=self.name,
         )
         self.node.message_received = functools.partial(self._received, self.node.message_received)
         self._raft: Raft = self.node._driver.raft
         if world.settings.small_messages:
             self.raft.settings = evolve(self.raft.settings, max_append_bytes=1, max_inflight_messages=2)
         identity = self.storage.identity
-        self.instance_id = identity.instance_id
         local = LocalPeer(
             machine.node_id,
-            identity.instance_id,
+            lambda: self.instance_id,
             lambda: self.storage.identity.cluster_id,
             lambda: self.node.status().configuration_index,
             machine.format,
             lambda: self.node.cluster_format,
             max_store_bytes=self._settings().memory.max_store_bytes,
+            presence=self.node.presence,
         )
         self.links = PeerLinks(
             self.clock, local, SECRET, self.node, random, endpoints=SimEndpoints(self), new_nonce=world.new_id
@@ -254,6 +257,11 @@ class Process:
         if self._raft is not self.node._driver.raft:
             self._raft, self.seen, self.fingerprint = self.node._driver.raft, {}, None
         return self._raft
+
+    @property
+    def instance_id(self) -> str:
+        """The id of its data folder. It changes when the node replaces a copied one."""
+        return self.storage.identity.instance_id
 
     @property
     def is_foreign(self) -> bool:
@@ -356,6 +364,9 @@ class Process:
 
     def set_peers(self, peers: Mapping[str, PeerAddress], *others: Any) -> None:
         self.links.set_peers(peers, *others)
+
+    def linked(self, node_id: str) -> RemotePeer | None:
+        return self.links.linked(node_id)
 
     def send(self, to: str, message: Message) -> bool:
         self.world.sending(self, to, message)

@@ -149,6 +149,10 @@ class World:
         machine = self.machines[node_id] = Machine(node_id, clock_rate=rate, format=self.settings.format)
         return machine
 
+    def machine_at(self, host: str) -> str:
+        """Return the name of the machine that has an address on that host; empty if there is none."""
+        return next((name for name, machine in self.machines.items() if machine.host == host), "")
+
     def start(self, node_id: str) -> Process | None:
         """Start a process on a machine. Return None if the node rejects its data folder, or a process already runs."""
         machine = self.machines[node_id]

@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 
 from minicloud.addresses import RAFT_PORT_OFFSET, parse_address
 from minicloud.http.messages import Response
-from minicloud.node.status import JoinRequest
+from minicloud.node.status import JoinLimit, JoinRequest
 from minicloud.web.bodies import bad_body, decode_json
 from minicloud.web.options import FLAG, ClusterOptions, matching, option
 from minicloud.web.problems import CHANGE_PROBLEMS
@@ -51,6 +51,7 @@ class JoinBody(msgspec.Struct, forbid_unknown_fields=True):
     voter: bool = True
     instance_id: IdOrEmpty = ""
     cluster_id: IdOrEmpty = ""
+    only: JoinLimit = ""
 
 
 class RemoveBody(msgspec.Struct, forbid_unknown_fields=True):
@@ -79,7 +80,9 @@ def raft_join(site: Services, request: KvRequest) -> Deferred[Response]:
     body = decode_json(request, JoinBody)
     raft_addr = _address("raft_addr", body.raft_addr)
     http_addr = _address("http_addr", body.http_addr or _default_http_addr(site, body.node_id, raft_addr))
-    join_request = JoinRequest(body.node_id, raft_addr, http_addr, body.voter, body.instance_id, body.cluster_id)
+    join_request = JoinRequest(
+        body.node_id, raft_addr, http_addr, body.voter, body.instance_id, body.cluster_id, body.only
+    )
     return _on_leader(site, request, partial(site.node.join, join_request))
 
 

@@ -119,7 +119,7 @@ def ready(site: Services, request: KvRequest) -> Response:
         503,
         "not_ready",
         "Not ready",
-        status.problem or f"Failed checks: {failed}.",
+        status.problem or status.leader_problem or f"Failed checks: {failed}.",
         retryable=True,
         header_lines=RETRY_SOON,
         extra={"ready": False, "checks": checks},
@@ -152,7 +152,7 @@ def raft_status_document(site: Services) -> RaftStatusDocument:
         last_contact_ms=status.last_contact_ms,
         uptime_seconds=round(site.now() - site.started_at, 3),
         version=__version__,
-        problem=status.problem or None,
+        problem=status.problem or status.leader_problem or None,
         **asdict(site.resources()),
         store_bytes=status.store_bytes,
         max_store_bytes=status.max_store_bytes,
@@ -199,7 +199,7 @@ def cluster_status(site: Services, request: KvRequest) -> Response:
 
 def _checks(status: NodeStatus) -> dict[str, bool]:
     return {
-        "leader_known": status.leader is not None,
+        "leader_known": status.leader is not None and not status.leader_problem,
         "caught_up": status.caught_up,
         "member": status.state != "Removed" and not status.problem,
     }

@@ -1,0 +1,147 @@
+"""Keeps copies of a data folder out of the cluster.
+
+A copy has the instance id of its original, so peers would count its votes although it lacks entries or votes of the original. A node
+learns in a handshake that its folder is a copy: a leader has seen the folder acknowledge more than it holds, or a peer has a link
+with another process that uses the same folder. The node then *excludes* the folder for good. It comes back with a new one, see
+:mod:`minicloud.service.joining`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec import Struct
+from twisted.logger import Logger
+
+from minicloud.node.driver import Driver
+from minicloud.node.membership import Membership
+from minicloud.peer.identity import RemotePeer
+from minicloud.raft.progress import Acknowledged
+from minicloud.storage.errors import DiskFull, StorageError
+from minicloud.wire.handshake import Introduction
+
+_RECORD = "excluded"
+
+_ADVICE = (
+    "It takes no part in the cluster. If {node} runs on another machine, stop this process. Otherwise, this node sets its data aside "
+    "and copies it from the others again, which needs a current member in join_url and a running majority."
+)
+
+_log = Logger()
+
+
+class Exclusion(Struct):
+    """The record of an excluded data folder."""
+
+    problem: str
+    cluster_id: str
+    position: tuple[int, int]
+    """Term and last log index. If the folder is beyond them, minicloud 0.2 has run on it and caught up."""
+
+
+class NodePresence:
+    """Implements the links' Presence. ``process_id`` must differ between all starts of a node."""
+
+    def __init__(self, process_id: str) -> None:
+        self._process_id = process_id
+        self._addresses: tuple[str, str] | None = None
+        self.on_excluded: Callable[[], object] = lambda: None
+
+    def load(self, driver: Driver, membership: Membership) -> None:
+        """Use the state that the node has just loaded, and exclude the folder if it was before. Raises StorageError."""
+        self._driver, self._membership = driver, membership
+        membership.moves.own = self._addresses
+        record = driver.storage.read_record(_RECORD, Exclusion)
+        is_same_cluster = record is not None and record.cluster_id == driver.storage.identity.cluster_id
+        if record is not None and is_same_cluster and self._position <= record.position:
+            _log.warn("{problem}", problem=record.problem)
+            driver.exclude(record.problem)
+
+    def announce(self, addresses: tuple[str, str]) -> None:
+        """Have the leader list this node with this Raft address and HTTP address. Call this before the node starts."""
+        self._addresses = self._membership.moves.own = addresses
+
+    @property
+    def is_excluded(self) -> bool:
+        """Whether the data folder must be replaced before this node takes part again."""
+        return bool(self._driver.exclusion)
+
+    @property
+    def has_been_member(self) -> bool:
+        """Whether the log proves that a committed configuration has listed this data folder.
+
+        A leader changes only a committed configuration. So a voter, which began as a learner, needs no commit index as proof.
+        """
+        raft = self._driver.raft
+        configurations = raft.log.configurations_from(raft.commit_index)
+        for position, configuration in enumerate(configurations, start=1):
+            member = configuration.get(raft.node_id)
+            is_committed = position < len(configurations) or raft.configuration_index <= raft.commit_index
+            is_listed = member is not None and member.instance_id == raft.instance_id
+            if is_listed and (is_committed or configuration.is_voter(raft.node_id)):
+                return True
+        return False
+
+    @property
+    def _position(self) -> tuple[int, int]:
+        return self._driver.raft.current_term, self._driver.raft.log.last_index
+
+    def introduce(self, node_id: str, instance_id: str) -> Introduction:
+        """See Presence."""
+        is_known = bool(instance_id) and self._membership.instance_of(node_id) == instance_id
+        acknowledged = self._driver.raft.acknowledged_by(node_id) if is_known else Acknowledged()
+        return Introduction(self._process_id, self._addresses, acknowledged)
+
+    def check(self, remote: RemotePeer) -> str:
+        """See Presence. The peer noted the acknowledgement before we look at our log, so a sound folder always passes."""
+        acknowledged = (
+            Acknowledged() if remote.introduction is None else Acknowledged(*remote.introduction.acknowledged)
+        )
+        term, last_index = self._position
+        if acknowledged.is_missing_from(term, last_index):
+            self._exclude(
+                f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
+                f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
+            )
+        return self._driver.exclusion.removesuffix(self._advice)
+
+    def refused_as_copy(self, node_id: str) -> None:
+        """See Presence."""
+        self._exclude(f"This data folder is a copy: {node_id} has a link with another process that uses the same one.")
+
+    def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
+        """See Presence. A new folder that is still catching up gets the same rejection from peers that lag."""
+        driver = self._driver
+        raft = driver.raft
+        is_listed = raft.log.configuration.names_instance(raft.node_id, raft.instance_id)
+        if not driver.is_running or not is_listed or configuration_index <= raft.log.configuration_index:
+            return
+        problem = (
+            f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. To add it again, "
+            f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
+        )
+        if driver.gate.tell(raft.removal_claimed, configuration_index) or not driver.displacement:
+            driver.displacement = problem
+            _log.warn("{problem}", problem=problem)
+
+    @property
+    def _advice(self) -> str:
+        return " " + _ADVICE.format(node=self._driver.raft.node_id)
+
+    def _exclude(self, reason: str) -> None:
+        driver = self._driver
+        if driver.exclusion or not driver.is_running:
+            return
+        record = Exclusion(reason + self._advice, driver.storage.identity.cluster_id, self._position)
+        _log.warn("{problem}", problem=record.problem)
+        driver.exclude(record.problem)
+        try:
+            driver.storage.write_record(_RECORD, record)
+        except DiskFull as error:
+            _log.error(
+                "after a restart, this node will not remember that its data folder is a copy: {error}", error=error
+            )
+        except StorageError as error:
+            driver.failed(error)
+            return
+        self.on_excluded()
