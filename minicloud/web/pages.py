@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gzip
 import hashlib
+import re
 from collections.abc import Mapping
+from functools import cached_property
 from pathlib import Path
 from typing import Protocol
 from urllib.parse import unquote_to_bytes
@@ -43,6 +46,9 @@ _POLICY = (
 _IMMUTABLE = b"Cache-Control: max-age=31536000, immutable\r\n"
 """Lets a browser cache a file for a year. Use it only if the file gets a new URL whenever its content changes."""
 
+_ACCEPTS_GZIP = re.compile(rb"(?:^|,)\s*gzip\s*(?:$|,|;\s*q=(?:1|0\.0*[1-9]))", re.IGNORECASE)
+"""Matches an ``Accept-Encoding`` that names gzip with a weight above 0 (RFC 9110, section 12.5.3)."""
+
 
 @frozen
 class StaticFile:
@@ -51,6 +57,11 @@ class StaticFile:
     content: bytes
     content_type: bytes
     etag: bytes
+
+    @cached_property
+    def compressed(self) -> StaticFile:
+        """The file in gzip, which makes the dashboard a third as large. It is another representation, so it has another tag."""
+        return StaticFile(gzip.compress(self.content, mtime=0), self.content_type, self.etag[:-1] + b'-gzip"')
 
 
 def read_folder(folder: Path) -> dict[bytes, StaticFile]:
@@ -138,10 +149,13 @@ def static(site: HasPages, request: KvRequest) -> Response:
 def _send(file: StaticFile | None, request: KvRequest, cache_control: bytes) -> Response:
     if file is None:
         raise unknown_path()
-    lines = b"ETag: %b\r\n%b%b" % (file.etag, cache_control, _POLICY)
+    encoding = b""
+    if _ACCEPTS_GZIP.search(request.headers.get(b"accept-encoding", b"")):
+        file, encoding = file.compressed, b"Content-Encoding: gzip\r\n"
+    lines = b"ETag: %b\r\nVary: Accept-Encoding\r\n%b%b" % (file.etag, cache_control, _POLICY)
     if file.etag in request.headers.get(b"if-none-match", b""):
         return Response(304, header_lines=lines)
-    return Response(200, file.content, file.content_type, lines)
+    return Response(200, file.content, file.content_type, lines + encoding)
 
 
 @route("GET", "/metrics", Access.OPEN, returns=(TEXT_TYPE, b"application/openmetrics-text"), is_vital=True)

@@ -1,5 +1,7 @@
 """The dashboard, static files and metrics."""
 
+import gzip
+
 import pytest
 
 from minicloud.web import pages
@@ -114,6 +116,20 @@ def test_browsers_revalidate_files(site):
     assert (again.code, again.body, again["ETag"]) == (304, b"", first["ETag"])
     assert site.ask("GET", "/static/app.js", {"If-None-Match": '"other"'}).code == 200
     assert site.ask("GET", "/static/index.html")["ETag"] != first["ETag"]
+
+
+@pytest.mark.parametrize("accepted", ["gzip", "gzip, deflate, br", "br;q=1.0, GZIP;q=0.05"])
+def test_files_are_compressed_for_clients_that_accept_it(site, accepted):
+    plain, packed = site.ask("GET", "/static/app.js"), site.ask("GET", "/static/app.js", {"Accept-Encoding": accepted})
+    assert (packed["Content-Encoding"], gzip.decompress(packed.body)) == ("gzip", plain.body)
+    assert packed["Vary"] == plain["Vary"] == "Accept-Encoding"
+    assert packed["ETag"] != plain["ETag"]
+    assert site.ask("GET", "/static/app.js", {"Accept-Encoding": accepted, "If-None-Match": packed["ETag"]}).code == 304
+
+
+@pytest.mark.parametrize("accepted", ["identity", "br", "gzip;q=0", "gzip; q=0.000, br", "nogzip"])
+def test_files_are_not_compressed_for_other_clients(site, accepted):
+    assert site.ask("GET", "/static/app.js", {"Accept-Encoding": accepted}).body == b"'use strict';\n"
 
 
 def test_the_dashboard_loads_its_files_from_urls_that_browsers_may_cache(make_world, folder):
