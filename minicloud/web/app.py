@@ -17,6 +17,7 @@ from minicloud.web import pages
 from minicloud.web.access import MEMBER_PROOF, AccessControl
 from minicloud.web.cluster import backup, membership, restoring, status
 from minicloud.web.events.changes import ChangeLog
+from minicloud.web.events.gathering import Gatherer
 from minicloud.web.events.overview import Overview
 from minicloud.web.events.polling import MemberPoller
 from minicloud.web.events.rates import Rates
@@ -159,10 +160,11 @@ def make_server(
     """
     rates = rates or Rates(reactor.seconds, wall_clock)
     sender = sender or Sender(reactor, authority=settings.tls_ca)
-    forwarder = Forwarder(node, sender, settings)
+    forwarder = Forwarder(node, sender, settings, rates.forwarded)
     site = Site(node, settings, forwarder, operations or Operations(), reactor, wall_clock)
     site.resources = resources
-    poller = MemberPoller(node, reactor, sender, settings.scheme)
+    gatherer = Gatherer(node.node_id, reactor, sender, settings.scheme, wall_clock)
+    poller = MemberPoller(node, reactor, sender, settings.scheme, gatherer.gather)
     changes = ChangeLog(node, poller.certainly_responds, wall_clock)
     server = Server(
         site,
@@ -172,7 +174,8 @@ def make_server(
         max_connections=settings.max_connections,
         wall_clock=wall_clock,
     )
-    site.events = Events(Overview(site, poller, wall_clock), rates, changes, poller, reactor, server.report_requests)
+    overview = Overview(site, poller, gatherer, wall_clock)
+    site.events = Events(overview, rates, changes, poller, gatherer, reactor, server.report_requests)
     site.pages = Pages({} if static_folder is None else read_folder(static_folder))
 
     def fresh_metrics(accept: str) -> tuple[str, Callable[[], bytes]]:

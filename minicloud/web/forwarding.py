@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from functools import partial
 from math import inf
 from urllib.parse import quote
@@ -39,11 +40,14 @@ section 5.2.4), and browsers turn a backslash into a slash."""
 
 
 class Forwarder:
-    """Redirects or forwards requests to the leader."""
+    """Redirects or forwards requests to the leader. ``on_relayed`` gets the method, route and status of each relayed response."""
 
     _log = Logger()
 
-    def __init__(self, node: NodeInterface, sender: Sender, settings: WebSettings) -> None:
+    def __init__(
+        self, node: NodeInterface, sender: Sender, settings: WebSettings, on_relayed: Callable[[bytes, str, int], None]
+    ) -> None:
+        self._on_relayed = on_relayed
         self._node = node
         self._sender = sender
         self._settings = settings
@@ -164,6 +168,7 @@ class Forwarder:
             raise outcome_unknown("The request was sent to the leader, and its response did not arrive.") from None
         finally:
             self._in_flight -= 1
+        self._on_relayed(request.method, request.route, received.status)
         return self._response(received)
 
     def _check_member(self, leader: Member) -> None:

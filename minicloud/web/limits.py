@@ -24,6 +24,9 @@ MAX_SEARCHED_KEYS = 10_000
 MAX_DELIMITER_BYTES = 16
 """Longest ``delimiter`` of a listing, in bytes of UTF-8. Enough for a short word, and small enough to stay within MAX_QUERY_BYTES."""
 
+MAX_SHORT_VALUE_BYTES = 1024
+"""Highest ``values_up_to`` of a listing. A page of MAX_PAGE_BYTES holds a thousand such values."""
+
 MAX_PAGE_BYTES = 2 * 1024 * 1024
 """Largest page, in bytes of JSON; only a page with a single item may be larger. Encoding a full page blocks the reactor for at most 10 ms.
 A page holds a thousand values of 1 KiB, or one 1 MiB value in base64."""
@@ -127,6 +130,19 @@ MAX_STATUS_BYTES = 16 * 1024
 
 STATUS_FRESH_S = 3.0
 """How long ``/events`` keeps showing the last status of a member that has stopped responding."""
+
+GATHER_INTERVAL_S = 0.9
+"""Shortest time between two requests for another member's samples: every second status request is followed by one."""
+
+MAX_GATHERED_BYTES = 512 * 1024
+"""Longest ``/events`` document that is accepted from a member. With all its samples and changes, a real one has some 130 kB."""
+
+KEPT_MEMBER_SAMPLES = 8 * KEPT_SAMPLES
+"""How many samples of other members are kept: five minutes in a cluster of nine."""
+
+OUTAGE_MEMORY_S = 5.0
+"""How long a node remembers whether a member was up, once it cannot tell any more. This bridges an election, and is too short for the
+member to restart and fail again unseen."""
 
 # Pages
 

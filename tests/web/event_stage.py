@@ -102,9 +102,12 @@ class Stage:
     def now(self):
         return WALL_CLOCK + self.clock.seconds() + self.time_of_day_step_s
 
-    def start(self, node_id):
+    def start(self, node_id, clock_error_s=0.0):
+        def wall_clock():
+            return self.now() + clock_error_s
+
         node = self.cluster.nodes[node_id]
-        self.rates[node_id] = Rates(self.clock.seconds, self.now)
+        self.rates[node_id] = Rates(self.clock.seconds, wall_clock)
         server = self.servers[node_id] = self.network.servers[node.member.http_addr] = make_server(
             node,
             WebSettings(advertise_addr=node.member.http_addr, **self.settings),
@@ -112,7 +115,7 @@ class Stage:
             on_requests=self._count,
             rates=self.rates[node_id],
             sender=self.network.sender(self.clock),
-            wall_clock=self.now,
+            wall_clock=wall_clock,
         )
         server.startFactory()
 

@@ -181,7 +181,7 @@ def test_format_json_returns_the_same_events_as_one_document(stage):
     assert response["Content-Type"] == "application/json"
     assert response["Cache-Control"] == "no-store"
     document = response.json
-    assert list(document) == ["cluster", "rates", "changes"]
+    assert list(document) == ["cluster", "rates", "changes", "member_rates"]
     assert list(document["cluster"]) == list(page.events("cluster")[0])
     assert document["rates"] == page.events("rates")[0]
     assert document["changes"] == page.events("changes")[0]
@@ -230,6 +230,8 @@ def test_head_of_format_json_returns_its_headers(stage):
 
 
 def test_a_stream_is_counted_when_it_begins(stage):
+    stage.kill("node2")  # The other members would count the requests for their samples.
+    stage.kill("node3")
     page = stage.watch()
     assert stage.counted == [("GET", "/events", 200, 0.0)]
     stage.pass_time(5.0)

@@ -310,6 +310,8 @@ class SlowMember:
         assert new_changes(self.page)[0] == ("started", node_id)
 
     def _respond_late(self, request):
+        if request.route != "/raft/status":
+            return self._respond(request)
         self.requests += 1
         delay_s = self.delays_s.pop(0) if self.delays_s else 0.0
         return deferLater(self.stage.clock, delay_s, self._respond, request) if delay_s else self._respond(request)

@@ -96,7 +96,7 @@ def test_the_event_has_the_documents_of_other_routes(stage):
     ]
     assert list(document["status"]) == list(status)
     assert {**document["status"], "uptime_seconds": 0} == {**status, "uptime_seconds": 0}
-    further = {"responds", "response_age_ms", "reported"}
+    further = {"responds", "response_age_ms", "reported", "down_since", "down_since_is_exact"}
     assert [{k: v for k, v in each.items() if k not in further} for each in document["members"]] == members["members"]
     assert (document["leader"], document["failure_tolerance"]) == (members["leader"], members["failure_tolerance"])
     assert (document["keys"], document["key_bytes"], document["pending_proposals"]) == (1, 8, 0)
@@ -138,12 +138,13 @@ def test_the_status_is_requested_every_half_second_without_a_token():
     node3.response = response(own_status(stage, "node3"))
     page = stage.watch()
     stage.pass_time(10 * POLL_INTERVAL_S + 0.1)
-    assert 10 <= len(node3.requests) <= 11
+    assert 10 <= sum(b" /raft/status " in each for each in node3.requests) <= 11
+    assert 5 <= sum(b" /events?" in each for each in node3.requests) <= 6
     assert known(page)[0] is True
     head = node3.requests[0].lower()
     assert head.startswith(b"get /raft/status http/1.1\r\n")
-    assert b"authorization" not in head
-    assert b"cookie" not in head
+    assert b"authorization" not in b"".join(node3.requests).lower()
+    assert b"cookie" not in b"".join(node3.requests).lower()
 
 
 def test_no_status_is_requested_without_clients(stage):

@@ -160,6 +160,9 @@ def test_a_new_client_gets_all_samples():
         "put_p99_ms",
         "get_p50_ms",
         "get_p99_ms",
+        "forwarded_puts_per_s",
+        "forwarded_deletes_per_s",
+        "forwarded_errors_per_s",
     ]
 
 

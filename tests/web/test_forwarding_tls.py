@@ -66,7 +66,7 @@ def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, ho
     listening = reactor.listenSSL(0, Factory.forProtocol(Leader), pem.options(), interface="127.0.0.1")
     leader = Member("node1", "127.0.0.1:1", f"{host}:{listening.getHost().port}")
     sender = Sender(reactor, authority=b"".join(authorities[name].file.read_bytes() for name in authority.split()))
-    forwarder = Forwarder(Follower(), sender, WebSettings("127.0.0.1:1", tls=True, max_forwards=1))
+    forwarder = Forwarder(Follower(), sender, WebSettings("127.0.0.1:1", tls=True, max_forwards=1), lambda *_: None)
     try:
         with pytest.raises(Problem) as caught:
             yield forwarder.try_leader(Failure(NotLeader(leader)), Write(), forward=True, timeout_s=5.0)

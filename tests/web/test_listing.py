@@ -51,6 +51,14 @@ def test_each_item_equals_the_json_of_its_key(world, node):
     assert found["revision"] == world.revision()
 
 
+def test_keys_only_may_keep_the_short_values(world):
+    for key, value in {"a": b"123", "b": b"1234", "c": b"\xff", "d": b""}.items():
+        world.put(key, value)
+    items = page(world, flags="&keys_only", values_up_to=3)["items"]
+    found = [(item["size_bytes"], item.get("value"), item.get("value_base64")) for item in items]
+    assert found == [(3, "123", None), (4, None, None), (1, None, "/w=="), (0, "", None)]
+
+
 def test_keys_only_replaces_the_values_by_their_sizes(world, node):
     created = world.put("a", b"1")
     written = world.put("a", b"12345")

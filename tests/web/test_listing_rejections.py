@@ -20,6 +20,8 @@ BAD_QUERIES = [
     ("limit", "limit=99999999999999999999"),
     ("limit", "limit=5&limit=5"),
     ("keys_only", "keys_only=maybe"),
+    ("values_up_to", "values_up_to=5"),
+    ("values_up_to", "keys_only&values_up_to=1025"),
     ("count", "count=3"),
     ("count", "count&limit=5"),
     ("count", "count&keys_only"),

@@ -11,6 +11,8 @@ from attrs import evolve
 from minicloud.node.status import MemberStatus, failure_tolerance
 from minicloud.raft.configuration import Configuration
 from minicloud.web.cluster.status import member_document, raft_status_document
+from minicloud.web.events.gathering import Gatherer
+from minicloud.web.events.outages import Outages
 from minicloud.web.events.polling import MemberPoller, PolledStatus, PollResult
 from minicloud.web.services import Services
 
@@ -18,11 +20,23 @@ from minicloud.web.services import Services
 class Overview:
     """Builds the overview. ``wall_clock`` returns the time in seconds since the epoch."""
 
-    def __init__(self, services: Services, poller: MemberPoller, wall_clock: Callable[[], float]) -> None:
+    def __init__(
+        self, services: Services, poller: MemberPoller, gatherer: Gatherer, wall_clock: Callable[[], float]
+    ) -> None:
         self._services = services
         self._node = services.node
         self._poller = poller
+        self._gatherer = gatherer
         self._wall_clock = wall_clock
+        self._outages = Outages(services.now, wall_clock)
+
+    def check(self) -> None:
+        """Note which members are up. Call this often, even without clients."""
+        up = {
+            each.member.node_id: self._poller.certainly_responds(each.member) if each.healthy is None else each.healthy
+            for each in self._node.members()
+        }
+        self._outages.update(up, has_leader=self._node.leader is not None)
 
     def document(self) -> dict[str, Any]:
         """Return the current overview."""
@@ -34,7 +48,10 @@ class Overview:
         known = [evolve(each, healthy=_is_up(each, results[each.member.node_id])) for each in members]
         return {
             "status": own,
-            "members": [_member(each, results[each.member.node_id]) for each in members],
+            "members": [
+                _member(each, results[each.member.node_id]) | self._outage(judged, own.leader_id)
+                for each, judged in zip(members, known, strict=True)
+            ],
             "leader": own.leader_id,
             "failure_tolerance": failure_tolerance(known),
             "quorum": _quorum(status.configuration, known),
@@ -43,6 +60,17 @@ class Overview:
             "pending_proposals": status.pending_proposals,
             "at": round(self._wall_clock(), 3),
         }
+
+    def _outage(self, status: MemberStatus, leader_id: str | None) -> dict[str, Any]:
+        """Return the fields that say since when a member is down. The leader may have known it for longer than this node."""
+        node_id = status.member.node_id
+        outage = self._outages.of(node_id) if status.healthy is False else None
+        if outage is None:
+            return {"down_since": None, "down_since_is_exact": False}
+        reported = self._gatherer.outages(leader_id).get(node_id)
+        if reported is not None and not outage.is_exact:
+            outage = min(outage, reported)
+        return {"down_since": outage.since, "down_since_is_exact": outage.is_exact}
 
     def signature(self) -> Hashable:
         """Return a value for detecting important changes, such as a new leader. When it changes, clients get a new overview at once."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
@@ -70,9 +71,13 @@ class MemberPoller:
     """Polls the other members while a client is watching. Each member has at most one request in flight.
 
     ``scheme`` is ``http`` or ``https``. The requests carry no token, because ``/raft/status`` is open.
+    ``on_response`` is called with each member that has responded.
     """
 
-    def __init__(self, node: NodeInterface, reactor: Any, sender: Sender, scheme: str) -> None:
+    def __init__(
+        self, node: NodeInterface, reactor: Any, sender: Sender, scheme: str, on_response: Callable[[Member], None]
+    ) -> None:
+        self._on_response = on_response
         self._node = node
         self._reactor = reactor
         self._sender = sender
@@ -156,6 +161,7 @@ class MemberPoller:
             pass  # No client is watching any more.
         else:
             self._record(_LastPoll(member.http_addr, True, responded_at=self._reactor.seconds(), status=status), member)
+            self._on_response(member)
 
     def _record_failure(self, member: Member, is_late: bool) -> None:
         """Record that a request got no response from the member.

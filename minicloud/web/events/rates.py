@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 
 import msgspec
@@ -36,6 +37,10 @@ class Sample(msgspec.Struct, frozen=True):
     put_p99_ms: float | None
     get_p50_ms: float | None
     get_p99_ms: float | None
+    forwarded_puts_per_s: float = 0.0
+    """The part of ``puts_per_s`` that the leader served, and so counts, too. Likewise the next two. Older nodes lack these fields."""
+    forwarded_deletes_per_s: float = 0.0
+    forwarded_errors_per_s: float = 0.0
 
 
 class Rates:
@@ -55,6 +60,8 @@ class Rates:
         self._begun_at = self._now()
         self._applied = 0
         self._errors = 0
+        self._forwarded: Counter[bytes] = Counter()
+        self._forwarded_errors = 0
         self._puts, self._gets, self._deletes = (Latencies(SAMPLE_LATENCIES) for _ in range(3))
         self._by_method = {"PUT": self._puts, "GET": self._gets, "HEAD": self._gets, "DELETE": self._deletes}
 
@@ -69,6 +76,13 @@ class Rates:
             return
         if status >= 500:
             self._errors += len(seconds)
+
+    def forwarded(self, method: bytes, route: str, status: int) -> None:
+        """Count a request that this node forwarded, and that the leader responded to."""
+        if route == KEY_TEMPLATE:
+            self._forwarded[method] += 1
+        if status >= 500 and route in (KEY_TEMPLATE, KEYS_TEMPLATE):
+            self._forwarded_errors += 1
 
     def applied(self, commands: int) -> None:
         """Count commands that were applied to the store."""
@@ -94,6 +108,9 @@ class Rates:
                 put_p99_ms=put_p99_ms,
                 get_p50_ms=get_p50_ms,
                 get_p99_ms=get_p99_ms,
+                forwarded_puts_per_s=round(self._forwarded[b"PUT"] / elapsed_s, 2),
+                forwarded_deletes_per_s=round(self._forwarded[b"DELETE"] / elapsed_s, 2),
+                forwarded_errors_per_s=round(self._forwarded_errors / elapsed_s, 2),
             )
         )
         self.begin()

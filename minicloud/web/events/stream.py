@@ -1,6 +1,7 @@
 """``GET /events``: live information about the cluster, as server-sent events (the HTML standard, section 9.2) or as a single JSON document.
 
-There are three kinds of event: ``cluster`` (an overview), ``rates`` (samples of the request rates) and ``changes`` (such as elections).
+There are four kinds of event: ``cluster`` (an overview), ``rates`` (samples of the request rates), ``changes`` (such as elections) and
+``member_rates`` (the samples of the other members).
 
 There is no queue per client. Each stream remembers the last sample and the last change that it sent. When a slow client reads again,
 its stream continues from there. The client gets only the newest ``cluster`` event, because older ones do not matter.
@@ -19,6 +20,7 @@ from minicloud.http.output import Stream
 from minicloud.node.errors import NodeStopping
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.events.changes import ChangeLog
+from minicloud.web.events.gathering import POLLED_BY, Gatherer
 from minicloud.web.events.newest import Newest, T
 from minicloud.web.events.overview import Overview
 from minicloud.web.events.polling import MemberPoller
@@ -35,6 +37,8 @@ from minicloud.web.problems import bad_parameter
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Access, route
 
+_POLLED_BY = POLLED_BY.lower().encode("ascii")
+
 _NUMBER = integer(0, 10**12 - 1)
 """The sequence number of a sample or change. With one sample per second, 12 digits are enough for 30,000 years."""
 
@@ -48,6 +52,8 @@ class _Watcher:
     """Number of the last sample that was sent."""
     changes: int = 0
     """Number of the last change that was sent."""
+    member_samples: int = 0
+    """Number of the last sample of another member that was sent."""
 
 
 class Events:
@@ -63,6 +69,7 @@ class Events:
         rates: Rates,
         changes: ChangeLog,
         poller: MemberPoller,
+        gatherer: Gatherer,
         reactor: Any,
         report_requests: Callable[[], object],
     ) -> None:
@@ -70,6 +77,7 @@ class Events:
         self._rates = rates
         self._changes = changes
         self._poller = poller
+        self._gatherer = gatherer
         self._report_requests = report_requests
         self._now = reactor.seconds
         self._watchers: dict[_Watcher, None] = {}
@@ -95,6 +103,7 @@ class Events:
         """Stop the tasks; a second call does nothing. The server ends the streams."""
         self.is_stopping = True
         self._poller.stop()
+        self._gatherer.stop()
         for task in self._tasks:
             task.stop()
 
@@ -106,13 +115,17 @@ class Events:
             raise overloaded(f"{MAX_STREAMS} event streams are open; close a page, or use format=json.")
         return event_stream(self._begin)
 
-    def document(self, samples_after: int, changes_after: int) -> dict[str, Any]:
-        """Return the stream's content as a single JSON document."""
-        self._poller.watch()
+    def document(self, options: EventsOptions, is_for_member: bool) -> dict[str, Any]:
+        """Return the stream's content as a single JSON document. Another member gets only what this node knows itself."""
+        member_samples = []
+        if not is_for_member:
+            self._poller.watch()
+            member_samples = self._gatherer.recent(_after(options.member_samples_after, self._gatherer.samples))
         return {
             "cluster": self._overview.document(),
-            "rates": {"samples": _after(samples_after, self._rates.samples)},
-            "changes": {"items": _after(changes_after, self._changes.items)},
+            "rates": {"samples": _after(options.samples_after, self._rates.samples)},
+            "changes": {"items": _after(options.changes_after, self._changes.items)},
+            "member_rates": {"samples": member_samples},
         }
 
     def _begin(self, stream: Stream) -> None:
@@ -122,7 +135,12 @@ class Events:
         stream.on_room = partial(self._catch_up, watcher)
         self._poller.watch()
         stream.write(
-            RETRY_LINE + b"\n" + self._cluster_event() + self._rates_event(watcher) + self._changes_event(watcher)
+            RETRY_LINE
+            + b"\n"
+            + self._cluster_event()
+            + self._rates_event(watcher)
+            + self._changes_event(watcher)
+            + self._member_rates_event(watcher)
         )
 
     # Sending
@@ -133,6 +151,7 @@ class Events:
 
     def _check(self) -> None:
         try:
+            self._overview.check()
             self._changes.check()
         finally:  # send the other events even if the check raises
             self._send_to_all()
@@ -168,6 +187,7 @@ class Events:
             cluster_event
             + (self._rates_event(watcher) if has_samples else b"")
             + (self._changes_event(watcher) if has_changes else b"")
+            + self._member_rates_event(watcher)
         )
         if data:
             watcher.stream.write(data)
@@ -183,6 +203,12 @@ class Events:
         sent, watcher.changes = watcher.changes, self._changes.items.count
         return encode_event(b"changes", {"items": self._changes.items.after(sent)})
 
+    def _member_rates_event(self, watcher: _Watcher) -> bytes:
+        """Return the event, or empty bytes if there are no new samples."""
+        sent, watcher.member_samples = watcher.member_samples, self._gatherer.samples.count
+        samples = self._gatherer.recent(self._gatherer.samples.after(sent))
+        return encode_event(b"member_rates", {"samples": samples}) if samples else b""
+
 
 class HasEvents(Protocol):
     """The attribute of the site that the route uses."""
@@ -197,11 +223,15 @@ class EventsOptions(QueryOptions):
     as_json: bool = option(one_of(json=True), "`json`: one JSON document instead of a stream.", False, name="format")
     samples_after: int | None = option(_NUMBER, "With `format=json`: only samples after this number.", None)
     changes_after: int | None = option(_NUMBER, "With `format=json`: only changes after this number.", None)
+    member_samples_after: int | None = option(
+        _NUMBER, "With `format=json`: only samples of other members after this number.", None
+    )
 
     def __attrs_post_init__(self) -> None:
-        if not self.as_json and (self.samples_after, self.changes_after) != (None, None):
+        if not self.as_json and {self.samples_after, self.changes_after, self.member_samples_after} != {None}:
             raise bad_parameter(
-                "samples_after and changes_after need format=json: a stream always starts with all stored samples and changes"
+                "member_samples_after, samples_after and changes_after need format=json: "
+                "a stream always starts with all stored samples and changes"
             )
 
 
@@ -219,10 +249,10 @@ def get_events(site: HasEvents, request: KvRequest) -> Response:
         raise NodeStopping  # a new stream would delay the shutdown
     options: EventsOptions = request.options
     if options.as_json:
-        return json_response(site.events.document(options.samples_after or 0, options.changes_after or 0))
+        return json_response(site.events.document(options, _POLLED_BY in request.headers))
     return site.events.stream()
 
 
-def _after(number: int, newest: Newest[T]) -> list[T]:
+def _after(number: int | None, newest: Newest[T]) -> list[T]:
     """Return the items after ``number``. If ``number`` is too high, this node must have restarted: return all items."""
-    return newest.after(number if number <= newest.count else 0)
+    return newest.after(number if number is not None and number <= newest.count else 0)

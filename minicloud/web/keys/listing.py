@@ -23,7 +23,13 @@ from minicloud.web.keys.cursors import Place, make_cursor, place_of_cursor
 from minicloud.web.keys.export import NDJSON_TYPE, export
 from minicloud.web.keys.items import KeyDocument, item, item_without_value
 from minicloud.web.keys.rollup import beyond, count_below, entries
-from minicloud.web.limits import DEFAULT_PAGE_ITEMS, MAX_DELIMITER_BYTES, MAX_PAGE_BYTES, MAX_SEARCHED_KEYS
+from minicloud.web.limits import (
+    DEFAULT_PAGE_ITEMS,
+    MAX_DELIMITER_BYTES,
+    MAX_PAGE_BYTES,
+    MAX_SEARCHED_KEYS,
+    MAX_SHORT_VALUE_BYTES,
+)
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
 from minicloud.web.problems import bad_parameter
@@ -80,6 +86,9 @@ class ListOptions(ReadOptions):
     )
     cursor: str | None = option(TEXT, "The `next_cursor` of the page before. If empty: the first page.", None)
     keys_only: bool = option(FLAG, "Sizes instead of values.", False)
+    values_up_to: int | None = option(
+        integer(0, MAX_SHORT_VALUE_BYTES), "With `keys_only`: also the values of at most this many bytes.", None
+    )
     counts: bool = option(FLAG, "Only the number of keys.", False, name="count")
     contains: str = option(PART_OF_KEY, "Only keys with this text anywhere in them.", "")
     delimiter: str = option(
@@ -90,6 +99,8 @@ class ListOptions(ReadOptions):
         super().__attrs_post_init__()
         if self.counts:
             self.reject("count", "limit", "keys_only", "cursor", "delimiter", "contains")
+        if self.values_up_to is not None and not self.keys_only:
+            raise bad_parameter("values_up_to needs keys_only: without it, a listing has all values")
         if self.contains and self.delimiter:
             raise bad_parameter("contains and delimiter cannot be combined")
 
@@ -127,7 +138,7 @@ def list_keys(site: Services, request: KvRequest) -> Result:
     """List, count or export keys."""
     options: ListOptions = request.options
     if prefers(request.headers, NDJSON_TYPE):
-        options.reject("an export", "limit", "cursor", "delimiter", "count")
+        options.reject("an export", "limit", "cursor", "delimiter", "count", "values_up_to")
         respond = partial(export, site, options.keys, options.contains, options.keys_only)
     else:
         respond = partial(_respond, site, options, options.keys)
@@ -194,4 +205,9 @@ def _encode_entry(node: NodeInterface, options: ListOptions, keys: KeyRange, nam
     """Return an entry of a page as JSON."""
     if record is None:
         return _encode(PrefixDocument(name, count_below(node.store, keys, name)))
-    return _encode(item_without_value(node, name, record) if options.keys_only else item(node, name, record))
+    if not options.keys_only:
+        return _encode(item(node, name, record))
+    is_short = options.values_up_to is not None and len(record.value) <= options.values_up_to
+    shown = item(node, name, record) if is_short else item_without_value(node, name, record)
+    shown.size_bytes = len(record.value)
+    return _encode(shown)
