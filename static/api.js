@@ -7,6 +7,8 @@ const READ_TIMEOUT_MS = 12_000;
 /** Exceeds the 12 s that a follower waits for the leader. */
 const WRITE_TIMEOUT_MS = 15_000;
 const TOKEN_ITEM = "minicloud.token";
+/** A listing includes the values up to this size, for the rows of the tree. */
+const SHORT_VALUE_BYTES = 128;
 
 /** The node rejected the request. `code` and `document` come from its problem document (RFC 9457). */
 export class ErrorResponse extends Error {
@@ -66,7 +68,7 @@ let firstCount = null;
 
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */
 export async function listKeys({ prefix, delimiter, contains, cursor, limit }, signal) {
-  const query = new URLSearchParams({ prefix, limit, keys_only: "true" });
+  const query = new URLSearchParams({ prefix, limit, keys_only: "true", values_up_to: SHORT_VALUE_BYTES });
   if (contains) query.set("contains", contains);
   if (delimiter) query.set("delimiter", delimiter);
   if (cursor) query.set("cursor", cursor);

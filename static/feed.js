@@ -16,6 +16,7 @@ const RETRY_STREAM_MS = 30_000;
  * Calls `listener` while the tab is visible. A hidden tab disconnects, because browsers allow only six connections per host.
  *
  * - `onCluster(state)`, `onRates(samples, isAll)`, `onChanges(items, isAll)`: data arrived. `isAll`: it is the whole history.
+ * - `onMemberRates(samples)`: samples of the other members arrived.
  * - `onResponse(pollingReason)`: called after each event or successful poll. The reason for polling is "refused", "delayed" or null.
  * - `onFailure()`: a stream could not be opened, or a poll failed. Not called when an open stream ends.
  * - `onPause()`, `onResume()`: the tab was hidden, or is visible again.
@@ -70,10 +71,13 @@ export function startFeed(listener) {
     let isFailing = false;
     const request = (signal) => {
       const after = position === null ? "" : `&samples_after=${position.sample}&changes_after=${position.change}`;
-      return getJson(`${PATH}?format=json${after}`, signal);
+      // An older node sends no samples of other members, and would reject this parameter.
+      const membersAfter = position?.memberSample ? `&member_samples_after=${position.memberSample}` : "";
+      return getJson(`${PATH}?format=json${after}${membersAfter}`, signal);
     };
     const onResponse = (response) => {
       for (const name of ["cluster", "rates", "changes"]) pass(name, response[name], position === null);
+      if (response.member_rates) pass("member_rates", response.member_rates);
       position = positionAfter(position, response);
       listener.onResponse(pollingReason);
       if (isFailing && closeStream === null) open();
@@ -90,6 +94,7 @@ export function startFeed(listener) {
   function pass(name, data, isAll) {
     if (name === "cluster") listener.onCluster(data);
     else if (name === "rates") listener.onRates(data.samples, isAll);
+    else if (name === "member_rates") listener.onMemberRates(data.samples);
     else listener.onChanges(data.items, isAll);
   }
 
@@ -118,7 +123,7 @@ export function startFeed(listener) {
  * Returns where the next poll continues.
  * Returns null if the node restarted or another node responded, because the old sample and change numbers are invalid.
  */
-function positionAfter(position, { cluster: { status }, rates, changes }) {
+function positionAfter(position, { cluster: { status }, rates, changes, member_rates: memberRates }) {
   const { node_id: node, uptime_seconds: uptime } = status;
   if (position !== null && (node !== position.node || uptime < position.uptime)) return null;
   return {
@@ -126,5 +131,6 @@ function positionAfter(position, { cluster: { status }, rates, changes }) {
     uptime,
     sample: rates.samples.at(-1)?.number ?? position?.sample ?? 0,
     change: changes.items.at(-1)?.number ?? position?.change ?? 0,
+    memberSample: memberRates?.samples.at(-1)?.number ?? position?.memberSample ?? 0,
   };
 }

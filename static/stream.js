@@ -4,7 +4,7 @@
 const FIRST_EVENT_MS = 3000;
 /** The node sends an event every second. If the stream is silent for this long, it is closed. */
 const SILENCE_MS = 5000;
-const NAMES = ["cluster", "rates", "changes"];
+const NAMES = ["cluster", "rates", "changes", "member_rates"];
 
 /**
  * Opens a stream, and calls `onEvent(name, data, isFirst)` for each event. `isFirst` marks the first event with that name,

@@ -55,6 +55,13 @@ export function timeOfDay(date) {
   return date.toLocaleTimeString("en-GB");
 }
 
+/** Seconds since the epoch as "09:26:53", or as "2026-03-14 09:26:53" if that was not today. */
+export function moment(seconds) {
+  const date = new Date(seconds * 1000);
+  const time = timeOfDay(date);
+  return date.toDateString() === new Date().toDateString() ? time : `${date.toLocaleDateString("en-CA")} ${time}`;
+}
+
 /** "12 bytes", "3.4 KiB (3,482 bytes)" */
 export function size(bytes) {
   if (bytes < 1024) return bytes === 1 ? "1 byte" : `${bytes} bytes`;

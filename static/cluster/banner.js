@@ -2,22 +2,20 @@
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, element, setText } from "../dom.js";
-import { isUp, quorumSummary, reachability } from "./health.js";
+import { isUp, quorumSummary, reachability, staleSummary } from "./health.js";
 import { count, shortSize } from "../text.js";
 
-const START_COMMAND = "twistd -n minicloud --config …";
-
-/** `leaderlessSince` is a time of day, or empty. */
-export function showBanner(cluster, leaderlessSince) {
+/** `leaderlessSince` is a time of day, or empty. `isStale`: the serving node has stopped responding. */
+export function showBanner(cluster, leaderlessSince, isStale) {
   const { status } = cluster;
-  const { level, title, text, missing } = quorumSummary(status, cluster);
-  const since = !status.leader_id && leaderlessSince !== "" ? ` Without a leader since ${leaderlessSince}.` : "";
+  const { level, title, text, missing } = isStale ? staleSummary(status) : quorumSummary(status, cluster);
+  const since = !isStale && !status.leader_id && leaderlessSince !== "" ? ` Without a leader since ${leaderlessSince}.` : "";
   $("banner").dataset.level = level;
   setText("banner-title", title);
   setText("banner-text", text + since);
   showMissing(missing);
-  showVoters(cluster);
-  setText("fact-leader", status.leader_id || "none");
+  showVoters(cluster, isStale);
+  setText("fact-leader", isStale ? "unknown" : status.leader_id || "none");
   setText("fact-term", count(status.term));
   setText("fact-commit", count(status.commit_index));
   setText("fact-keys", count(cluster.keys));
@@ -28,20 +26,21 @@ export function showBanner(cluster, leaderlessSince) {
 function showMissing(missing) {
   const names = missing.map((member) => `${member.node_id} (${addressesOf(member)})`);
   $("missing").hidden = names.length === 0;
+  setText("backup-command", `cloudctl -s ${new URL(".", document.baseURI).href.slice(0, -1)} backup survivor.ndjson --stale`);
   const list = $("missing-nodes");
   if (list.dataset.shown === names.join("\n")) return; // Keeps the user's text selection.
   list.dataset.shown = names.join("\n");
-  list.replaceChildren(...names.map((name) => element("li", "", `${name}: `, element("code", "", START_COMMAND))));
+  list.replaceChildren(...names.map((name) => element("li", "", name)));
 }
 
 /** Shows a dot for each voter: full if it is up, crossed out if it is down, empty if unknown. */
-function showVoters({ status, members }) {
+function showVoters({ status, members }, isStale) {
   const voters = members.filter((member) => member.suffrage === "Voter");
   const dots = $("voters");
   while (dots.children.length > voters.length) dots.lastElementChild.remove();
   while (dots.children.length < voters.length) dots.append(element("li"));
   voters.forEach((voter, index) => {
-    dots.children[index].dataset.level = reachability(voter, status.node_id).level;
+    dots.children[index].dataset.level = isStale ? "unknown" : reachability(voter, status.node_id).level;
   });
 }
 
@@ -51,7 +50,7 @@ export function showStaleNote(cluster, since) {
   $("stale-note").hidden = since === null || cluster === null;
   if (since === null || cluster === null) return;
   const { node_id: nodeId } = cluster.status;
-  setText("stale-text", `${nodeId} does not respond. This is its state at ${since}. The page continues when ${nodeId} responds again.`);
+  setText("stale-text", `${nodeId} does not respond. The numbers below are from ${since}. The page continues when ${nodeId} responds again.`);
   const others = sorted(cluster.members).filter((member) => member.node_id !== nodeId && isUp(member, nodeId) !== false);
   $("stale-others").replaceChildren(...linksTo(others));
 }

@@ -1,7 +1,7 @@
 // The list of elections and membership changes, newest first.
 
 import { $, element, setText } from "../dom.js";
-import { timeOfDay } from "../text.js";
+import { moment } from "../text.js";
 
 /** How many items are kept. The node has the same limit. */
 const MAX_ITEMS = 100;
@@ -22,7 +22,7 @@ const SENTENCES = {
   reachable: ({ node_id: node }) => ["ok", `${node} is reachable again`],
 };
 
-/** Returns {add, clear, leaderlessSince}. `leaderlessSince()` returns a time of day, or an empty string. */
+/** Returns {add, clear, elections, leaderlessSince}. `leaderlessSince()` returns a time of day, or an empty string. */
 export function startChanges() {
   let items = [];
   let shownOn = "";
@@ -53,9 +53,15 @@ export function startChanges() {
       items = [];
       show();
     },
+    /** Returns the items in which a leader was elected, oldest first. A node that has started may merely learn of the old leader. */
+    elections() {
+      const terms = items.filter(({ kind }) => kind === "leader" || kind === "election").toReversed();
+      const isNew = (item, before) => before !== undefined && (before.kind === "election" ? before.term <= item.term : before.term < item.term);
+      return terms.filter((item, index) => item.kind === "leader" && isNew(item, terms[index - 1]));
+    },
     leaderlessSince() {
       const newest = items.find(({ kind }) => kind === "no_leader" || kind === "leader");
-      return newest?.kind === "no_leader" ? timeOf(newest) : "";
+      return newest?.kind === "no_leader" ? moment(newest.at) : "";
     },
   };
 }
@@ -72,7 +78,7 @@ function sentence(item) {
 
 function entry(item) {
   const [level, text] = sentence(item);
-  const time = element("time", "", timeOf(item));
+  const time = element("time", "", moment(item.at));
   time.dateTime = new Date(item.at * 1000).toISOString();
   const root = element("li", "", time, element("span", "dot"), element("span", "", text));
   root.dataset.level = level;
@@ -81,10 +87,4 @@ function entry(item) {
 
 function today() {
   return new Date().toDateString();
-}
-
-function timeOf({ at }) {
-  const date = new Date(at * 1000);
-  const time = timeOfDay(date);
-  return date.toDateString() === today() ? time : `${date.toLocaleDateString("en-CA")} ${time}`;
 }

@@ -1,5 +1,7 @@
 // Judges the health of members and of the quorum. Pure functions.
 
+import { moment } from "../text.js";
+
 /**
  * Whether a member is up: true, false, or null if unknown.
  *
@@ -11,7 +13,7 @@ export function isUp(member, servingNode) {
 }
 
 /**
- * Returns the text of the banner: whether the cluster is healthy, and how many nodes may fail.
+ * Returns the text of the banner: whether the cluster is healthy, and how many failures it survives.
  *
  * `status` describes the node that serves this page. If the quorum is lost, `missing` lists the voters that are down.
  */
@@ -34,6 +36,11 @@ export function quorumSummary(status, cluster) {
   return summary(...withLeader(status, cluster, voters, down));
 }
 
+/** Like `quorumSummary`, while the serving node does not respond. The cluster may be fine, or gone. */
+export function staleSummary({ node_id: nodeId }) {
+  return { level: "unknown", title: "State unknown", text: `This page has lost contact with ${nodeId}.`, missing: [] };
+}
+
 /** Whether the serving node follows a live leader. That implies a quorum, because a leader without one steps down. */
 function hearsLeader(status, voters) {
   if (status.leader_id === status.node_id) return false;
@@ -51,18 +58,17 @@ function withLeader(status, cluster, voters, down) {
   const isDegraded = down.length > 0;
   const state = isDegraded ? "Degraded" : tolerance === null ? "Working" : "Healthy";
   const level = isDegraded || tolerance === 0 ? "warn" : tolerance === null ? "unknown" : "ok";
-  return [level, `${state}: ${mayFail(tolerance, isDegraded)}`, votersText(status, voters, down)];
+  return [level, `${state} · ${survives(tolerance, isDegraded)}`, votersText(status, voters, down)];
 }
 
-function mayFail(tolerance, isDegraded) {
-  if (tolerance === null) return "some voters have not responded yet";
-  if (tolerance === 0) return `no ${isDegraded ? "other " : ""}node may fail`;
-  return `${tolerance} ${isDegraded ? "more " : ""}${tolerance > 1 ? "nodes" : "node"} may fail`;
+function survives(tolerance, isDegraded) {
+  if (tolerance === null) return "Some voters have not responded yet";
+  return `Survives ${tolerance || "no"} ${isDegraded ? "further " : ""}${tolerance > 1 ? "failures" : "failure"}`;
 }
 
 function votersText({ node_id: nodeId }, voters, down) {
   const names = down.length ? ` Down: ${down.map((voter) => voter.node_id).join(", ")}.` : "";
-  const advice = down.length || voters.length >= 3 ? "" : " With three voters, one may fail.";
+  const advice = down.length || voters.length >= 3 ? "" : " Three voters survive one failure.";
   if (voters.length === 1) return `There is one voter.${names}${advice}`;
   const isSure = voters.every((voter) => isUp(voter, nodeId) !== null);
   const up = isSure ? `${voters.length - down.length} of ${voters.length} voters are up.` : `${nodeId} does not know the state of all voters.`;
@@ -71,12 +77,16 @@ function votersText({ node_id: nodeId }, voters, down) {
 
 export function reachability(member, servingNode) {
   const { healthy = null, responds = null } = member;
-  if (member.node_id === servingNode) return { level: "ok", text: "Serves this page" };
+  if (member.node_id === servingNode) return { level: member.reported?.problem ? "warn" : "ok", text: "Serves this page" };
+  if (responds && member.reported?.problem) return { level: "warn", text: "Not ready" };
   const leader = member.is_leader ? servingNode : "the leader";
   if (healthy === true && responds === false) return { level: "warn", text: `No response over HTTP, but in contact with ${leader}` };
   if (healthy === false && responds === true) return { level: "warn", text: `Responds over HTTP, but has no contact with ${leader}` };
   if (healthy ?? responds) return { level: "ok", text: "Reachable" };
-  if (healthy === false) return { level: "bad", text: "Not reachable" };
+  if (Number.isFinite(member.down_since)) {
+    return { level: "bad", text: `Down since ${moment(member.down_since)}${member.down_since_is_exact ? "" : " or earlier"}` };
+  }
+  if (healthy === false) return { level: "bad", text: "Down" };
   if (responds === false) return { level: "bad", text: "No response over HTTP" };
   return { level: "unknown", text: `${servingNode} cannot tell` };
 }

@@ -1,7 +1,8 @@
 // Live plots, drawn by uPlot.
 
 import { $, addPair, element, setText } from "../dom.js";
-import { columns, isolated, merged, SPAN_S } from "./rates.js";
+import { isUp } from "./health.js";
+import { columns, combined, isCurrent, isolated, merged, SPAN_S } from "./rates.js";
 import { axisLabel, decimal, latency, timeOfDay } from "../text.js";
 
 const TICK_S = 60;
@@ -17,15 +18,8 @@ const MIXED = [8, 3, 2, 3];
 
 const PLOTS = [
   {
-    id: "plot-writes",
-    title: "Writes in the cluster",
-    unit: "per second",
-    format: decimal,
-    lines: [{ field: "writes_applied_per_s", name: "Applied", colour: "--plot-put", dash: SOLID, isFilled: true }],
-  },
-  {
     id: "plot-requests",
-    title: "Requests to this node",
+    title: "Requests",
     unit: "per second",
     format: decimal,
     lines: [
@@ -36,8 +30,8 @@ const PLOTS = [
   },
   {
     id: "plot-latency",
-    title: "Latency at this node",
-    unit: "milliseconds",
+    title: "Latency",
+    unit: "milliseconds, slowest node",
     format: latency,
     lines: [
       { field: "put_p50_ms", name: "PUT p50", colour: "--plot-put", dash: SOLID },
@@ -46,15 +40,34 @@ const PLOTS = [
       { field: "get_p99_ms", name: "GET p99", colour: "--plot-get", dash: MIXED },
     ],
   },
+  {
+    id: "plot-errors",
+    title: "Errors",
+    unit: "per second",
+    format: decimal,
+    lines: [{ field: "errors_per_s", name: "Status 5xx", colour: "--plot-error", dash: SOLID, isFilled: true }],
+  },
+  {
+    id: "plot-writes",
+    title: "Writes in the log",
+    unit: "per second",
+    format: decimal,
+    lines: [{ field: "writes_applied_per_s", name: "Applied", colour: "--plot-put", dash: SOLID, isFilled: true }],
+  },
 ];
 
 export function startPlots() {
   const plots = PLOTS.map(makePlot);
   let samples = [];
+  /** Maps node ids to the samples of the other members. */
+  const others = new Map();
+  let [cluster, elections] = [null, []];
   let frame = 0;
   const show = () => {
     frame = 0;
-    for (const plot of plots) plot.show(samples);
+    const rows = combined(samples, [...others.values()]);
+    for (const plot of plots) plot.show(rows, elections);
+    setText("plots-scope", cluster === null ? "" : scope(cluster, samples, others));
   };
   // Draws at most once per frame, because many samples arrive at once when the tab becomes visible.
   const showSoon = () => {
@@ -66,11 +79,36 @@ export function startPlots() {
       samples = merged(samples, received);
       showSoon();
     },
+    addOfMembers(received) {
+      for (const nodeId of new Set(received.map((sample) => sample.node_id))) {
+        others.set(nodeId, merged(others.get(nodeId) ?? [], received.filter((sample) => sample.node_id === nodeId)));
+      }
+      showSoon();
+    },
+    /** `found` is a list of {at, node_id}. */
+    markElections(found) {
+      elections = found;
+      showSoon();
+    },
+    setCluster(state) {
+      cluster = state;
+    },
     clear() {
       samples = [];
+      others.clear();
       showSoon();
     },
   };
+}
+
+/** Says whose requests the plots lack. A member that went down while we gathered its samples lacks none. */
+function scope({ status, members }, own, others) {
+  const isMissing = (member) => {
+    const samples = others.get(member.node_id) ?? [];
+    return member.node_id !== status.node_id && !isCurrent(samples, own) && (samples.length === 0 || isUp(member, status.node_id) !== false);
+  };
+  const missing = members.filter(isMissing).map((member) => member.node_id);
+  return missing.length === 0 ? "All nodes together" : `Without the requests to ${missing.join(", ")}`;
 }
 
 function makePlot(plan) {
@@ -79,6 +117,7 @@ function makePlot(plan) {
   picture.setAttribute("role", "img");
   const values = plan.lines.map((line) => addPair(legend, swatch(line), line.name));
   let newest = null;
+  let marks = [];
 
   /** Fills the legend from the sample at index `row`, or from the newest if `row` is null. */
   const showNumbers = (row) => {
@@ -87,27 +126,57 @@ function makePlot(plan) {
     plan.lines.forEach(({ field }, index) => setText(values[index], plan.format(sample?.[field])));
     setText(unit, at === undefined ? plan.unit : `at ${timeOfDay(new Date(at * 1000))}`);
   };
-  const chart = makeChart(plan, picture, showNumbers);
+  const chart = makeChart(plan, picture, showNumbers, (drawn) => drawElections(drawn, marks));
   showNumbers(null);
   new ResizeObserver(([{ contentRect }]) => {
     if (contentRect.width > 0) chart.setSize({ width: Math.floor(contentRect.width), height: contentRect.height });
   }).observe(picture);
 
   return {
-    show(samples) {
+    show(samples, elections) {
       newest = samples.at(-1) ?? null;
+      marks = elections.filter(({ at }) => newest !== null && at >= newest.at - SPAN_S);
       chart.setData(columns(samples, plan.lines.map(({ field }) => field)));
       root.classList.toggle("is-empty", newest === null);
       showNumbers(chart.cursor.idx ?? null);
-      picture.setAttribute("aria-label", description(plan, newest));
+      picture.setAttribute("aria-label", description(plan, newest, marks));
     },
     redraw: () => chart.redraw(),
   };
 }
 
-function description(plan, sample) {
+function description(plan, sample, elections) {
   const numbers = plan.lines.map(({ field, name }) => `${name} ${plan.format(sample?.[field])}`);
-  return `Plot, last five minutes. ${plan.title}, ${plan.unit}, now: ${numbers.join(", ")}.`;
+  const marked = elections.map(({ at, node_id: nodeId }) => ` ${nodeId} elected at ${timeOfDay(new Date(at * 1000))}.`);
+  return `Plot, last five minutes. ${plan.title}, ${plan.unit}, now: ${numbers.join(", ")}.${marked.join("")}`;
+}
+
+/** Draws a vertical line for each election. Above it stands the winner, unless a later election needs the room. */
+function drawElections(chart, elections) {
+  const { ctx, bbox } = chart;
+  const scale = devicePixelRatio;
+  let free = Infinity;
+  ctx.save();
+  ctx.strokeStyle = ctx.fillStyle = colourOf("--warn");
+  ctx.lineWidth = scale;
+  ctx.font = AXIS_FONT.replace(/\d+/, (size) => size * scale);
+  [ctx.textAlign, ctx.textBaseline] = ["left", "bottom"];
+  ctx.setLineDash([3 * scale, 3 * scale]);
+  for (const { at, node_id: nodeId } of elections.toReversed()) {
+    const x = Math.round(chart.valToPos(at, "x", true)) + 0.5;
+    if (!(x >= bbox.left && x <= bbox.left + bbox.width + 1)) continue;
+    ctx.beginPath();
+    ctx.moveTo(x, bbox.top);
+    ctx.lineTo(x, bbox.top + bbox.height);
+    ctx.stroke();
+    const label = `${nodeId} elected`;
+    const { width } = ctx.measureText(label);
+    const left = Math.max(0, Math.min(x - width / 2, ctx.canvas.width - width));
+    if (left + width > free) continue;
+    ctx.fillText(label, left, bbox.top - 2 * scale);
+    free = left - 6 * scale;
+  }
+  ctx.restore();
 }
 
 function sampleAt(chart, plan, row) {
@@ -125,12 +194,12 @@ function swatch({ colour, dash }) {
   return picture;
 }
 
-/** `onPoint` gets the index of the sample under the mouse pointer, or null. */
-function makeChart(plan, picture, onPoint) {
+/** `onPoint` gets the index of the sample under the mouse pointer, or null. `onDraw` gets the chart after its lines are drawn. */
+function makeChart(plan, picture, onPoint, onDraw) {
   const options = {
     width: picture.clientWidth || 320,
-    height: picture.clientHeight || 156,
-    padding: [8, 18, 0, 0],
+    height: picture.clientHeight || 140,
+    padding: [16, 18, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 7 }, sync: { key: "rates" } },
     scales: {
@@ -139,7 +208,7 @@ function makeChart(plan, picture, onPoint) {
     },
     axes: [timeAxis(), valueAxis()],
     series: [{}, ...plan.lines.map((line) => series(line))],
-    hooks: { setCursor: [(chart) => onPoint(chart.cursor.idx ?? null)] },
+    hooks: { setCursor: [(chart) => onPoint(chart.cursor.idx ?? null)], draw: [onDraw] },
   };
   return new globalThis.uPlot(options, [[], ...plan.lines.map(() => [])], picture);
 }

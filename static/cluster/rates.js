@@ -3,6 +3,13 @@
 export const SPAN_S = 300;
 /** The plot shows a gap between samples that are further apart than this. */
 const GAP_S = 2.5;
+/** Each node takes its samples at its own times. Two samples describe the same second if they are at most this far apart. */
+const SAME_SECOND_S = 0.75;
+/** The sample of another member arrives up to this much later than our own. Until then, its previous one stands in for it. */
+const DELAY_S = 3;
+
+const RATES = ["gets_per_s", "puts_per_s", "deletes_per_s", "errors_per_s"];
+const LATENCIES = ["put_p50_ms", "put_p99_ms", "get_p50_ms", "get_p99_ms"];
 
 /** Appends `received` (oldest first) to `kept`. If their times overlap, the received samples replace the kept ones. */
 export function merged(kept, received) {
@@ -19,6 +26,35 @@ function increasing(samples) {
     if (kept.length === 0 || sample.at < kept.at(-1).at) kept.push(sample);
   }
   return kept.toReversed();
+}
+
+/**
+ * Returns the cluster's sample for each of the serving node's `own` samples. `others` has a list of samples for each other member.
+ *
+ * Rates are added, and a forwarded request counts only on the leader. Percentiles cannot be added, so the slowest node's are used.
+ */
+export function combined(own, others) {
+  const next = others.map(() => 0);
+  return own.map((sample) => {
+    const parts = [sample];
+    others.forEach((samples, member) => {
+      const distance = (index) => Math.abs(samples[index].at - sample.at);
+      while (next[member] + 1 < samples.length && distance(next[member] + 1) <= distance(next[member])) next[member] += 1;
+      const isAwaited = next[member] === samples.length - 1 && samples.at(-1).at < sample.at && isCurrent(samples, own);
+      if (isAwaited || (samples.length > 0 && distance(next[member]) <= SAME_SECOND_S)) parts.push(samples[next[member]]);
+    });
+    const known = (field) => parts.filter((part) => Number.isFinite(part[field]));
+    const served = (part, field) => Math.max(0, part[field] - (part[`forwarded_${field}`] ?? 0));
+    const row = { ...sample };
+    for (const field of RATES) row[field] = known(field).reduce((sum, part) => sum + served(part, field), null);
+    for (const field of LATENCIES) row[field] = known(field).reduce((most, part) => Math.max(most, part[field]), null);
+    return row;
+  });
+}
+
+/** Whether the samples of another member keep up with our `own`. */
+export function isCurrent(samples, own) {
+  return samples.length > 0 && samples.at(-1).at >= (own.at(-1)?.at ?? 0) - DELAY_S;
 }
 
 /** Returns a column of times and a column per field. Inserts an empty row where samples are missing. */

@@ -14,6 +14,13 @@ export function startCluster() {
   const changes = startChanges();
   const members = startMembers();
   let current = null;
+  let isStale = false;
+
+  function showState() {
+    if (current === null) return;
+    showBanner(current, changes.leaderlessSince(), isStale);
+    showCards(current, members, isStale);
+  }
 
   return {
     onCluster(cluster) {
@@ -24,16 +31,22 @@ export function startCluster() {
       }
       current = cluster;
       showServingNode(cluster);
-      showBanner(cluster, changes.leaderlessSince());
-      showCards(cluster, members);
+      showState();
+      plots.setCluster(cluster);
       members.update(cluster);
     },
     onRates: (samples) => plots.add(samples),
+    onMemberRates: (samples) => plots.addOfMembers(samples),
     onChanges(items, isAll) {
       changes.add(items, isAll);
-      if (current !== null) showBanner(current, changes.leaderlessSince());
+      plots.markElections(changes.elections());
+      showState();
     },
-    onStale: (since) => showStaleNote(current, since),
+    onStale(since) {
+      isStale = since !== null;
+      showStaleNote(current, since);
+      showState();
+    },
   };
 }
 

@@ -44,7 +44,7 @@ function newPage(folder, cursor, last) {
     folder,
     cursor,
     last,
-    entries: null, // {name, isFolder, count | size} in the order of keys. Null if not loaded, or forgotten.
+    entries: null, // {name, isFolder, count | size, value} in the order of keys. Null if not loaded, or forgotten.
     size: 0, // Number of entries, even if they are forgotten.
     rows: 1, // Height in rows, including open folders. 1 before the page is loaded.
     open: NONE_OPEN, // Maps the names of entries to open Folders.
@@ -131,7 +131,7 @@ async function search({ folder, refreshes }, list) {
 }
 
 function entriesOf(response) {
-  const items = response.items.map((item) => ({ name: item.key, isFolder: false, size: item.size_bytes }));
+  const items = response.items.map((item) => ({ name: item.key, isFolder: false, size: item.size_bytes, value: item.value }));
   const folders = (response.prefixes ?? []).map(({ prefix, count }) => ({ name: prefix, isFolder: true, count }));
   return [...items, ...folders].sort((one, other) => compareKeys(one.name, other.name));
 }

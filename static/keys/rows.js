@@ -1,7 +1,7 @@
 // The elements of the tree's rows.
 
 import { element, setText } from "../dom.js";
-import { rowLabel, showKey, spelledOut } from "./names.js";
+import { rowLabel, showKey, showText, spelledOut } from "./names.js";
 import { count, shortSize } from "../text.js";
 
 /** Indentation stops growing at this depth. */
@@ -21,7 +21,7 @@ export function makeRow(entry) {
   }
   row.setAttribute("role", "treeitem");
   row.tabIndex = -1;
-  row.append(element("span", "twist"), element("bdi", "tree-name"), element("span", "tree-note"));
+  row.append(element("span", "twist"), element("bdi", "tree-name"), element("bdi", "tree-value"), element("span", "tree-note"));
   return row;
 }
 
@@ -34,13 +34,15 @@ export function showRow(row, { page, entry, position }, state) {
   }
   const { folder } = page;
   indent(row, folder.depth);
-  const [, name, note] = row.children;
+  const [, name, value, note] = row.children;
   showName(name, entry, folder);
+  showText(value, shortValue(entry));
   setText(note, entry.isFolder ? count(entry.count) : shortSize(entry.size));
   row.setAttribute("aria-level", folder.depth + 1);
   row.setAttribute("aria-posinset", position);
   row.setAttribute("aria-setsize", folder.complete ? folder.size : -1);
   row.setAttribute("aria-label", description(entry, folder));
+  row.setAttribute("aria-description", spelledOut(shortValue(entry)));
   row.setAttribute("aria-selected", String(state.selected));
   if (entry.isFolder) row.setAttribute("aria-expanded", String(state.open));
   row.tabIndex = state.active ? 0 : -1;
@@ -55,6 +57,11 @@ function showName(node, entry, folder) {
   node.classList.toggle("unnamed", !isName);
   showKey(node, text);
   node.title = spelledOut(entry.name);
+}
+
+/** Returns a key's value on one line. Empty if the listing has no value, because it is long or is not text. */
+function shortValue({ value = "" }) {
+  return value.replace(/\s*[\n\t]\s*/g, " ");
 }
 
 function description(entry, folder) {

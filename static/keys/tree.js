@@ -107,12 +107,18 @@ function revealNext() {
   draw();
 }
 
+/**
+ * Returns the folder in which a new key starts: the innermost open folder that holds the last focused row, or is that row.
+ * The row itself may be deleted or no longer loaded. Search results have no folders, so there the row's name decides.
+ */
 export function activePrefix() {
-  if (root.delimiter === "") return root.prefix;
-  const index = rowOfEntry(active);
-  if (index < 0) return "";
-  const { page, entry } = rowAt(root, index);
-  return entry.isFolder ? entry.name : page.folder.prefix;
+  const name = active?.name ?? selectedKey ?? "";
+  if (root.delimiter === "") return root.prefix || name.slice(0, name.lastIndexOf("/") + 1);
+  let prefix = "";
+  for (const { page } of everyPage(root)) {
+    if (name.startsWith(page.folder.prefix) && page.folder.prefix.length > prefix.length) prefix = page.folder.prefix;
+  }
+  return prefix;
 }
 
 export function focusTree() {

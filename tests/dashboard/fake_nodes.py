@@ -15,7 +15,7 @@ from minicloud.kv.commands import Change, ChangeKind, Record
 from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
 from minicloud.web import app
-from minicloud.web.settings import WebSettings
+from minicloud.web.settings import Resources, WebSettings
 from tests.harness.ports import KEPT, own_ports
 from tests.web.stand_in import StandInCluster
 
@@ -38,7 +38,8 @@ class FakeNodes:
     def __init__(self, token: str = "", auth_reads: bool = False) -> None:
         self.cluster = StandInCluster()
         self.down: set[str] = set()
-        self.lag: dict[str, int] = {}
+        self.lag: dict[str, int | None] = {}
+        self.resources = dict.fromkeys(self.cluster.nodes, Resources())
         self.clock_step_s = 0.0
         """How far the wall clock of the nodes is ahead of ours."""
         self.ports = {node_id: self._listen(node_id, token, auth_reads) for node_id in self.cluster.nodes}
@@ -49,7 +50,14 @@ class FakeNodes:
         node.members = lambda: self._members(node)
         settings = WebSettings(advertise_addr="127.0.0.1:1", auth_token=token, auth_reads=auth_reads)
         with patch.object(app, "read_folder", read_once):
-            server = app.make_server(node, settings, reactor, static_folder=STATIC, wall_clock=self.now)
+            server = app.make_server(
+                node,
+                settings,
+                reactor,
+                static_folder=STATIC,
+                wall_clock=self.now,
+                resources=lambda: self.resources[node_id],
+            )
         return listen(server)
 
     def _announce_ports(self) -> None:
@@ -72,7 +80,8 @@ class FakeNodes:
         lag = self.lag.get(member.node_id, 0)
         contact = 84_000 if member.node_id in self.down else 12
         is_leader = member is self.cluster.leader
-        return MemberStatus(member, is_leader, member.node_id not in self.down, index - lag, lag, contact, None)
+        match = None if lag is None else index - lag
+        return MemberStatus(member, is_leader, member.node_id not in self.down, match, lag, contact, None)
 
     def now(self) -> float:
         """Return the wall clock of the nodes, in seconds since the epoch."""

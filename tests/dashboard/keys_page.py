@@ -60,7 +60,7 @@ class KeysPage:
         """Return the level, name and note of each row in the document."""
         await self.tree_loaded()
         return await self.page.evaluate(
-            f"""{ROWS}.map((row) => [row.getAttribute("aria-level"), row.children[1].textContent, row.children[2].textContent])"""
+            f"""{ROWS}.map((row) => [row.getAttribute("aria-level"), row.children[1].textContent, row.lastChild.textContent])"""
         )
 
     async def names(self) -> list[str]:

@@ -31,24 +31,24 @@ async def summary(
 
 
 @pytest_twisted.ensureDeferred
-async def test_the_banner_says_how_many_nodes_may_fail(browser: Browser, nodes: FakeNodes) -> None:
+async def test_the_banner_says_how_many_failures_the_cluster_survives(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
     all_up = [member(f"n{number}", **UP) for number in range(1, 6)]
     found = await summary(page, all_up, tolerance=2)
     assert (found["level"], found["title"], found["text"]) == (
         "ok",
-        "Healthy: 2 nodes may fail",
+        "Healthy · Survives 2 failures",
         "5 of 5 voters are up.",
     )
     found = await summary(page, [*all_up[:4], member("n5", healthy=False)], tolerance=1)
-    assert (found["level"], found["title"]) == ("warn", "Degraded: 1 more node may fail")
+    assert (found["level"], found["title"]) == ("warn", "Degraded · Survives 1 further failure")
     assert found["text"] == "4 of 5 voters are up. Down: n5."
     found = await summary(page, [*all_up[:4], member("n5", **SILENT)], serving="n2", tolerance=1)
     assert found["text"] == "4 of 5 voters are up. Down: n5.", "a follower counts like the leader"
     found = await summary(page, [*all_up[:1], member("n9", voter=False, healthy=False)], tolerance=0)
     assert (found["title"], found["text"]) == (
-        "Healthy: no node may fail",
-        "There is one voter. With three voters, one may fail.",
+        "Healthy · Survives no failure",
+        "There is one voter. Three voters survive one failure.",
     )
 
 
@@ -56,7 +56,7 @@ async def test_the_banner_says_how_many_nodes_may_fail(browser: Browser, nodes: 
 async def test_voters_that_have_not_responded_yet_do_not_count_as_healthy(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
     found = await summary(page, [member("n1", **UP), member("n2", **UP), member("n3")], tolerance=None)
-    assert (found["level"], found["title"]) == ("unknown", "Working: some voters have not responded yet")
+    assert (found["level"], found["title"]) == ("unknown", "Working · Some voters have not responded yet")
 
 
 @pytest_twisted.ensureDeferred

@@ -43,11 +43,11 @@ async def test_a_killed_follower_is_shown(browser: Browser, cluster: Cluster) ->
     leader = cluster.leader()
     victim = cluster.others(leader)[0]
     page = await open_dashboard(browser, cluster, leader)
-    gone = f"{card(victim, '.reach')} === 'Not reachable' && {BANNER} === 'Degraded: no other node may fail'"
+    gone = f"{card(victim, '.reach')}.startsWith('Down') && {BANNER} === 'Degraded · Survives no further failure'"
     await assert_shown_in_time(page, "a killed follower", gone, lambda: cluster.kill(victim))
     await page.until_text("changes", f"{victim} is not reachable")
     assert f"Down: {victim}." in await page.text("banner-text")
-    back = f"{card(victim, '.reach')} === 'Reachable' && {BANNER} === 'Healthy: 1 node may fail'"
+    back = f"{card(victim, '.reach')} === 'Reachable' && {BANNER} === 'Healthy · Survives 1 failure'"
     cluster.start(victim)
     await page.until(back, within_ms=30_000)
     await page.until_text("changes", f"{victim} is reachable again")
@@ -59,12 +59,14 @@ async def test_an_election_is_shown(browser: Browser, cluster: Cluster) -> None:
     page = await open_dashboard(browser, cluster, cluster.others(leader)[0])
     elected = (
         f"!['none', {json.dumps(leader)}].includes(document.getElementById('fact-leader').textContent)"
-        f" && document.querySelector('.badge[data-role=leader]') && {BANNER} === 'Degraded: no other node may fail'"
+        f" && document.querySelector('.badge[data-role=leader]') && {BANNER} === 'Degraded · Survives no further failure'"
     )
     await assert_shown_in_time(page, "an election", elected, lambda: cluster.kill(leader))
     chosen = await page.text("fact-leader")
     await page.until_text("changes", f"{chosen} leads in term")
     await page.until(f"{card(chosen, '.badge')} === 'Leader' && {card(leader, '.badge')} === 'Voter'")
+    await page.until(f"/^Down since [\\d: -]+$/.test({card(leader, '.reach')})")
+    await page.until(f"{card(leader, '.lag dd')} === 'unknown'")
 
 
 @pytest_twisted.ensureDeferred
@@ -106,10 +108,10 @@ async def test_a_lost_quorum_is_shown(browser: Browser, cluster: Cluster) -> Non
     to_start = await page.text("missing-nodes")
     for name in (first, second):
         member = cluster.members[name]
-        assert f"{name} (HTTP 127.0.0.1:{member.http_port} · Raft 127.0.0.1:{member.raft_port}): twistd -n" in to_start
+        assert f"{name} (HTTP 127.0.0.1:{member.http_port} · Raft 127.0.0.1:{member.raft_port})" in to_start
     await page.until_text("banner-text", "Without a leader since")
     cluster.start(first)
-    await page.until(f"{BANNER} === 'Degraded: no other node may fail'", within_ms=30_000)
+    await page.until(f"{BANNER} === 'Degraded · Survives no further failure'", within_ms=30_000)
 
 
 @pytest_twisted.ensureDeferred
@@ -155,7 +157,7 @@ async def test_a_removal_that_endangers_the_quorum_is_rejected(browser: Browser,
     down, needed = cluster.others(leader)
     page = await open_dashboard(browser, cluster, leader)
     cluster.kill(down)
-    await page.until(f"{BANNER} === 'Degraded: no other node may fail'")
+    await page.until(f"{BANNER} === 'Degraded · Survives no further failure'")
     await page.evaluate(f"document.querySelector('[aria-label=\"Remove {needed} from the cluster\"]').click()")
     await page.click("confirm-apply")
     await page.until("!document.getElementById('confirm-force').hidden")
@@ -172,5 +174,8 @@ async def test_writes_to_the_leader_appear_in_the_plots_of_a_follower(browser: B
     with traffic(cluster, leader, {"greeting": "Hello"}):
         writes = "Number(document.querySelector('#plot-writes dd').textContent)"
         await page.until(f"{writes} > 0")
-        assert await page.evaluate("document.querySelectorAll('#plot-requests dd')[1].textContent") == "0"
+        await page.until("Number(document.querySelectorAll('#plot-requests dd')[1].textContent) > 0")
+        await page.until("document.querySelector('#plot-latency dd').textContent.endsWith(' ms')")
+    sizes = "[...document.querySelectorAll('.resources dd')].map((one) => one.textContent)"
+    await page.until(f"{sizes}.slice(-2).every((size) => size.endsWith('B'))")
     assert page.console == []

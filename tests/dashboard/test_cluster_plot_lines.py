@@ -17,6 +17,7 @@ LEAST_PIXELS = 60
 """Plots are at least 300 pixels wide. The line with the most gaps covers two fifths of that."""
 
 LINES = {
+    "plot-errors": ["errors_per_s"],
     "plot-writes": ["writes_applied_per_s"],
     "plot-requests": ["gets_per_s", "puts_per_s", "deletes_per_s"],
     "plot-latency": ["put_p50_ms", "put_p99_ms", "get_p50_ms", "get_p99_ms"],
@@ -58,7 +59,7 @@ HELPERS = """(() => {
 async def open_plots(browser: Browser, nodes: FakeNodes, scheme: str) -> Page:
     page = await browser.open(nodes.url())
     await page.set_colour_scheme(scheme)
-    await page.until("document.querySelectorAll('.plot canvas').length === 3")
+    await page.until("document.querySelectorAll('.plot canvas').length === 4")
     await page.evaluate(NEW_PLOTS)
     await page.evaluate(HELPERS % (SAMPLES, VALUE))
     return page

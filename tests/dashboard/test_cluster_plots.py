@@ -1,6 +1,7 @@
 """The plots: their data, their legends, and when they are drawn again."""
 
 import json
+import re
 
 import pytest_twisted
 
@@ -42,7 +43,7 @@ async def test_samples_are_kept_for_five_minutes_and_a_gap_stays_a_gap(browser: 
 @pytest_twisted.ensureDeferred
 async def test_requests_appear_in_the_plots_and_their_legends(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
-    await page.until("document.querySelectorAll('.plot canvas').length === 3")
+    await page.until("document.querySelectorAll('.plot canvas').length === 4")
     empty = {plot: await pixels(page, plot) for plot in ("plot-requests", "plot-latency")}
     await page.evaluate("window.load = setInterval(() => fetch('/kv/k', {method: 'PUT', body: 'v'}), 40), null")
     shown = "document.querySelectorAll('#plot-requests dd')[1].textContent"
@@ -55,13 +56,13 @@ async def test_requests_appear_in_the_plots_and_their_legends(browser: Browser, 
         assert label.startswith("Plot, last five minutes.")
     names = "[...document.querySelectorAll('.plot dt')].map((name) => name.textContent)"
     latencies = ["PUT p50", "PUT p99", "GET p50", "GET p99"]
-    assert await page.evaluate(names) == ["Applied", "Reads", "Writes", "Deletes", *latencies]
+    assert await page.evaluate(names) == ["Reads", "Writes", "Deletes", *latencies, "Status 5xx", "Applied"]
 
 
 @pytest_twisted.ensureDeferred
 async def test_lines_of_one_plot_differ_in_more_than_colour(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
-    await page.until("document.querySelectorAll('.swatch line').length === 8")
+    await page.until("document.querySelectorAll('.swatch line').length === 9")
     dashes = await page.evaluate(
         """[...document.querySelectorAll(".plot")].map(
             (plot) => [...plot.querySelectorAll("line")].map((line) => line.getAttribute("stroke-dasharray")))"""
@@ -72,7 +73,7 @@ async def test_lines_of_one_plot_differ_in_more_than_colour(browser: Browser, no
 @pytest_twisted.ensureDeferred
 async def test_plots_adapt_to_the_window_and_the_colour_scheme(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())
-    await page.until("document.querySelectorAll('.plot canvas').length === 3")
+    await page.until("document.querySelectorAll('.plot canvas').length === 4")
     fits = """[...document.querySelectorAll(".plot-picture")].every(
         (picture) => Math.abs(picture.clientWidth - picture.querySelector(".uplot").clientWidth) <= 1)"""
     for width in (1280, 390, 2000):
@@ -124,21 +125,21 @@ async def test_the_plots_start_again_if_another_node_responds(browser: Browser, 
     await page.evaluate(f"node.state.rates.samples = {json.dumps(samples(1000, 5, 6, 7))}")
     assert await simulated.advance_until("document.getElementById('live').dataset.state === 'live'", 1000) is not None
     await page.evaluate(FRAME)
-    assert await page.evaluate(PLOTTED) == [[1001, 1002, 1003]] * 3
+    assert await page.evaluate(PLOTTED) == [[1001, 1002, 1003]] * 4
     other = json.dumps(samples(1010, 8, 9))
     await page.evaluate(
         f"node.state.cluster.status.node_id = 'node2'; node.state.rates.samples = {other}; node.sendEvents()"
     )
     assert await page.text("served-node") == "node2"
     await page.evaluate(FRAME)
-    assert await page.evaluate(PLOTTED) == [[1011, 1012]] * 3
+    assert await page.evaluate(PLOTTED) == [[1011, 1012]] * 4
 
 
 @pytest_twisted.ensureDeferred
 async def test_pointing_at_a_plot_shows_the_values_of_that_time(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url(), 1280, 900)
     unit = "document.querySelector('#plot-latency .plot-unit').textContent"
-    await page.until(f"{unit} === 'milliseconds'")
+    await page.until(f"{unit} === 'milliseconds, slowest node'")
     await page.until("document.querySelector('#plot-writes dd').textContent !== '\u2013'")
     x, y = await page.evaluate(
         """(() => {
@@ -151,4 +152,62 @@ async def test_pointing_at_a_plot_shows_the_values_of_that_time(browser: Browser
     await page.command("Input.dispatchMouseEvent", type="mouseMoved", x=x, y=y)
     await page.until(f"/^at \\d\\d:\\d\\d:\\d\\d$/.test({unit})")
     await page.command("Input.dispatchMouseEvent", type="mouseMoved", x=5, y=5)
-    await page.until(f"{unit} === 'milliseconds'")
+    await page.until(f"{unit} === 'milliseconds, slowest node'")
+
+
+async def combine(page: Page, own: list[dict[str, float]], *others: list[dict[str, float]]) -> list[dict[str, float]]:
+    await load(page, "rates")
+    return await page.evaluate(f"rates.combined({json.dumps(own)}, {json.dumps(others)})")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_samples_of_all_nodes_are_combined(browser: Browser, nodes: FakeNodes) -> None:
+    page = await browser.open(nodes.url())
+    follower = {"at": 1, "puts_per_s": 5, "forwarded_puts_per_s": 5, "errors_per_s": 1, "put_p99_ms": 9}
+    leader = {"at": 1.3, "puts_per_s": 25, "errors_per_s": 2, "put_p99_ms": 4, "get_p50_ms": 3}
+    (row,) = await combine(page, [follower], [leader], [])
+    fields = ("puts_per_s", "errors_per_s", "put_p99_ms", "get_p50_ms", "put_p50_ms")
+    assert [row[field] for field in fields] == [25, 3, 9, 3, None]
+    own = samples(0, *[1] * 7)
+    awaited, dead, late = samples(0.2, 10, 20, 30, 40, 50), samples(-0.4, 100, 200), samples(5.1, 1000, 2000)
+    rows = await combine(page, own, awaited, dead, late)
+    assert [row["gets_per_s"] for row in rows] == [111, 221, 31, 41, 51, 1051, 2051]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_follower_plots_the_requests_to_the_leader_and_names_a_missing_node(
+    browser: Browser, nodes: FakeNodes
+) -> None:
+    await nodes.stop("node3")
+    writer = await browser.open(nodes.url("node1"))
+    await writer.evaluate("setInterval(() => fetch('/kv/k', {method: 'PUT', body: 'v'}), 100), null")
+    page = await browser.open(nodes.url("node2"))
+    await page.until("Number(document.querySelectorAll('#plot-requests dd')[1].textContent) > 0")
+    await page.until("document.querySelector('#plot-latency dd').textContent.endsWith(' ms')")
+    await page.until("document.getElementById('plots-scope').textContent === 'Without the requests to node3'")
+
+
+@pytest_twisted.ensureDeferred
+async def test_elections_are_marked_but_a_leader_that_was_merely_found_is_not(
+    browser: Browser, nodes: FakeNodes
+) -> None:
+    simulated = await SimulatedPage.open(browser, nodes.url(), streams=True)
+    page = simulated.page
+
+    async def show(*leaders: tuple[str, int]) -> tuple[str, list[str]]:
+        """Return the picture of a plot, and the elections in its description."""
+        items = [
+            {"number": 100 + number, "at": 1010 + 20 * number, "kind": "leader", "node_id": node_id, "term": term}
+            for number, (node_id, term) in enumerate(leaders)
+        ]
+        await page.evaluate(f"node.state.changes.items = {json.dumps(items)}; node.endStreams()")
+        await simulated.advance(1100)
+        await page.evaluate(f"{FRAME}.then(() => {FRAME})")
+        label = await page.evaluate("document.querySelector('#plot-errors [role=img]').getAttribute('aria-label')")
+        return await pixels(page, "plot-errors"), re.findall(r"(\w+) elected at", label)
+
+    await page.evaluate(f"node.state.rates.samples = {json.dumps(samples(1000, *[1] * 100))}")
+    plain = await show()
+    assert await show(("node1", 3), ("node1", 3)) == plain
+    picture, elected = await show(("node1", 3), ("node2", 4), ("node3", 6))
+    assert (picture != plain[0], elected) == (True, ["node2", "node3"])

@@ -10,9 +10,10 @@ from attrs import evolve
 
 from minicloud.kv.commands import Record
 from minicloud.raft.configuration import Configuration, Suffrage
-from tests.dashboard.browser import Browser, Page
-from tests.dashboard.cluster_page import LIVE
-from tests.dashboard.fake_nodes import FakeNodes
+from minicloud.web.settings import Resources
+from tests.dashboard.browser import GONE, Browser, Page
+from tests.dashboard.cluster_page import LIVE, STALE
+from tests.dashboard.fake_nodes import STATIC, FakeNodes
 
 DASH = "\u2013"
 
@@ -66,7 +67,7 @@ async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: 
     assert (first["link"], second["link"]) == ("", nodes.url("node2"))
     facts = {name: await page.text(f"fact-{name}") for name in ("term", "commit", "keys", "bytes", "pending")}
     assert facts == {"term": "4", "commit": "18,432", "keys": "2", "bytes": "1.0 KiB", "pending": "5"}
-    assert await page.text("banner-title") == "Degraded: no other node may fail"
+    assert await page.text("banner-title") == "Degraded · Survives no further failure"
     assert "2 of 3 voters are up" in await page.text("banner-text")
     assert "Down: node3" in await page.text("banner-text")
     assert page.console == []
@@ -79,7 +80,8 @@ async def test_a_card_shows_role_health_and_lag_and_the_details_on_demand(browse
     card = "document.querySelectorAll('.node')[1]"
     await page.until(f"{card}.innerText.includes('1,200')")
     shown = (await page.evaluate(f"{card}.innerText")).split()
-    assert shown == ["node2", "Follower", "Reachable", "Lag", "1,200", "Details"]
+    resources = ["Memory", DASH, "Data", "folder", DASH, "Disk", "free", DASH]
+    assert shown == ["node2", "Follower", "Reachable", "Lag", "1,200", *resources, "Details"]
     await page.evaluate(f"{card}.querySelector('summary').click()")
     opened = await page.evaluate(f"{card}.innerText")
     assert all(text in opened for text in ("Term", "Applied", nodes.address("node2"), "Make leader…", "Remove…"))
@@ -126,7 +128,7 @@ async def test_contact_over_http_and_contact_with_the_leader_are_distinguished(
     await nodes.stop("node3")
     await page.until("document.querySelectorAll('.node')[2].dataset.level === 'bad'")
     third = (await cards(page))[2]
-    assert (third["reach"], third["role"]) == ("Not reachable", "Voter")
+    assert (third["reach"].startswith("Down since "), third["role"]) == (True, "Voter")
 
 
 @pytest_twisted.ensureDeferred
@@ -139,7 +141,7 @@ async def test_a_follower_shows_what_it_does_not_know(browser: Browser, nodes: F
     first, second, third = await cards(page)
     assert (first["role"], first["reach"]) == ("Leader", "Reachable")
     assert (second["role"], second["reach"]) == ("Follower", "Serves this page")
-    assert (third["reach"], third["Lag"], third["Last contact"]) == ("node2 cannot tell", DASH, DASH)
+    assert (third["reach"], third["Lag"], third["Last contact"]) == ("node2 cannot tell", "unknown", DASH)
     assert "node2 does not know the state of all voters" in await page.text("banner-text")
     assert await page.text("fact-leader") == "node1"
 
@@ -161,7 +163,7 @@ async def test_a_follower_shows_the_lag_and_the_last_contact_of_each_node(browse
 @pytest_twisted.ensureDeferred
 async def test_the_page_follows_changes_of_the_cluster(browser: Browser, nodes: FakeNodes) -> None:
     page = await open_live(browser, nodes)
-    assert await page.text("banner-title") == "Healthy: 1 node may fail"
+    assert await page.text("banner-title") == "Healthy · Survives 1 failure"
     leader, nodes.cluster.leader = nodes.cluster.leader, None
     await page.until("document.getElementById('banner-title').textContent === 'Electing a leader…'")
     since = r"/ Without a leader since (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d\.$/"
@@ -176,7 +178,7 @@ async def test_the_page_follows_changes_of_the_cluster(browser: Browser, nodes: 
     )
     assert (await cards(page))[2]["role"] == "Learner"
     nodes.cluster.configuration = Configuration(members[:1])
-    await page.until("document.getElementById('banner-title').textContent === 'Healthy: no node may fail'")
+    await page.until("document.getElementById('banner-title').textContent === 'Healthy · Survives no failure'")
     nodes.cluster.configuration = Configuration(())
     await page.until("document.getElementById('banner-title').textContent === 'No cluster yet'")
     nodes.cluster.nodes["node1"].state = "Removed"
@@ -205,13 +207,18 @@ async def test_a_lost_quorum_lists_the_nodes_to_start(browser: Browser, nodes: F
     assert "1 of 3 voters is up, but 2 are needed." in text
     assert "No acknowledged write is lost." in text
     assert "?stale" in text
-    command = "twistd -n minicloud --config …"
-    wanted = [f"{name} (HTTP {nodes.address(name)} · Raft 127.0.0.1:901{name[-1]}): {command}" for name in nodes.down]
+    way_out = await page.text("missing")
+    assert f"cloudctl -s http://{nodes.address('node1')} backup survivor.ndjson --stale" in way_out
+    assert "cloudctl recover" in way_out
+    assert "…" not in way_out
+    section, guide = re.search(r"“(.+)” in (\S+\.md)", way_out).groups()
+    assert f"## {section}\n" in (STATIC.parent / guide).read_text(encoding="utf-8")
+    wanted = [f"{name} (HTTP {nodes.address(name)} · Raft 127.0.0.1:901{name[-1]})" for name in nodes.down]
     assert await page.evaluate(
         "[...document.querySelectorAll('#missing-nodes li')].map((item) => item.textContent)"
     ) == (sorted(wanted))
     nodes.down.clear()
-    await page.until("document.getElementById('banner-title').textContent === 'Healthy: 1 node may fail'")
+    await page.until("document.getElementById('banner-title').textContent === 'Healthy · Survives 1 failure'")
     assert await page.evaluate("document.getElementById('missing').hidden")
 
 
@@ -240,3 +247,68 @@ async def test_changing_numbers_do_not_move_the_layout(browser: Browser, nodes: 
     nodes.cluster.store.applied_index = 1_848_484
     await page.until("document.getElementById('fact-commit').textContent === '1,848,484'")
     assert await page.evaluate(places) == before
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_dead_node_is_down_since_a_time_and_its_lag_is_unknown(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_live(browser, nodes)
+    await page.until("document.querySelectorAll('.node-about')[2].textContent.includes('up ')")
+    nodes.down.add("node3")
+    nodes.lag["node3"] = None
+    await nodes.stop("node3")
+    await page.until("document.querySelectorAll('.node')[2].dataset.level === 'bad'")
+    await page.until("document.querySelectorAll('.lag dd')[2].textContent === 'unknown'")
+    assert re.fullmatch(r"Down since ([\d-]+ )?\d\d:\d\d:\d\d", (await cards(page))[2]["reach"])
+    unseen = "{node_id: 'n', healthy: false, down_since: Date.now() / 1000, down_since_is_exact: false}"
+    found = await page.evaluate(
+        f"import('/static/cluster/health.js').then((health) => health.reachability({unseen}, 'm'))"
+    )
+    assert found["text"].endswith(" or earlier")
+
+
+@pytest_twisted.ensureDeferred
+async def test_cards_show_memory_and_disk_and_warn_of_a_nearly_full_disk(browser: Browser, nodes: FakeNodes) -> None:
+    nodes.resources.update(node1=Resources(2**26, 2048, 2**30, 2**31), node2=Resources(2**27, 4096, 2**20, 2**31))
+    page = await open_live(browser, nodes)
+    await page.until("document.querySelectorAll('.node')[1].textContent.includes('128.0 MiB')")
+    assert [(card["Memory"], card["Data folder"], card["Disk free"]) for card in await cards(page)] == [
+        ("64.0 MiB", "2.0 KiB", "1.0 GiB"),
+        ("128.0 MiB", "4.0 KiB", "1.0 MiB"),
+        (DASH, DASH, DASH),
+    ]
+    assert await page.evaluate("[...document.querySelectorAll('.low')].map((one) => one.textContent)") == ["1.0 MiB"]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_card_shows_the_problem_of_its_node_as_text(browser: Browser, nodes: FakeNodes) -> None:
+    problem = nodes.cluster.nodes["node2"].problem = f"Delete <b>/{'long' * 60}</b>."
+    page = await open_live(browser, nodes)
+    await page.until(f"document.querySelectorAll('.node-problem')[1].innerText === {problem!r}")
+    assert [card["reach"] for card in await cards(page)][:2] == ["Serves this page", "Not ready"]
+    assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_card_of_the_serving_node_has_no_outline_of_its_own(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_live(browser, nodes, "node2")
+    styles = "[...document.querySelectorAll('.node')].map((card) => getComputedStyle(card))"
+    assert (
+        len(set(await page.evaluate(f"{styles}.map((style) => style.border + style.boxShadow + style.outline)"))) == 1
+    )
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_page_whose_node_died_calls_nothing_healthy(browser: Browser, nodes: FakeNodes) -> None:
+    page = await open_live(browser, nodes)
+    await nodes.stop("node1")
+    await page.until(STALE)
+    assert (await page.text("banner-title"), await page.text("fact-leader")) == ("State unknown", "unknown")
+    assert [(card["role"], card["reach"], card["Lag"]) for card in await cards(page)] == [
+        ("Voter", "Does not respond", "unknown"),
+        ("Voter", "State unknown", "unknown"),
+        ("Voter", "State unknown", "unknown"),
+    ]
+    assert (
+        await page.evaluate("document.querySelectorAll(':is(.banner, .node, #voters li)[data-level=ok]').length") == 0
+    )
+    page.expect_errors(GONE)

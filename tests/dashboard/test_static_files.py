@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from minicloud.web.pages import read_folder
+
 STATIC = Path(__file__).resolve().parents[2] / "static"
 PAGES = sorted(STATIC.glob("*.html"))
 OWN = [path for path in sorted(STATIC.rglob("*")) if "vendor" not in path.relative_to(STATIC).parts]
@@ -94,15 +96,15 @@ def test_scripts_name_only_elements_that_exist(script: Path) -> None:
         assert name in ids
 
 
-MOST_OWN_BYTES = 200 * 1000
-"""Uncompressed. A slow mobile connection loads this within a second."""
+MOST_OWN_BYTES = 85 * 1000
+"""Compressed, as a browser receives them. A slow mobile connection loads this within half a second."""
 
-MOST_VENDORED_BYTES = 60 * 1000
+MOST_VENDORED_BYTES = 30 * 1000
 """The plotting library and its licence."""
 
 
 def test_the_page_is_small() -> None:
-    sizes = {path.relative_to(STATIC).as_posix(): path.stat().st_size for path in STATIC.rglob("*") if path.is_file()}
+    sizes = {name.decode(): len(file.compressed.content) for name, file in read_folder(STATIC).items()}
     vendored = {name: size for name, size in sizes.items() if name.startswith("vendor/")}
     assert sum(sizes.values()) - sum(vendored.values()) < MOST_OWN_BYTES, sizes
     assert 0 < sum(vendored.values()) < MOST_VENDORED_BYTES, vendored
@@ -140,5 +142,5 @@ def test_text_has_enough_contrast_in_light_and_dark(colours: dict[str, str]) -> 
     for front, back in on_surfaces + on_their_own + on_banners + [("accent", "surface"), ("muted", "bg")]:
         assert contrast(colours[front], colours[back]) >= 4.5, (front, back)
     assert contrast(colours["line-strong"], colours["surface"]) >= 3, "borders of fields (section 1.4.11)"
-    for line in ("plot-put", "plot-get", "plot-delete"):
+    for line in ("plot-put", "plot-get", "plot-delete", "plot-error"):
         assert contrast(colours[line], colours["surface"]) >= 3, "lines of plots (section 1.4.11)"
