@@ -1,6 +1,8 @@
 // Judges the health of members and of the quorum. Pure functions.
 
-import { moment } from "../text.js";
+import { moment, shortSize } from "../text.js";
+
+const NEARLY_FULL_SHARE = 0.9;
 
 /**
  * Whether a member is up: true, false, or null if unknown.
@@ -57,8 +59,15 @@ function withLeader(status, cluster, voters, down) {
   const tolerance = cluster.failure_tolerance;
   const isDegraded = down.length > 0;
   const state = isDegraded ? "Degraded" : tolerance === null ? "Working" : "Healthy";
-  const level = isDegraded || tolerance === 0 ? "warn" : tolerance === null ? "unknown" : "ok";
-  return [level, `${state} · ${survives(tolerance, isDegraded)}`, votersText(status, voters, down)];
+  const full = fullText(status);
+  const level = isDegraded || tolerance === 0 || full ? "warn" : tolerance === null ? "unknown" : "ok";
+  return [level, `${state} · ${survives(tolerance, isDegraded)}`, votersText(status, voters, down) + full];
+}
+
+/** Returns a warning if the store is nearly full, else an empty string. */
+function fullText({ store_bytes: used, max_store_bytes: limit }) {
+  if (!limit || !(used >= limit * NEARLY_FULL_SHARE)) return "";
+  return ` The store uses ${shortSize(used)} of ${shortSize(limit)}, and cannot grow beyond that. Delete keys, or raise max_store_bytes.`;
 }
 
 function survives(tolerance, isDegraded) {

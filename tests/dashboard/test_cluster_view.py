@@ -312,3 +312,13 @@ async def test_a_page_whose_node_died_calls_nothing_healthy(browser: Browser, no
         await page.evaluate("document.querySelectorAll(':is(.banner, .node, #voters li)[data-level=ok]').length") == 0
     )
     page.expect_errors(GONE)
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: FakeNodes) -> None:
+    change_status(nodes, "node1", store_bytes=89 * 2**20, max_store_bytes=100 * 2**20)
+    page = await open_live(browser, nodes)
+    assert await page.text("banner-text") == "3 of 3 voters are up."
+    change_status(nodes, "node1", store_bytes=91 * 2**20)
+    await page.until_text("banner-text", "The store uses 91.0 MiB of 100.0 MiB")
+    assert await page.evaluate("document.getElementById('banner').dataset.level") == "warn"
