@@ -1,4 +1,4 @@
-"""The commands for the cluster: members, status, join, remove, transfer."""
+"""The commands for the cluster: members, status, join, remove, transfer, dismiss."""
 
 from __future__ import annotations
 
@@ -84,6 +84,8 @@ def _member_style(member: ClusterMember) -> str:
 def status(ctx: click.Context, watch: bool, interval_s: float, check: bool) -> int:
     """Show the status that each member reports. If a member does not respond, show the reason.
 
+    If the nodes are in different clusters, the exit status is 5.
+
     \b
     cloudctl status --watch
     cloudctl status --check || echo "the cluster needs help"
@@ -96,6 +98,9 @@ def status(ctx: click.Context, watch: bool, interval_s: float, check: bool) -> i
         return reports.watch(collect(ctx), interval_s)
     found, options = call_client(ctx, lambda client: client.status())
     reports.write(options.output, found)
+    if fork := reports.fork(found):
+        output.write_message(f"cloudctl: {fork}")
+        return exits.UNAVAILABLE
     return exits.UNAVAILABLE if check and not reports.is_healthy(found) else exits.OK
 
 
@@ -170,3 +175,19 @@ def transfer(ctx: click.Context, node_id: str | None) -> int:
     text = f"{printable(leader)}: leads now" if leader else "another member leads now"
     write_result(options, {"node_id": leader, "transferred": True}, text)
     return exits.OK
+
+
+@cli.command(short_help="Ignore another cluster, and end a suspension.")
+@click.argument("cluster_id", metavar="CLUSTER_ID")
+@shared_options
+@click.pass_context
+def dismiss(ctx: click.Context, cluster_id: str) -> int:
+    """Make this cluster ignore another one for good. If it is suspended because of that cluster, it serves again.
+
+    "cloudctl status" shows the id of the other cluster. Stop its nodes first: otherwise both clusters acknowledge writes.
+
+    \b
+    cloudctl dismiss 5f0c6a1e9b7d4c2f8a3e1d0b6c9f7a24
+    """
+    document = {"cluster_id": cluster_id, "dismissed": True}
+    return _change(ctx, lambda client: client.dismiss(cluster_id), f"{printable(cluster_id)}: dismissed", document)

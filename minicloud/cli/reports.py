@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -53,6 +53,16 @@ def is_healthy(reports: Sequence[NodeReport]) -> bool:
     """Return whether every member is up, and all follow the same leader."""
     leaders = {report.status and report.status.get("leader_id") for report in reports}
     return len(leaders) == 1 and all(leaders) and not any(map(_note, reports))
+
+
+def fork(reports: Sequence[NodeReport]) -> str:
+    """Return a message if the nodes are in different clusters, otherwise an empty string."""
+    nodes: dict[str, list[str]] = {}
+    for report in reports:
+        if report.cluster_id:
+            nodes.setdefault(report.cluster_id, []).append(report.node_id)
+    clusters = "; ".join(f"{', '.join(names)} in {cluster_id}" for cluster_id, names in nodes.items())
+    return printable(f"The nodes are in different clusters: {clusters}.") if len(nodes) > 1 else ""
 
 
 class _View(Protocol):
@@ -167,10 +177,11 @@ def _document(reports: Sequence[NodeReport]) -> dict[str, Any]:
 
 
 def _rows(reports: Sequence[NodeReport]) -> tuple[list[tuple[object, ...]], list[str]]:
-    return [_row(report) for report in reports], [_style(report) for report in reports]
+    is_forked = bool(fork(reports))
+    return [_row(report, is_forked) for report in reports], [_style(report) for report in reports]
 
 
-def _row(report: NodeReport) -> tuple[object, ...]:
+def _row(report: NodeReport, is_forked: bool) -> tuple[object, ...]:
     http = report.server.partition("://")[2]
     if report.status is None:
         return (report.node_id, "unreachable", *[None] * 6, http, _note(report))
@@ -178,7 +189,12 @@ def _row(report: NodeReport) -> tuple[object, ...]:
     numbers = (status.get(name) for name in ("term", "commit_index", "applied_index"))
     contact = output.milliseconds(status.get("last_contact_ms"))
     age = output.duration(status.get("uptime_seconds"))
-    return (report.node_id, status.get("state"), *numbers, status.get("leader_id"), contact, age, http, _note(report))
+    note = (
+        _note(report)
+        or _other_clusters(status)
+        or (f"in cluster {report.cluster_id}" if is_forked and report.cluster_id else "")
+    )
+    return (report.node_id, status.get("state"), *numbers, status.get("leader_id"), contact, age, http, note)
 
 
 def _note(report: NodeReport) -> str:
@@ -188,6 +204,12 @@ def _note(report: NodeReport) -> str:
     if report.status.get("node_id") != report.node_id:
         return f"this address belongs to {report.status.get('node_id')}"
     return report.status.get("problem") or ""
+
+
+def _other_clusters(status: Mapping[str, Any]) -> str:
+    """Return the node's warnings about other clusters. They do not make it unhealthy."""
+    warnings = status.get("other_clusters")
+    return " ".join(map(str, warnings.values())) if isinstance(warnings, dict) else ""
 
 
 def _style(report: NodeReport) -> str:

@@ -6,13 +6,14 @@ configured servers (the addresses that the user gave), and matches them to membe
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import json
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from minicloud.client import responses
-from minicloud.client.errors import ClientError, FailedAttempt
+from minicloud.client.errors import ClientError, FailedAttempt, NotFound, Unavailable
 from minicloud.client.requests import ClientRequest
 from minicloud.client.results import ClusterMember, ClusterMembers, NodeReport
 from minicloud.client.routing import MEMBERS, Router
@@ -20,6 +21,7 @@ from minicloud.client.servers import member_server
 from minicloud.client.transport import NodeResponse, Transport
 
 _STATUS = ClientRequest("GET", "/raft/status")
+_CLUSTER_STATUS = ClientRequest("GET", "/cluster/status")
 
 
 @frozen
@@ -55,13 +57,57 @@ class ClusterQuery:
         return found
 
     async def reports(self) -> list[NodeReport]:
-        """Return the status of each member. For a member that does not respond, the report gives the reason."""
+        """Return the status of each member. For a member that does not respond, the report gives the reason.
+
+        A configured server that is no member is included if it has a problem, or if the nodes are in different clusters.
+        """
         known = await self.members()
         configured = await self._ask_configured()
         reports = await self._transport.together(
             self._report(member, known.server, configured) for member in known.members
         )
-        return reports + _suspended_nodes(configured, reports)
+        reports += _strangers(configured, reports)
+        reports = await self._transport.together(
+            self._with_cluster(each, len(configured.outcomes) > 1) for each in reports
+        )
+        clusters = {each.cluster_id for each in reports} - {""}
+        return [each for each in reports if each.member or len(clusters) > 1 or (each.status or {}).get("problem")]
+
+    async def _with_cluster(self, report: NodeReport, has_several: bool) -> NodeReport:
+        """Add the id of the node's cluster. Version 0.2 tells it only in another route, which we ask if several servers are given."""
+        document = report.status or {}
+        if report.status is not None and "cluster_id" not in document and has_several:
+            document = _status(await self._router.send_once(report.server, _CLUSTER_STATUS, self._remaining_s()))
+        cluster_id = document.get("cluster_id")
+        return evolve(report, cluster_id=cluster_id) if isinstance(cluster_id, str) else report
+
+    async def dismiss(self, cluster_id: str) -> None:
+        """Tell the configured servers and all members to ignore a cluster. It is enough that one of them has met it."""
+        response = await self._router.call(MEMBERS, self._remaining_s())
+        found = responses.members(response)
+        self._router.remember_members(response.server, found)
+        advertised = (member_server(member.http_addr, response.server) for member in found.members)
+        body = json.dumps({"cluster_id": cluster_id}).encode("ascii")
+        request = ClientRequest("POST", "/cluster/dismiss", (("Content-Type", "application/json"),), body=body)
+        errors: list[ClientError] = []
+        configured = self._router.configured
+        for servers in (configured, [each for each in advertised if each is not None and each not in configured]):
+            results = await self._transport.together(self._error_of(server, request) for server in servers)
+            if None in results:
+                return
+            errors += filter(None, results)
+        # Report a refusal, such as a missing token, rather than an unknown id, and that rather than a member that is down.
+        raise min(errors, key=lambda error: (isinstance(error, Unavailable), isinstance(error, NotFound)))
+
+    async def _error_of(self, server: str, request: ClientRequest) -> ClientError | None:
+        outcome = await self._router.send_once(server, request, self._remaining_s())
+        if isinstance(outcome, FailedAttempt):
+            return Unavailable((outcome,), timed_out=False)
+        try:
+            responses.succeed_or_raise(outcome)
+        except ClientError as error:
+            return error
+        return None
 
     def _servers_to_try(self, leader: ClusterMember, named_by: str) -> Iterator[str]:
         """Yield the servers that may be the leader. ``named_by``: the server that sent the member list."""
@@ -109,19 +155,20 @@ class ClusterQuery:
         return self._deadline - self._transport.now()
 
 
-def _suspended_nodes(configured: _ConfiguredServers, members: Sequence[NodeReport]) -> list[NodeReport]:
-    """Return reports for the configured servers that are suspended and not members.
-
-    A suspended node runs, but rejects writes and linearizable reads. Its status contains the reason.
-    """
+def _strangers(configured: _ConfiguredServers, members: Iterable[NodeReport]) -> list[NodeReport]:
+    """Return reports for the configured servers that have responded and are not members. One may have the node id of a member."""
+    seen = [_who(each.status) for each in members if each.status]
     reports: list[NodeReport] = []
-    shown = [(each.node_id, each.status.get("problem")) for each in members if each.status is not None]
     for server, outcome in configured.outcomes.items():
         node_id, status = _node_id(outcome), _status(outcome)
-        if node_id is not None and status.get("problem") and (node_id, status["problem"]) not in shown:
-            shown.append((node_id, status["problem"]))
+        if node_id is not None and _who(status) not in seen:
+            seen.append(_who(status))
             reports.append(NodeReport(node_id, server, status, "", None))
     return reports
+
+
+def _who(status: Mapping[str, Any]) -> tuple[object, ...]:
+    return status.get("node_id"), status.get("cluster_id"), status.get("problem")
 
 
 def _members_or(found: ClusterMembers, response: NodeResponse) -> ClusterMembers:

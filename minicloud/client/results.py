@@ -198,3 +198,5 @@ class NodeReport:
     """Why ``status`` is missing; empty otherwise."""
     member: ClusterMember | None
     """The node's entry in the list of members; None if it is not a member."""
+    cluster_id: str = ""
+    """The cluster that the node is in; empty if it is in none, or if that is unknown."""

@@ -17,6 +17,7 @@ from minicloud.addresses import DEFAULT_SERVER
 from minicloud.backups import NDJSON_TYPE, BackupReader, BadBackup
 from minicloud.client import responses
 from minicloud.client.arguments import Duration
+from minicloud.client.cluster import ClusterQuery
 from minicloud.client.errors import ClientError, FailedAttempt, Unavailable
 from minicloud.client.exchange import Exchange
 from minicloud.client.keys import Keys, fence_text
@@ -222,6 +223,10 @@ class TwistedClient(Keys):
     async def transfer(self, node_id: str | None = None) -> None:
         """Make ``node_id`` the leader. By default, the cluster chooses the voter with the newest log."""
         await self._change("/raft/transfer", {} if node_id is None else {"node_id": node_id})
+
+    async def dismiss(self, cluster_id: str) -> None:
+        """Make the cluster ignore another cluster for good. That ends a suspension for it. Raises NotFound if no node has met it."""
+        await ClusterQuery(self._router, self._transport, self._timeout_s).dismiss(cluster_id)
 
     async def close(self) -> None:
         """Close the idle connections."""

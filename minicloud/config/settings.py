@@ -30,6 +30,7 @@ from minicloud.config.keys import (
 from minicloud.config.sources import read_file, with_environment
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
+from minicloud.wire.limits import MAX_MEMBERS
 
 MIN_HEARTBEAT_MS = 10
 """Shortest heartbeat interval. More frequent heartbeats would keep an idle cluster busy."""
@@ -88,6 +89,8 @@ class Settings:
     raft_addr: Address = setting(ADDRESS, Factory(_default_raft_addr, takes_self=True))
     data_dir: Path = setting(PATH, Factory(lambda settings: Path("data") / settings.node_id, takes_self=True))
     bootstrap: bool = setting(BOOLEAN, False)
+    bootstrap_expect: int = setting(integer(0, MAX_MEMBERS), 0)
+    """How many empty nodes must meet before they create a cluster; 0 if it is not set. It overrides ``bootstrap``."""
     bootstrap_from: Path | None = setting(PATH, None)
     """Backup file with the initial data for a new cluster."""
     join_url: tuple[str, ...] = setting(HTTP_URLS, ())
@@ -134,7 +137,7 @@ def load_settings(path: Path | None, environ: Mapping[str, str]) -> Settings:
 
 
 def _check_files(section: Section, settings: Settings) -> None:
-    if settings.bootstrap_from is not None and not settings.bootstrap:
+    if settings.bootstrap_from is not None and not (settings.bootstrap or settings.bootstrap_expect):
         raise section.error("bootstrap", "true, because bootstrap_from is set")
     if os.path.isfile(settings.data_dir):
         raise section.error("data_dir", f"a folder, but {settings.data_dir} is a file")

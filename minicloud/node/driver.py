@@ -389,8 +389,12 @@ class Driver:
         """
         if raft_addr != peer.raft_addr and self._moved.get(peer.node_id) != (peer.raft_addr, raft_addr):
             self._moved[peer.node_id] = peer.raft_addr, raft_addr
-            self._links_updated_for = None
-            self.wake()
+            self.refresh_links()
+
+    def refresh_links(self) -> None:
+        """Update the links in the next drain, although the configuration has not changed."""
+        self._links_updated_for = None
+        self.wake()
 
     def _update_links(self) -> None:
         """Tell the network which peers to connect to, if the configuration has changed."""

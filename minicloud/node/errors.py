@@ -113,6 +113,13 @@ class UnknownMember(NodeError):
 
 
 @define(eq=False)
+class UnknownCluster(NodeError):
+    """This node has not met another cluster with that id."""
+
+    cluster_id: str
+
+
+@define(eq=False)
 class QuorumAtRisk(NodeError):
     """After the membership change, the healthy voters would not form a majority."""
 

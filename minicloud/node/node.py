@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import secrets
 from collections.abc import Callable
 from functools import partial
@@ -17,15 +16,18 @@ from minicloud.kv.commands import Command, Keyed, Outcome, Record
 from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.store import Store
 from minicloud.node.driver import Driver
-from minicloud.node.errors import NodeError, OutcomesFull, Suspended, fire
+from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, Suspended, fire
 from minicloud.node.expiry import Expiry
 from minicloud.node.instruments import NodeInstruments
+from minicloud.node.lobby import Lobby
 from minicloud.node.membership import Membership
 from minicloud.node.observations import members_of, status_of
+from minicloud.node.pauses import Pauses, too_old
 from minicloud.node.presence import NodePresence
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
 from minicloud.node.restoring import UnfinishedRestore
+from minicloud.node.rivals import Rivals
 from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus
 from minicloud.node.watches import Watch
@@ -38,26 +40,10 @@ from minicloud.raft.settings import RandomSource
 from minicloud.storage.errors import DiskFull, StorageError
 from minicloud.storage.identity import Identity, is_recovered_from
 from minicloud.storage.storage import Storage
+from minicloud.wire.handshake import Claim, Verdicts
 
 HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. After that, it is faster to stop and let the others hold an election."""
-
-LONG_PAUSE_S = 5.0
-"""After a process pause longer than this, the node briefly rejects requests with an ``Idempotency-Key``.
-
-A process pauses when its machine is suspended, for example. A write may then wait in a socket while its client retries through
-another node. If the cluster forgets the ``Idempotency-Key`` before the pause ends, the waiting write is applied too.
-
-The cluster remembers the key for 60 s, and clients stop retrying after 50 s. LONG_PAUSE_S must be less than the 10 s in between."""
-
-SHORT_PAUSE_S = 1.5
-"""After a process pause longer than this, the node briefly rejects new imports, restores and membership changes.
-
-These requests have no ``Idempotency-Key``. If the client has retried through another node meanwhile, the delayed original would run
-too, and could undo newer changes. Clients may retry after 2 s without a response, so this limit must be below 2 s."""
-
-AFTER_PAUSE_S = 2.0
-"""How long requests are rejected after a pause of this process. That is enough to read all requests that waited in the sockets."""
 
 
 class Node:
@@ -103,15 +89,16 @@ class Node:
         )
         self._tick_call: IDelayedCall | None = None
         self._tick_due_s = 0.0
-        self._paused_until_s = -math.inf
-        """When the last long pause of this process ended."""
-        self._short_paused_until_s = -math.inf
-        """When the last pause longer than SHORT_PAUSE_S ended."""
+        self._pauses = Pauses(reactor.seconds)
         self.is_founding = False
         """See NodeStatus.is_founding."""
-        self.on_claimed: Callable[[str, str], object] = lambda node_id, cluster_id: None
+        self.bootstrap_expect = 0
+        """See NodeStatus.bootstrap_expect."""
+        self.rivals = Rivals(storage)
+        self.lobby = Lobby(reactor)
+        self.on_claimed: Callable[[str, str, Claim], object] = lambda node_id, cluster_id, claim: None
         """Called when this node may be in the wrong cluster, see :meth:`claimed` and :meth:`in_other_cluster`. Its arguments are the
-        peer's node id and cluster id."""
+        peer's node id, its cluster id, and what it says about that cluster."""
         self.unreachable_leader: tuple[Member, str] | None = None
         """A leader that this node's writes cannot reach, and the explanation for the operator."""
         self.presence = NodePresence(process_id or secrets.token_hex(16))
@@ -141,6 +128,7 @@ class Node:
         self.stop()
         kept = storage.start_over(new)
         self.load()
+        self.rivals.carry_over()
         self.start(links)
         return kept
 
@@ -161,6 +149,10 @@ class Node:
     def resume(self) -> None:
         """Undo :meth:`suspend`."""
         self._driver.suspension = ""
+
+    def tell_verdicts(self) -> None:
+        """Tell the other members that :attr:`rivals` has changed."""
+        self._driver.refresh_links()
 
     def start(self, links: Network) -> None:
         """Take part in the cluster over ``links``."""
@@ -215,21 +207,12 @@ class Node:
 
     def record_start(self, begun_s: float) -> None:
         """Treat the startup, which began at ``begun_s``, as a pause: requests may have waited while the data was loaded."""
-        self._record_pause(begun_s)
+        self._pauses.record(begun_s)
 
-    def _notice_pause(self) -> float:
-        """Record a pause of this process if the next tick is long overdue. Return the current time."""
-        if not self._driver.is_running:  # there are no ticks before the start
-            return self._reactor.seconds()
-        return self._record_pause(self._tick_due_s)
-
-    def _record_pause(self, begun_s: float) -> float:
-        now = self._reactor.seconds()
-        if now - begun_s > SHORT_PAUSE_S:
-            self._short_paused_until_s = now
-        if now - begun_s > LONG_PAUSE_S:
-            self._paused_until_s = now
-        return now
+    def _notice_pause(self) -> None:
+        """Record a pause of this process if the next tick is long overdue."""
+        if self._driver.is_running:  # there are no ticks before the start
+            self._pauses.record(self._tick_due_s)
 
     # Requests of clients
 
@@ -242,8 +225,11 @@ class Node:
     def has_stored(self) -> bool:
         """Whether this node may hold keys: it has a snapshot, or its log contains a command."""
         raft = self._driver.raft
-        entries = raft.log.between(raft.log.base_index + 1, raft.log.last_index)
-        return raft.snapshot is not None or any(entry.kind is EntryKind.COMMAND for entry in entries)
+        if raft.snapshot is not None or len(self.store):
+            return True
+        return any(
+            entry.kind is EntryKind.COMMAND for entry in raft.log.between(raft.log.first_index, raft.log.last_index)
+        )
 
     @property
     def may_be_member(self) -> bool:
@@ -289,27 +275,31 @@ class Node:
         rejection = driver.rejection()
         if rejection is None and type(command) is Keyed:
             if self._was_paused():
-                rejection = _too_old()
+                rejection = too_old()
             elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):
                 rejection = OutcomesFull()
         if rejection is None:
             driver.proposals.propose(command, timeout_s, on_outcome)
             driver.wake()
+        elif self.lobby.is_open:
+            waiting = self.lobby.wait(timeout_s, partial(self.propose, command))
+            waiting.addCallbacks(on_outcome, lambda failure: on_outcome(failure.value))
         else:
             on_outcome(rejection)
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if this process was just paused, because the request may be too old. See SHORT_PAUSE_S.
+        """Raise Suspended if this process was just paused, because the request may be too old. See pauses.SHORT_PAUSE_S.
 
         Set ``has_begun`` for a request that is already in progress. Then only pauses longer than LONG_PAUSE_S count. A slow disk
         often pauses the process briefly, and that must not abort every import.
         """
-        if self._notice_pause() < (self._paused_until_s if has_begun else self._short_paused_until_s) + AFTER_PAUSE_S:
-            raise _too_old()
+        if self._was_paused(only_long=has_begun):
+            raise too_old()
 
-    def _was_paused(self) -> bool:
-        """Return whether a long pause of this process has ended just now."""
-        return self._notice_pause() < self._paused_until_s + AFTER_PAUSE_S
+    def _was_paused(self, only_long: bool = True) -> bool:
+        """Return whether a pause of this process has ended just now."""
+        self._notice_pause()
+        return self._pauses.has_just_ended(only_long)
 
     def begin_read(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """Call ``on_readable`` when the store is current enough for a linearizable read. The callback must read the store at once.
@@ -319,14 +309,20 @@ class Node:
         """
         driver = self._driver
         read = driver.reads.add(timeout_s, on_readable)
-        if rejection := driver.rejection():
-            read.fail(rejection)
-        else:
+        if not (rejection := driver.rejection()):
             driver.wake()
+        elif self.lobby.is_open:
+            read.forget(read)
+            waiting = self.lobby.wait(timeout_s, lambda left_s: self.begin_read(left_s, read.end))
+            waiting.addCallbacks(lambda _: None, lambda failure: read.end(failure.value))
+        else:
+            read.fail(rejection)
         return read
 
     def wait_applied(self, revision: int, timeout_s: float) -> Deferred[None]:
         """Fire once this node has applied ``revision``. Fails with ReadTimeout or NodeStopping."""
+        if self.lobby.is_open:
+            return self.lobby.wait(timeout_s, partial(self.wait_applied, revision))
         if rejection := self._driver.rejection():
             return fail(rejection)
         store = self.store
@@ -362,7 +358,13 @@ class Node:
 
     def status(self) -> NodeStatus:
         """Return the status of this node."""
-        return status_of(self._driver, self.node_id, self.is_founding, self.unreachable_leader)
+        return status_of(
+            self._driver, self.node_id, self.rivals, self.is_founding, self.bootstrap_expect, self.unreachable_leader
+        )
+
+    def claim(self, http_addr: str) -> Claim:
+        """Return what this node says about its cluster when it dials. ``http_addr`` is its advertised address."""
+        return Claim(http_addr, self.status().has_quorum, self.has_stored)
 
     def members(self) -> list[MemberStatus]:
         """Return what this node knows about each member."""
@@ -376,6 +378,8 @@ class Node:
 
         Fails with NotLeader, ChangeInProgress, ChangeRejected, QuorumAtRisk, ProposalUnresolved, ProposalLost or NodeStopping.
         """
+        if self.lobby.is_open:
+            return self.lobby.wait(timeout_s, partial(self.join, request))
         return self._membership.join(request, timeout_s)
 
     def remove(self, node_id: str, force: bool, timeout_s: float) -> Deferred[None]:
@@ -391,6 +395,14 @@ class Node:
         Fails with NotLeader, UnknownMember, TransferFailed or NodeStopping.
         """
         return self._membership.transfer(node_id, timeout_s)
+
+    def dismiss(self, cluster_id: str) -> None:
+        """Ignore another cluster for good, and end a suspension for it. Raises UnknownCluster, Suspended or NodeStopping."""
+        try:
+            self.rivals.dismiss(cluster_id)
+        except StorageError as error:
+            self._driver.failed(error)
+            raise NodeStopping from None
 
     # Events of the links (PeerEvents)
 
@@ -443,7 +455,7 @@ class Node:
 
     def cluster_offered(self, cluster_id: str) -> bool:
         """See PeerEvents. This node joins the first cluster that dials it."""
-        if not self._driver.is_running:
+        if not self._driver.is_running or cluster_id == self.rivals.known.left:
             return False
         try:
             self._driver.storage.set_cluster(cluster_id)
@@ -456,19 +468,23 @@ class Node:
         self._log.info("this node has joined cluster {cluster_id}", cluster_id=cluster_id)
         return True
 
-    def claimed(self, node_id: str, cluster_id: str) -> None:
+    def claimed(self, node_id: str, cluster_id: str, claim: Claim = Claim()) -> None:  # noqa: B008
         """See PeerEvents."""
-        self.on_claimed(node_id, cluster_id)
+        self.on_claimed(node_id, cluster_id, claim)
+
+    def verdicts_told(self, node_id: str, verdicts: Verdicts) -> None:
+        """See PeerEvents."""
+        try:
+            if self._driver.is_running:
+                self.rivals.hear(node_id, verdicts)
+        except StorageError as error:
+            self._driver.failed(error)
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
         """See PeerEvents. If the peer's cluster was recovered from ours (``cloudctl recover``), ours is obsolete."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
-            self.on_claimed(node_id, cluster_id)
+            self.on_claimed(node_id, cluster_id, Claim())
 
     def wrong_instance(self, node_id: str, instance_id: str) -> None:
         """See PeerEvents."""
         self._membership.record_wrong_instance(node_id, instance_id)
-
-
-def _too_old() -> Suspended:
-    return Suspended("This process was paused or has just started, and the request may be too old. Send it again.")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from minicloud.kv.sizes import store_bytes
 from minicloud.node.driver import Driver
+from minicloud.node.rivals import Rivals
 from minicloud.node.settings import TICK_MS
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.raft.configuration import Member
@@ -30,7 +31,14 @@ def state_of(driver: Driver, node_id: str) -> str:
     return "Learner"
 
 
-def status_of(driver: Driver, node_id: str, is_founding: bool, unreachable: tuple[Member, str] | None) -> NodeStatus:
+def status_of(
+    driver: Driver,
+    node_id: str,
+    rivals: Rivals,
+    is_founding: bool,
+    bootstrap_expect: int,
+    unreachable: tuple[Member, str] | None,
+) -> NodeStatus:
     """Return the node's status. For ``unreachable``, see Node.unreachable_leader."""
     raft, applied_index = driver.raft, driver.store.applied_index
     identity, catch_up_index = driver.storage.identity, raft.catch_up_index
@@ -60,6 +68,9 @@ def status_of(driver: Driver, node_id: str, is_founding: bool, unreachable: tupl
         max_store_bytes=driver.quota.limit()[0] or None,
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
         leader_problem=unreachable[1] if unreachable is not None and unreachable[0] == driver.leader() else "",
+        bootstrap_expect=bootstrap_expect,
+        suspended_for=tuple(rivals.known.suspended_for),
+        rival_warnings=rivals.warnings,
     )
 
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Literal, TypeAlias
 
-from attrs import frozen
+from attrs import field, frozen
 
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 
@@ -50,6 +51,17 @@ class NodeStatus:
     """Size of the entries that ``log_entries`` counts."""
     leader_problem: str = ""
     """Why writes that this node forwards or redirects cannot reach the leader; empty if they can."""
+    bootstrap_expect: int = 0
+    """How many empty nodes this node waits for, to create a cluster with them; 0 if it does not wait for any."""
+    suspended_for: tuple[str, ...] = ()
+    """Ids of the other clusters that this cluster gives way to. ``problem`` explains it."""
+    rival_warnings: Mapping[str, str] = field(factory=dict)
+    """Messages about the other clusters that this cluster does not give way to, by their ids."""
+
+    @property
+    def has_quorum(self) -> bool:
+        """Whether this node knows that its cluster can acknowledge writes, and knows its current members."""
+        return self.caught_up and not self.problem
 
     @property
     def is_leader(self) -> bool:

@@ -80,7 +80,7 @@ class Admission:
         own = self.local.cluster_id()
         if problem := cluster_problem(own, remote.cluster_id):
             if own and remote.expected_instance_id:
-                self.events.claimed(remote.node_id, remote.cluster_id)
+                self.events.claimed(remote.node_id, remote.cluster_id, remote.claim)
             return RejectionReason(Cause.WRONG_CLUSTER, problem)
         standing = self.standing(remote)
         if isinstance(standing, RejectionReason):

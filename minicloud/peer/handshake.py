@@ -149,6 +149,7 @@ class DiallerHandshake:
             instance_id,
             max_store_bytes=local.max_store_bytes,
             introduction=local.introduce(to_id, instance_id),
+            claim=local.claim(),
         )
         """The first line; send it at once."""
 
@@ -281,6 +282,7 @@ class AcceptorHandshake:
             hello.to_instance_id,
             max_store_bytes=hello.max_store_bytes,
             introduction=hello.introduction,
+            claim=hello.claim,
         )
         if challenge.instance_id != self._local.instance_id:
             return _reject(Cause.OLD_COPY, "this node has just replaced its data folder", remote)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from attrs import frozen
+from attrs import field, frozen
 
-from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, Introduction
+from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, Claim, Introduction, Verdicts
 
 
 class Presence(Protocol):
@@ -45,6 +45,10 @@ class LocalPeer:
     """The largest store that this node can hold, in bytes; 0 if it knows no limit."""
     presence: Presence | None = None
     """Without it, this side acts like minicloud 0.2."""
+    claim: Callable[[], Claim] = Claim
+    """Returns what this node says about its cluster when it dials."""
+    verdicts: Callable[[], Verdicts] = Verdicts
+    """Returns what this node tells the other members about other clusters."""
 
     @property
     def instance_id(self) -> str:
@@ -77,6 +81,8 @@ class RemotePeer:
     """The instance id that a dialler expects of us; empty if it does not know."""
     max_store_bytes: int = 0
     """The largest store that it can hold, in bytes; 0 if it reports no limit."""
+    claim: Claim = field(factory=Claim)
+    """Only diallers send it."""
     introduction: Introduction | None = None
     reached_at: str = ""
     """The address at which we have dialled it; empty if it has dialled us. Set only by ``Network.linked``."""

@@ -9,6 +9,7 @@ from attrs import frozen
 
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.messages import Message
+from minicloud.wire.handshake import Claim, Verdicts
 
 PeerIdentity: TypeAlias = tuple[str, str]
 """Node id and instance id. An empty instance id stands for any instance."""
@@ -64,12 +65,15 @@ class PeerEvents(Protocol):
         Returns True if this node has joined and saved the cluster id to disk.
         """
 
-    def claimed(self, node_id: str, cluster_id: str) -> None:
+    def claimed(self, node_id: str, cluster_id: str, claim: Claim) -> None:
         """React to a peer from another cluster that claims this node as a member.
 
         The likely cause: this node lost its disk, or crashed while joining the peer's cluster. It then restarted with ``bootstrap``
         set, could not reach any member, and founded its own cluster.
         """
+
+    def verdicts_told(self, node_id: str, verdicts: Verdicts) -> None:
+        """Adopt what a member has decided about other clusters. Called for each new link, and after each ``set_peers`` there."""
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
         """Record that a member's address leads to a node of another cluster. This is called at each attempt to dial it."""

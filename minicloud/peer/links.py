@@ -119,6 +119,11 @@ class PeerLinks:
         self._note_if_all_closed()
         return gatherResults([everything_closed, *(each for each in ending if each is not None)]).addCallback(_nothing)
 
+    def abort_all(self) -> None:
+        """Abort all connections, because this node leaves their cluster. No further line of them is read."""
+        for link in list(self._open):
+            link.abort()
+
     def _admit(self, remote: RemotePeer) -> RejectionReason | None:
         if remote.node_id in self._barred:
             return RejectionReason(Cause.BARRED, f"{remote.node_id} broke the protocol less than {BAR_S:.0f} s ago")
@@ -244,7 +249,8 @@ class PeerLinks:
             link.tell_members(MemberList(configuration_index, dict(sorted(admission.possible_members))))
         elif link.is_member:
             instances = {node_id: address.instance_id for node_id, address in admission.peers.items()}
-            link.tell_members(MemberList(configuration_index, instances | {local.node_id: local.instance_id}))
+            instances[local.node_id] = local.instance_id
+            link.tell_members(MemberList(configuration_index, instances, local.verdicts()))
 
     def _guest_message_received(self, sender: str, message: Message) -> None:
         if is_accepted_from_guest(message):
@@ -307,6 +313,7 @@ class PeerLinks:
         """Record the newest configuration that the other side reported, if that side is a member."""
         if link.is_member and link.remote is not None:
             self._admission.confirm(link.remote.node_id, members)
+            self._events.verdicts_told(link.remote.node_id, members.verdicts)
 
     def failed(self, link: Link, failed: Failed) -> None:
         """Record that a link closes because of the other side."""

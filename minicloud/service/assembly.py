@@ -112,6 +112,8 @@ class Assembly:
             cluster_format=lambda: self.node.cluster_format,
             max_store_bytes=self._memory.max_store_bytes,
             presence=self.node.presence,
+            claim=lambda: self.node.claim(str(settings.advertise_addr)),
+            verdicts=self.node.rivals.verdicts,
         )
         self._links = PeerLinks(reactor, local, self._secret, self.node, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))

@@ -1,26 +1,42 @@
-"""Decides which cluster a node belongs to, from its data folder and the responses of the members in join_url. No I/O.
+"""Decides which cluster a node belongs to, from its data folder and from what other nodes report. No I/O.
 
-=================  ==================================  ======================================================
-data folder        members in join_url                 decision
-=================  ==================================  ======================================================
-empty              one is in a cluster                 take part: join that cluster
-empty, bootstrap   one times out or returns an error   wait: that member may be in a cluster
-empty, bootstrap   one is also creating a cluster      the node with the smallest id creates it
-empty, bootstrap   none runs, or none is in a cluster  create a cluster
-has a cluster id   they are in our cluster             take part
-has a cluster id   their cluster replaces ours (*)     suspend: serve only stale reads
-has a cluster id   our cluster replaces theirs (*)     ignore them
-has a cluster id   another cluster lists this node     join it if ours has no data and no other member, else suspend
-has a cluster id   they are in an unrelated cluster    reject the data folder: it is the wrong one
-=================  ==================================  ======================================================
+=======================  ==================================  ======================================================
+data folder              nodes in join_url                   decision
+=======================  ==================================  ======================================================
+empty                    one is in a cluster                 take part: join that cluster
+empty, founder (1)       one times out or returns an error   wait: that node may be in a cluster
+empty, bootstrap_expect  too few are empty                   wait for more
+empty, founder           one is also creating a cluster      the node with the smallest id creates it
+empty, founder           none runs, or none is in a cluster  create a cluster
+has a cluster id         they are in our cluster             take part
+has a cluster id         they are in an unrelated cluster    at the start, reject the data folder: it is the wrong one
+=======================  ==================================  ======================================================
 
-(*) ``cloudctl recover`` created the new cluster from the old cluster's data.
+A member may also meet a *rival*, another cluster, through join_url or because a node of it dials:
+
+=====================================================  ==============================================================
+the rival                                              our cluster
+=====================================================  ==============================================================
+replaces ours (2)                                      is suspended
+was replaced by ours (2), or dismissed                 ignores it
+is suspended                                           warns
+lists this node, and has a quorum                      gives way
+lists this node, without a quorum                      gives way if we are alone, or if the rival's node is in join_url
+                                                       and is not our member; else warns
+is in the join_url of a founder that still searches    gives way if it has data and we have none; if both or neither have
+                                                       data, the cluster with the smallest node id goes on
+=====================================================  ==============================================================
+
+A cluster that gives way joins the rival if it has never stored a key. Otherwise it is suspended: it serves only stale reads.
+
+(1) ``bootstrap`` or ``bootstrap_expect`` is set.
+(2) ``cloudctl recover`` created the new cluster from the old cluster's data.
 """
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from attrs import frozen
 
@@ -38,8 +54,10 @@ class Action(enum.Enum):
     """Ask the members again."""
     YIELD = "yield"
     """Ask the members again, while another node creates the cluster."""
+    EXPECT = "expect"
+    """Ask the members again, until enough empty nodes have met. Meanwhile, an existing cluster may add this node."""
     LEAVE = "leave"
-    """Leave our cluster, which has never stored a key, and join the cluster that lists this node."""
+    """Leave our cluster, which has never stored a key, and join the rival."""
     SUSPEND = "suspend"
     """Keep the data, but reject all writes and linearizable reads."""
     REJECT = "reject"
@@ -52,6 +70,8 @@ class Decision:
 
     action: Action
     reason: str = ""
+    rival: MemberReport | None = None
+    """For LEAVE and SUSPEND: a node of the cluster that we give way to."""
 
 
 @frozen
@@ -70,6 +90,13 @@ class OwnState:
     That can happen after this node has lost its disk and rejoined."""
     has_stored: bool = False
     """Whether a key may ever have been written."""
+    bootstrap_expect: int = 0
+    suspended_for: frozenset[str] = frozenset()
+    dismissed: frozenset[str] = frozenset()
+    is_searching: bool = False
+    """For these three fields, see RivalsRecord."""
+    overdue: frozenset[str] = frozenset()
+    """Rivals that have had enough time to find our cluster and to give way."""
 
 
 @frozen
@@ -87,30 +114,57 @@ class MemberReport:
     lists_us: bool = False
     """Whether its cluster has this node as a member."""
     is_founding: bool = False
+    bootstrap_expect: int = 0
+    first_member: str = ""
+    """The smallest node id in its cluster."""
+    has_quorum: bool = False
+    has_stored: bool | None = None
+    """None if it runs a version that does not tell."""
+    is_suspended: bool = False
+    is_in_join_url: bool = True
 
 
-def decide(
-    own: OwnState, reports: Sequence[MemberReport], *, has_announced: bool = True, claim: MemberReport | None = None
-) -> Decision:
-    """Decide which cluster this node belongs to.
+def decide(own: OwnState, reports: Sequence[MemberReport], *, has_announced: bool = True) -> Decision:
+    """Decide which cluster a starting node belongs to.
 
     ``has_announced``: whether this node set ``founding`` in its status before it collected ``reports``. A node must set that flag and
     then ask the members before it creates a cluster. So if two nodes try at the same time, at least one of them sees the other's flag.
-
-    ``claim``: set if a node of another cluster has dialled us and lists us as a member. That node may be outdated, such as a machine
-    that was replaced long ago. So we ignore the claim if any report comes from our own cluster. The exception is a claim from a
-    cluster that ``cloudctl recover`` created to replace ours.
     """
-    reports = [
+    reports = _relevant(own, reports)
+    if not own.cluster_id:
+        return _decide_empty(own, reports, has_announced)
+    if _is_wrong_folder(own, reports):
+        return Decision(Action.REJECT, _wrong_folder(own, _others(own, reports)[0]))
+    return decide_member(own, reports)
+
+
+def _relevant(own: OwnState, reports: Sequence[MemberReport]) -> list[MemberReport]:
+    return [
         each
         for each in reports
         if each.node_id != own.node_id  # join_url may name this node, too
         and not is_recovered_from(own.cluster_id, each.cluster_id)
+        and each.cluster_id not in own.dismissed
     ]
-    if own.cluster_id:
-        return _decide_member(own, reports, claim)
-    if not own.bootstrap or any(each.cluster_id for each in reports):
+
+
+def _others(own: OwnState, reports: Sequence[MemberReport]) -> list[MemberReport]:
+    return [each for each in _relevant(own, reports) if each.cluster_id not in ("", own.cluster_id)]
+
+
+# An empty data folder
+
+
+def _decide_empty(own: OwnState, reports: Sequence[MemberReport], has_announced: bool) -> Decision:
+    if not (own.bootstrap or own.bootstrap_expect) or any(each.cluster_id for each in reports):
         return Decision(Action.TAKE_PART)
+    if own.bootstrap_expect:
+        met = sorted({own.node_id, *(each.node_id for each in reports if not each.silence)})
+        if len(met) < own.bootstrap_expect:
+            return Decision(Action.EXPECT, _too_few(own, met))
+        first = min([own.node_id, *(each.node_id for each in reports if each.bootstrap_expect)])
+        if first != own.node_id:
+            return Decision(Action.EXPECT, f"This node waits for node {first} to create the cluster.")
     for each in reports:
         if each.silence and not each.is_absent:
             return Decision(Action.WAIT, _silent(each))
@@ -119,31 +173,144 @@ def decide(
         return Decision(Action.YIELD, f"Node {min(founders)} also has bootstrap: true, and creates the cluster.")
     if founders or not has_announced:
         return Decision(
-            Action.WAIT,
-            "Another node may also have bootstrap: true. This node waits until both know about each other.",
+            Action.WAIT, "Another node may also create a cluster. This node waits until both know about each other."
         )
     return Decision(Action.CREATE)
 
 
-def _decide_member(own: OwnState, reports: Sequence[MemberReport], claim: MemberReport | None) -> Decision:
-    for each in (*reports, *([] if claim is None else [claim])):
-        if is_recovered_from(each.cluster_id, own.cluster_id):
-            return Decision(Action.SUSPEND, _given_up(own, each))
-    is_confirmed = any(each.cluster_id == own.cluster_id for each in reports)
-    others = [each for each in reports if each.cluster_id not in ("", own.cluster_id)]
-    claims = [each for each in others if each.lists_us]
-    if claim is not None and not is_confirmed:
-        claims.append(claim)
-    if claims:
-        # Leave only if our log lists us as the sole member, because other members may need our vote.
-        # A node that has just joined does not leave either: its log is still empty, so it lists no members.
-        may_leave = own.can_join and not own.has_stored and own.members == {own.node_id}
-        return Decision(Action.LEAVE if may_leave else Action.SUSPEND, _two_clusters(own, claims[0], may_leave))
+# The data folder of a member
+
+
+def _is_wrong_folder(own: OwnState, reports: Sequence[MemberReport]) -> bool:
+    """Return whether join_url leads only to clusters that have nothing to do with ours."""
+    others = _others(own, reports)
     # Do not reject our data folder while a member has not responded, because that member may be in our cluster.
     is_silent = any(each.silence and not each.is_absent for each in reports)
-    if others and not is_confirmed and not is_silent and all(each.node_id not in own.members for each in others):
-        return Decision(Action.REJECT, _wrong_folder(own, others[0]))
+    if not others or is_silent or own.suspended_for or any(each.cluster_id == own.cluster_id for each in reports):
+        return False
+    return not any(
+        each.lists_us
+        or each.node_id in own.members
+        or is_recovered_from(each.cluster_id, own.cluster_id)
+        or (own.is_searching and _can_merge(own, each))
+        for each in others
+    )
+
+
+def _can_merge(own: OwnState, other: MemberReport) -> bool:
+    """Return whether the two clusters become one without an operator, or the other one has given way already."""
+    return other.is_suspended or (other.has_stored is not None and not (own.has_stored and other.has_stored))
+
+
+def decide_member(own: OwnState, reports: Sequence[MemberReport]) -> Decision:
+    """Decide whether the cluster of this node gives way to a rival. TAKE_PART changes nothing: it does not end a suspension."""
+    others = _others(own, reports)
+    for each in others:
+        if is_recovered_from(each.cluster_id, own.cluster_id):
+            return Decision(Action.SUSPEND, _finding(own, each), each)
+    for each in others:
+        if not each.is_suspended and (each.cluster_id in own.suspended_for or _prevails(own, each)):
+            if (own.can_join or each.server) and _may_leave(own, reports):
+                reason = "Nothing was ever stored in ours, so this node joins the other cluster."
+                return Decision(Action.LEAVE, f"{_two_clusters(own, _finding(own, each))} {reason}", each)
+            return Decision(Action.SUSPEND, _finding(own, each), each)
     return Decision(Action.TAKE_PART)
+
+
+def _prevails(own: OwnState, other: MemberReport) -> bool:
+    """Return whether our cluster must give way to that of ``other``."""
+    if own.node_id not in own.members:
+        # This node has just joined, or was removed. It cannot lead, and knows too little about its cluster to stop it.
+        return False
+    is_ours = other.node_id in own.members
+    if other.lists_us and other.has_quorum:
+        if is_ours and other.has_stored is False:
+            # Each cluster claims a node of the other. An empty one gives way to data, and only one of two empty ones stays.
+            return not own.has_stored and other.cluster_id > own.cluster_id
+        return True
+    if other.lists_us:
+        # It may be a machine that was retired long ago. But a node that is alone has probably lost its disk and founded anew.
+        return own.members == {own.node_id} or (other.is_in_join_url and not is_ours)
+    if not own.is_searching or not other.is_in_join_url or is_ours:
+        return False
+    has_data = other.has_stored is not False
+    if has_data != own.has_stored:
+        return has_data
+    # A rival that stays although it should give way has no join_url that leads to us. Then we must give way.
+    return other.cluster_id in own.overdue or (other.first_member, other.cluster_id) < (
+        min(own.members),
+        own.cluster_id,
+    )
+
+
+def _may_leave(own: OwnState, reports: Sequence[MemberReport]) -> bool:
+    """Return whether our cluster has never stored a key, and never will.
+
+    Other members may have keys that we lack, and may need our vote. So each of them must have left, or be suspended and empty.
+    A node that has just joined does not leave either: its log is still empty, so it lists no members.
+    """
+    done = {
+        each.node_id
+        for each in reports
+        if each.cluster_id != own.cluster_id or (each.is_suspended and each.has_stored is False)
+    }
+    return not own.has_stored and own.node_id in own.members and own.members - done <= {own.node_id}
+
+
+def is_search_over(own: OwnState, reports: Sequence[MemberReport]) -> bool:
+    """Return whether every URL in join_url leads to our cluster, or to one that we ignore."""
+    has_company = any(each.node_id != own.node_id for each in reports)  # one URL may lead to several nodes in turn
+    return has_company and all(each.cluster_id == own.cluster_id for each in _relevant(own, reports))
+
+
+def rivals_in(own: OwnState, reports: Sequence[MemberReport]) -> dict[str, MemberReport]:
+    """Return a node of each rival, by the rival's id."""
+    return {
+        each.cluster_id: each
+        for each in _others(own, reports)
+        if each.lists_us or (own.is_searching and each.is_in_join_url)
+    }
+
+
+# Messages
+
+
+def suspension(own: OwnState, findings: Mapping[str, str]) -> str:
+    """Return why the cluster is suspended, and the ways out. ``findings`` has the reason of each SUSPEND, by the rival's id."""
+    rival, finding = min(findings.items())
+    dismiss = f"move their data folders away, and run: cloudctl dismiss {rival}"
+    if is_recovered_from(rival, own.cluster_id):
+        return (
+            f"This node's cluster {own.cluster_id} was replaced: {finding}. Stop this node, delete {own.data_dir}, and start it again "
+            f"with join_url set: it joins the recovered cluster. If you want to keep {own.cluster_id} instead, which may have newer "
+            f"writes, stop the nodes of {rival}, {dismiss}"
+        )
+    return (
+        f"{_two_clusters(own, finding)} Until you decide, this node serves only reads with ?stale. If you want to keep {rival}, copy "
+        f"the keys that you need from here, stop this node, delete {own.data_dir}, and start it again with join_url set. If {rival} is "
+        f"an old cluster that you no longer need, stop its nodes, {dismiss}"
+    )
+
+
+def warning(own: OwnState, other: MemberReport) -> str:
+    """Return the message about a rival that our cluster does not give way to."""
+    if other.is_suspended:
+        state = "It is suspended"
+    elif other.lists_us and not other.has_quorum:
+        state = "It has no quorum; if it gets one, this cluster is suspended"
+    else:
+        state = "It is expected to give way"
+    return (
+        f"There is another cluster: {_finding(own, other)}. {state}. If you no longer need it, stop its nodes. "
+        f"To ignore it for good, run: cloudctl dismiss {other.cluster_id}"
+    )
+
+
+def _too_few(own: OwnState, met: Sequence[str]) -> str:
+    return (
+        f"This node has no data and waits for {own.bootstrap_expect} empty nodes (bootstrap_expect), or for a cluster to join. "
+        f"It has met {len(met)}: {', '.join(met)}. Start the others, and name them in join_url."
+    )
 
 
 def _silent(silent: MemberReport) -> str:
@@ -153,27 +320,16 @@ def _silent(silent: MemberReport) -> str:
     )
 
 
-def _given_up(own: OwnState, other: MemberReport) -> str:
-    return (
-        f"This node's cluster {own.cluster_id} was replaced: {_name(other)} is in cluster {other.cluster_id}, which was recovered "
-        f"from it. Stop this node, delete {own.data_dir}, and start it again with join_url set: it joins the recovered cluster. If you "
-        f"want to keep {own.cluster_id} instead, which may have newer writes, stop the nodes of {other.cluster_id}, delete their data "
-        f"folders, and restart all nodes of {own.cluster_id}."
-    )
+def _finding(own: OwnState, other: MemberReport) -> str:
+    if is_recovered_from(other.cluster_id, own.cluster_id):
+        relation = "was recovered from it"
+    else:
+        relation = "has this node as a member" if other.lists_us else "was founded separately"
+    return f"{_name(other)} is in cluster {other.cluster_id}, which {relation}"
 
 
-def _two_clusters(own: OwnState, other: MemberReport, may_leave: bool) -> str:
-    problem = (
-        f"There are two clusters: the data folder of this node belongs to cluster {own.cluster_id}, but {_name(other)} is in cluster "
-        f"{other.cluster_id}, which has this node as a member."
-    )
-    if may_leave:
-        return f"{problem} Nothing was ever stored in ours, so this node joins the other cluster."
-    return (
-        f"{problem} Until you decide, this node serves only reads with ?stale. If {other.cluster_id} is an old cluster that you no "
-        f"longer need, stop its nodes, delete their data folders, and restart this node. If you want to keep {other.cluster_id}, copy "
-        f"the keys that you need from here, stop this node, delete {own.data_dir}, and start it again with join_url set."
-    )
+def _two_clusters(own: OwnState, finding: str) -> str:
+    return f"There are two clusters: the data folder of this node belongs to cluster {own.cluster_id}, but {finding}."
 
 
 def _name(other: MemberReport) -> str:

@@ -148,7 +148,8 @@ class Joining:
 
     async def run(self) -> None:
         """Send join requests until this node is a member, listed with its current addresses."""
-        if set(self._settings.join_url) <= {self._settings.http_base} and not self._node.status().cluster_id:
+        knows_nobody = set(self._settings.join_url) <= {self._settings.http_base} and not self._members.has_preferred
+        if knows_nobody and not self._node.status().cluster_id:
             _log.info(
                 "waiting for a cluster: {advice}, or run this on a member's machine: cloudctl join {node} {raft} --http-addr {http}",
                 advice="add another node to join_url" if self._settings.join_url else "set join_url",
@@ -162,7 +163,8 @@ class Joining:
         # The node may have left its cluster meanwhile.
         self._reach(self._stage if self._storage.identity.cluster_id else self._stage_at_start())
         pauses, has_asked, instance_id = self._pauses(), False, self._storage.identity.instance_id
-        while self._settings.join_url and self._uses(instance_id) and not self._is_settled(has_asked):
+        can_ask = self._settings.join_url or self._members.has_preferred
+        while can_ask and self._uses(instance_id) and not self._is_settled(has_asked):
             has_asked = True
             if await self._request_join():
                 pauses = self._pauses()

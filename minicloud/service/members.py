@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 
+import msgspec
 from attrs import asdict, evolve
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
@@ -16,6 +17,7 @@ from minicloud.http.sending.failures import found_no_server
 from minicloud.http.sending.sender import NoResponse, NotSent
 from minicloud.node.status import JoinRequest
 from minicloud.service.cluster_choice import MemberReport
+from minicloud.wire.fields import Id, OptionalId
 
 STATUS_TIMEOUT_S = 1.0
 """Timeout of a request for a member's status. A member responds at once, and a restart must not wait long for members that are
@@ -32,15 +34,30 @@ _STATUS = ClientRequest("GET", "/cluster/status")
 _log = Logger()
 
 
+class _Status(msgspec.Struct):
+    """The body of ``GET /cluster/status``. Older versions lack the fields that have a default."""
+
+    node_id: Id
+    cluster_id: OptionalId
+    peers: list[str]
+    founding: bool = False
+    bootstrap_expect: int = 0
+    members: tuple[Id, ...] = ()
+    has_quorum: bool = False
+    has_stored: bool | None = None
+    suspended_for: tuple[Id, ...] = ()
+
+
 class MemberClient:
     """Sends requests to members on behalf of a node.
 
     ``bases`` are the members' base URLs. ``http_addr`` is this node's advertised address. ``token`` is the cluster's bearer token, or
-    empty. Only join requests carry the token, and they go only to ``bases``.
+    empty. Only join requests carry the token, and they go only to ``bases`` and to the member given to :meth:`prefer`.
     """
 
     def __init__(self, bases: Sequence[str], http_addr: str, token: str, exchange: Exchange) -> None:
         self._bases = bases
+        self._preferred: tuple[str, ...] = ()
         self._http_addr = http_addr
         self._token = token
         self._exchange = exchange
@@ -60,22 +77,38 @@ class MemberClient:
         if response.status != 200:
             return MemberReport(base, silence=f"status {response.status}{_detail(response.body)}")
         try:
-            document = json.loads(response.body)
-            node_id, cluster_id, peers = document["node_id"], document["cluster_id"], document["peers"]
-            is_founding = document.get("founding", False)  # version 0.1 does not have this field
-        except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+            status = msgspec.json.decode(response.body, type=_Status)
+        except (ValueError, RecursionError):
             return MemberReport(base, silence="it does not respond like a minicloud node")
-        if not (isinstance(node_id, str) and isinstance(cluster_id, str) and isinstance(peers, list)):
-            return MemberReport(base, silence="it does not respond like a minicloud node")
-        lists_us = self._http_addr in peers
-        return MemberReport(base, "", False, node_id, cluster_id, lists_us, is_founding is True)
+        return MemberReport(
+            base,
+            node_id=status.node_id,
+            cluster_id=status.cluster_id,
+            lists_us=self._http_addr in status.peers,
+            is_founding=status.founding,
+            bootstrap_expect=status.bootstrap_expect,
+            first_member=min(status.members, default=status.node_id),
+            has_quorum=status.has_quorum,
+            has_stored=status.has_stored,
+            is_suspended=bool(status.suspended_for),
+            is_in_join_url=base in self._bases,
+        )
+
+    def prefer(self, base: str) -> None:
+        """Send join requests to this member first. It is in join_url, or has proved the cluster secret."""
+        self._preferred = (base,)
+
+    @property
+    def has_preferred(self) -> bool:
+        """Whether :meth:`prefer` has named a member."""
+        return bool(self._preferred)
 
     async def request_join(self, join: JoinRequest, may_drop_limit: bool = False) -> bool:
         """Ask one member after another to add this node to the cluster; return whether one did.
 
         minicloud 0.2 rejects the field ``only``. With ``may_drop_limit``, such a member is asked again without it.
         """
-        for base in self._bases:
+        for base in dict.fromkeys((*self._preferred, *self._bases)):
             status, rejection = await self._ask_to_join(base, join)
             if status == 400 and join.only and may_drop_limit:
                 status, rejection = await self._ask_to_join(base, evolve(join, only=""))

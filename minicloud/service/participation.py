@@ -8,23 +8,36 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
+from attrs import define
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.config import Settings
 from minicloud.node.node import Node
+from minicloud.peer.dialling import RETRY_MAX_S
 from minicloud.peer.links import PeerLinks
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import Entry, EntryKind
-from minicloud.service.cluster_choice import Action, Decision, MemberReport, OwnState, decide
+from minicloud.service.cluster_choice import (
+    Action,
+    Decision,
+    MemberReport,
+    OwnState,
+    decide,
+    decide_member,
+    is_search_over,
+    rivals_in,
+    suspension,
+    warning,
+)
 from minicloud.service.errors import StartError
 from minicloud.service.first_content import FIRST_TERM, FirstContent
 from minicloud.service.joining import MAX_SETTLING_DELAY_S, Dependencies, Joining
 from minicloud.storage.errors import StorageError
-from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
-from minicloud.wire.handshake import FORMAT
+from minicloud.wire.handshake import FORMAT, Claim
 
 FRESH_S = 0.1
 """Maximum age of the members' responses when we create a cluster. If they are older, we ask again: our process may have been
@@ -33,7 +46,29 @@ paused, and another node may have created a cluster in the meantime."""
 MAX_OLD_ROUNDS = 3
 """How many times we ask again because of FRESH_S. After that, we assume a slow network or DNS, and create the cluster anyway."""
 
+MAX_EXPECTING_DELAY_S = 0.25
+"""Longest pause with ``bootstrap_expect``. It is short, because each node notices only by asking that the last one has started."""
+
+LISTEN_S = RETRY_MAX_S + 0.5
+"""How long a founder without join_url listens before it serves. If it has lost its disk, its old cluster dials it within this time."""
+
+PATIENCE_S = 10.0
+"""How long a rival may take to find our cluster and give way. A founder that searches asks at least every three seconds."""
+
+FORGET_S = 10.0
+"""How long we warn about a rival after we last met it. A rival that runs dials every two seconds."""
+
 _log = Logger()
+
+
+@define
+class _Meeting:
+    """Our contact with a rival."""
+
+    report: MemberReport
+    first_s: float
+    """Since when we have seen it without a suspension."""
+    last_s: float
 
 
 class Participation:
@@ -59,9 +94,15 @@ class Participation:
         self._joining = Joining(settings, storage, node, dependencies, lambda: bool(self._suspension))
         self._pauses, self._new_id = dependencies.pauses, dependencies.new_id
         self._on_failed = on_failed
-        self._running: Deferred[None] | None = None
-        self._outdated: set[str] = set()
-        """Ids of other clusters that wrongly claim this node as a member. Their further claims are ignored."""
+        self._running: dict[str, Deferred[None]] = {}
+        """The work in progress: ``start``, then ``join`` and ``watch``."""
+        self._is_stopped = False
+        self._may_found = True
+        """False once this node has left its cluster for another one."""
+        self._is_loading = False
+        """Whether the backup of ``bootstrap_from`` is being written to the data folder."""
+        self._meetings: dict[str, _Meeting] = {}
+        """The rivals that we have met lately, by their ids."""
         self._suspension = ""
         """Why the node is suspended; empty if it is not."""
         self._first_content: FirstContent | None = None
@@ -69,73 +110,116 @@ class Participation:
         self.is_listening = False
         """Whether this node accepts peers."""
         node.on_claimed = self._claimed
+        node.rivals.on_changed = self._verdicts_changed
 
     def start(self) -> None:
         """Find out which cluster this node belongs to, and take part in it."""
-        self._begin(self._start())
+        self._begin("start", self._start)
 
     def stop(self) -> None:
         """Stop asking other members. Stopping twice does nothing."""
-        running, self._running = self._running, None
-        if running is not None:
+        self._is_stopped = True
+        for name in list(self._running):
+            self._cancel(name)
+        self._node.lobby.close()
+
+    def _begin(self, name: str, work: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
+        """Begin some work, unless it is in progress."""
+        if name not in self._running and not self._is_stopped:
+            running = self._running[name] = Deferred()
+            running.addCallback(lambda _: Deferred.fromCoroutine(work())).addBoth(self._ended, name, running)
+            running.callback(None)
+
+    def _cancel(self, name: str) -> None:
+        if (running := self._running.pop(name, None)) is not None:
             running.cancel()
 
-    def _begin(self, work: Coroutine[Deferred[Any], Any, None]) -> None:
-        self.stop()
-        running = self._running = Deferred.fromCoroutine(work)
-        running.addErrback(self._ended, running)
-
-    def _ended(self, failure: Failure, running: Deferred[None]) -> None:
-        if running is not self._running:
+    def _ended(self, failure: Failure | None, name: str, running: Deferred[None]) -> None:
+        if running is not self._running.get(name):
             return  # it was stopped
+        del self._running[name]
+        if failure is None:
+            return
         if isinstance(failure.value, StartError | StorageError):
-            self._on_failed(failure.value)
+            self._fail(failure.value)
         else:
             _log.failure("stopped trying to join the cluster", failure=failure)
 
+    def _fail(self, error: Exception) -> None:
+        self.stop()
+        self._on_failed(error)
+
+    # The start
+
     async def _start(self) -> None:
-        status = self._node.status()
+        settings, status = self._settings, self._node.status()
         if status.cluster_id:
-            if self._settings.bootstrap:
+            if settings.bootstrap and not settings.bootstrap_expect:
                 _log.info("bootstrap is ignored: the data folder already belongs to cluster {id}", id=status.cluster_id)
         elif status.term or status.last_log_index:  # the node crashed while it founded or left a cluster
             self._storage.leave_cluster()
             self._node.load()
+        self._follow_verdicts()
         if status.configuration.quorum > 1:
             # Start before we have asked the members which cluster is the right one. That is safe even if ours is the wrong
             # one, because this node cannot acknowledge a write on its own.
             self._take_part()
-        elif self._settings.bootstrap_from is not None and self._is_new:
-            configuration = founding_configuration(self._settings, self._storage)
-            content = FirstContent(self._settings.bootstrap_from, status.cluster_id or self._new_id(), configuration)
+        elif settings.bootstrap_from is not None and self._is_new:
+            configuration = founding_configuration(settings, self._storage)
+            content = FirstContent(settings.bootstrap_from, status.cluster_id or self._new_id(), configuration)
             await content.check(self._reactor)
             self._first_content = content
-        self._node.is_founding = self._settings.bootstrap and not status.cluster_id
-        await self._run(None)
+        reports = await self._choose()
+        if settings.bootstrap and not (settings.bootstrap_expect or self._has_others) and self._is_new:
+            await self._listen_for_old_cluster()
+        if self._first_content is not None:
+            await self._store(self._first_content, reports)
+        self._take_part()
+        self._begin("watch", self._watch)
+        self._begin("join", self._joining.run)
 
-    async def _run(self, claim: MemberReport | None) -> None:
-        """Ask the members until it is clear which cluster this node belongs to. Then join it, if this node is not a member yet."""
-        pauses = self._pauses(MAX_SETTLING_DELAY_S)
+    async def _choose(self) -> list[MemberReport]:
+        """Ask the members until it is clear which cluster this node belongs to. Return their last responses."""
+        settings, node = self._settings, self._node
+        if not self._storage.identity.cluster_id:
+            node.is_founding = settings.bootstrap or settings.bootstrap_expect > 0
+            node.bootstrap_expect = settings.bootstrap_expect
+        pauses = self._pauses(MAX_EXPECTING_DELAY_S if settings.bootstrap_expect else MAX_SETTLING_DELAY_S)
         old_rounds = 0
         while True:
-            has_announced, begun_s = self._node.is_founding, self._reactor.seconds()
-            reports = await self._members.ask(self._other_members() if claim is not None else ())
-            decision = decide(self._own(), reports, has_announced=has_announced, claim=claim)
+            has_announced, begun_s = node.is_founding, self._reactor.seconds()
+            reports = await self._members.ask()
+            decision = decide(self._own(), reports, has_announced=has_announced)
             is_old = self._reactor.seconds() - begun_s > FRESH_S
             if decision.action is Action.CREATE and is_old and old_rounds < MAX_OLD_ROUNDS:
                 old_rounds += 1
                 continue
-            self._carry_out(decision)
-            if decision.action in (Action.CREATE, Action.TAKE_PART) and self._first_content is not None:
-                await self._store(self._first_content, reports)
-            if decision.action not in (Action.WAIT, Action.YIELD):
+            node.is_founding = decision.action is Action.WAIT
+            if decision.action not in (Action.WAIT, Action.YIELD, Action.EXPECT):
+                break
+            if node.is_founding and not has_announced:
+                continue
+            self._suspend(decision.reason)
+            if decision.action is Action.EXPECT:
                 self._take_part()
-                if decision.action is not Action.SUSPEND:
-                    break
             await next(pauses)
-        if claim is not None and decision.action is Action.TAKE_PART:
-            self._outdated.add(claim.cluster_id)
-        await self._joining.run()
+        node.bootstrap_expect = 0
+        self._follow_verdicts()
+        self._meet(reports)
+        self._carry_out(decision)
+        return reports
+
+    @property
+    def _has_others(self) -> bool:
+        """Whether join_url names another node."""
+        return not set(self._settings.join_url) <= {self._settings.http_base}
+
+    async def _listen_for_old_cluster(self) -> None:
+        """Wait before the new cluster serves anything. If a member of another cluster dials meanwhile, this node joins that one."""
+        _log.info("listening for {seconds} s, in case this node was a member of another cluster", seconds=LISTEN_S)
+        self._node.lobby.is_open = not self._suspension
+        self._listen()
+        await deferLater(self._reactor, LISTEN_S)
 
     @property
     def _is_new(self) -> bool:
@@ -156,24 +240,116 @@ class Participation:
             _log.warn("bootstrap_from is ignored: {reason}", reason=_why_not_new(reports))
             return
         self._node.stop()
+        self._is_loading = True
         await content.write(self._storage, self._reactor)
-        self._node.load()
+        self._is_loading = False
+        self._reload()
         _log.info("the cluster begins with the {count} keys of the backup", count=len(self._node.store))
 
-    def _take_part(self) -> None:
+    def _reload(self) -> None:
+        self._node.load()
+        self._suspension = ""
+        self._follow_verdicts()
+
+    def _listen(self) -> None:
         if not self.is_listening:
             self.is_listening = True
             self._links.listen(str(self._settings.raft_addr))
+
+    def _take_part(self) -> None:
+        self._listen()
         if not self._node.is_running:
             self._node.start(self._links)
+        self._node.lobby.close()
 
-    # Which cluster
+    # Rivals
+
+    async def _watch(self) -> None:
+        """Ask the members again and again, for as long as there is a rival, or this founder may still find one."""
+        rivals, pauses = self._node.rivals, self._pauses(MAX_SETTLING_DELAY_S)
+        while self._meetings or rivals.known.is_searching or rivals.known.suspended_for:
+            await next(pauses)
+            cluster_id = self._storage.identity.cluster_id
+            reports = await self._members.ask(self._other_members() if self._suspension else ())
+            if cluster_id and cluster_id == self._storage.identity.cluster_id and not self._is_loading:
+                rivals.save()
+                self._consider(reports)
+                if rivals.known.is_searching and is_search_over(self._own(), reports):
+                    rivals.end_search()
+
+    def _claimed(self, node_id: str, cluster_id: str, claim: Claim) -> None:
+        """React to a node of another cluster that treats this node as a member. It dials again in two seconds."""
+        if self._is_loading or self._is_stopped:
+            return
+        report = MemberReport(
+            "" if claim.http_addr is None else self._base(claim.http_addr),
+            node_id=node_id,
+            cluster_id=cluster_id,
+            lists_us=True,
+            has_quorum=claim.has_quorum,
+            has_stored=claim.has_stored,
+            is_in_join_url=False,  # if it is, _watch finds it there
+        )
+        try:
+            self._consider([report])
+        except StorageError as error:
+            self._fail(error)
+        self._begin("watch", self._watch)
+
+    def _consider(self, reports: Sequence[MemberReport]) -> None:
+        """Give way if these reports demand it, and update the warnings."""
+        self._meet(reports)
+        if self._node.rivals.known.suspended_for:  # the members respond by HTTP, but the rival may only dial
+            reports = [*reports, *(each.report for each in self._meetings.values())]
+        self._carry_out(decide_member(self._own(), reports))
+
+    def _meet(self, reports: Sequence[MemberReport]) -> None:
+        """Record the rivals in these reports, and forget those that are gone."""
+        own, now_s = self._own(), self._reactor.seconds()
+        for cluster_id, report in rivals_in(own, reports).items() if own.cluster_id else ():
+            meeting = self._meetings.get(cluster_id)
+            first_s = now_s if meeting is None or meeting.report.is_suspended else meeting.first_s
+            if meeting is None or report.is_in_join_url or not meeting.report.is_in_join_url:  # HTTP tells more
+                self._meetings[cluster_id] = _Meeting(report, first_s, now_s)
+        self._meetings = {
+            cluster_id: meeting
+            for cluster_id, meeting in self._meetings.items()
+            if now_s - meeting.last_s < FORGET_S and cluster_id not in own.dismissed
+        }
+
+    def _warn(self) -> None:
+        own, rivals = self._own(), self._node.rivals
+        met = {rival: each.report for rival, each in self._meetings.items() if rival not in own.suspended_for}
+        before, rivals.warnings = rivals.warnings, {rival: warning(own, report) for rival, report in met.items()}
+        for rival in sorted(rivals.warnings.keys() - before.keys()):
+            _log.warn("{warning}", warning=rivals.warnings[rival])
+
+    def _verdicts_changed(self) -> None:
+        self._meet(())
+        self._warn()
+        self._follow_verdicts()
+        self._node.tell_verdicts()
+        self._begin("watch", self._watch)
+        if not self._suspension:
+            self._begin("join", self._joining.run)
+
+    def _follow_verdicts(self) -> None:
+        """Suspend or resume the node, as its record of rivals demands."""
+        if findings := self._node.rivals.known.suspended_for:
+            self._suspend(suspension(self._own(), findings))
+        elif self._suspension:
+            if self._node.rivals.known.dismissed:
+                _log.info("this node serves again: the other cluster was dismissed")
+            self._suspension = ""
+            self._node.resume()
+
+    # Decisions
 
     def _own(self) -> OwnState:
-        settings, status = self._settings, self._node.status()
+        settings, status, known = self._settings, self._node.status(), self._node.rivals.known
         return OwnState(
             settings.node_id,
-            settings.bootstrap,
+            settings.bootstrap and self._may_found,
             bool(settings.join_url),
             str(settings.data_dir),
             status.cluster_id,
@@ -183,52 +359,67 @@ class Participation:
                 if member.node_id != settings.node_id or member.instance_id in ("", status.instance_id)
             ),
             self._node.has_stored,
+            settings.bootstrap_expect if self._may_found else 0,
+            frozenset(known.suspended_for),
+            frozenset(known.dismissed),
+            known.is_searching,
+            frozenset(rival for rival, each in self._meetings.items() if each.last_s - each.first_s >= PATIENCE_S),
         )
 
     def _other_members(self) -> list[str]:
         """Return the base URLs of the other members in our configuration."""
-        scheme = self._settings.http_base.partition("://")[0]
         members = self._node.status().configuration.members
-        return [f"{scheme}://{member.http_addr}" for member in members if member.node_id != self._settings.node_id]
+        return [self._base(member.http_addr) for member in members if member.node_id != self._settings.node_id]
+
+    def _base(self, http_addr: str) -> str:
+        return f"{self._settings.http_base.partition('://')[0]}://{http_addr}"
 
     def _carry_out(self, decision: Decision) -> None:
-        action = decision.action
-        self._node.is_founding = action is Action.WAIT
+        action, rival = decision.action, decision.rival
         if action is Action.REJECT:
             raise StartError(decision.reason)
-        if action in (Action.WAIT, Action.YIELD, Action.SUSPEND):
-            self._suspend(decision.reason)
-            return
-        self._suspension = ""
-        self._node.resume()
         if action is Action.CREATE:
-            cluster_id = self._new_id() if self._first_content is None else self._first_content.cluster_id
-            configuration = founding_configuration(self._settings, self._storage)
-            first = Entry(FIRST_TERM, 1, kind=EntryKind.CONFIGURATION, configuration=configuration)
-            self._storage.create_cluster(first, cluster_id)
-            self._node.load()
-            _log.info("created cluster {cluster_id} with this node as its only member", cluster_id=cluster_id)
-        elif action is Action.LEAVE:
+            self._create()
+        elif action is Action.LEAVE and rival is not None:
             _log.warn("{reason}", reason=decision.reason)
-            self._node.stop()
-            self._storage.leave_cluster()
-            self._node.load()
+            self._leave(rival)
+        elif action is Action.SUSPEND and rival is not None:
+            self._node.rivals.suspend_for(rival.cluster_id, decision.reason)
+        self._warn()
+
+    def _create(self) -> None:
+        cluster_id = self._new_id() if self._first_content is None else self._first_content.cluster_id
+        configuration = founding_configuration(self._settings, self._storage)
+        first = Entry(FIRST_TERM, 1, kind=EntryKind.CONFIGURATION, configuration=configuration)
+        self._node.stop()
+        if self._has_others:
+            self._node.rivals.begin_search(cluster_id)
+        self._storage.create_cluster(first, cluster_id)
+        self._reload()
+        _log.info("created cluster {cluster_id} with this node as its only member", cluster_id=cluster_id)
+
+    def _leave(self, rival: MemberReport) -> None:
+        has_company = bool(self._other_members())
+        if has_company:
+            self._node.rivals.leave()
+        self._node.stop()
+        if has_company:
+            self._links.abort_all()
+        self._storage.leave_cluster()
+        self._may_found, self._meetings = False, {}
+        self._reload()
+        if rival.server:
+            self._members.prefer(rival.server)
+        self._take_part()
+        self._cancel("join")
+        self._begin("join", self._joining.run)
 
     def _suspend(self, problem: str) -> None:
         if self._suspension != problem:
             _log.warn("{problem}", problem=problem)
         self._suspension = problem
         self._node.suspend(problem)
-
-    def _claimed(self, node_id: str, cluster_id: str) -> None:
-        """Suspend this node until it is clear whether it belongs to ``cluster_id``."""
-        is_given_up = is_recovered_from(self._storage.identity.cluster_id, cluster_id)
-        if self._suspension or is_given_up or cluster_id in self._outdated:
-            return
-        self._suspend(
-            f"Node {node_id} of cluster {cluster_id} treats this node as a member. Checking with the other members."
-        )
-        self._begin(self._run(MemberReport("", node_id=node_id, cluster_id=cluster_id, lists_us=True)))
+        self._node.lobby.close()
 
 
 def _why_not_new(reports: Sequence[MemberReport]) -> str:

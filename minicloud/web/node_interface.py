@@ -99,6 +99,13 @@ class NodeInterface(Protocol):
     def status(self) -> NodeStatus:
         """Return the status of this node."""
 
+    @property
+    def has_stored(self) -> bool:
+        """Whether a key may ever have been written."""
+
+    def dismiss(self, cluster_id: str) -> None:
+        """Ignore another cluster for good."""
+
     def members(self) -> list[MemberStatus]:
         """Return this node's view of each member."""
 

@@ -157,6 +157,12 @@ _NODE_ERRORS: dict[type[errors.NodeError], Callable[[Any], Problem]] = {
     errors.UnknownMember: lambda error: Problem(
         404, "unknown_member", "Unknown member", f"No member is called {error.node_id!r}."
     ),
+    errors.UnknownCluster: lambda error: Problem(
+        404,
+        "unknown_cluster",
+        "Unknown cluster",
+        f"This node has not met another cluster with the id {error.cluster_id!r}. 'cloudctl status' shows the ids.",
+    ),
     errors.QuorumAtRisk: lambda error: Problem(
         409, "quorum_at_risk", "Quorum at risk", f"{error.detail} To make the change anyway, set force."
     ),

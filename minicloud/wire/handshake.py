@@ -45,6 +45,9 @@ OFFSET_FORMAT = 4
 NONCE_BYTES = 16
 """Size of a nonce. With 128 random bits, none repeats. Sent as 32 hex digits."""
 
+MAX_RIVALS = 256
+"""Limit on the other clusters that a cluster gives way to, and on those that it has dismissed. Each stems from an operator's mistake."""
+
 Nonce: TypeAlias = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]
 ProofDigits: TypeAlias = Annotated[str, Meta(pattern=r"\A(?:[0-9a-f]{64})?\Z")]
 
@@ -58,6 +61,23 @@ class Introduction(Struct, frozen=True, gc=False):
     """The Raft and HTTP address that the configuration should have for the sender; None to keep what an operator has entered."""
     acknowledged: tuple[Count, Count, Count] = (0, 0, 0)
     """What the sender, as a leader, saw the receiver's data folder acknowledge: see ``raft.progress.Acknowledged``."""
+
+
+class Claim(Struct, frozen=True, gc=False):
+    """What a dialler says about its cluster. It matters only to an acceptor in another cluster, see PeerEvents.claimed."""
+
+    http_addr: HostPort | None = None
+    """Where the dialler takes join requests."""
+    has_quorum: bool = False
+    has_stored: bool | None = None
+    """Whether a key may ever have been written; None if that is unknown."""
+
+
+class Verdicts(Struct, frozen=True, gc=False):
+    """What a cluster has decided about other clusters, by their ids. See :mod:`minicloud.node.rivals`."""
+
+    suspended_for: Annotated[tuple[Id, ...], Meta(max_length=MAX_RIVALS)] = ()
+    dismissed: Annotated[tuple[Id, ...], Meta(max_length=MAX_RIVALS)] = ()
 
 
 class HandshakeLine(Struct, frozen=True, tag_field="type", gc=False):
@@ -87,6 +107,7 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     max_store_bytes: Count = 0
     """The largest store that the dialler can hold, in bytes; 0 if it reports no limit."""
     introduction: Introduction | None = None
+    claim: Claim = Claim()
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):
@@ -136,6 +157,7 @@ class MemberList(Struct, frozen=True, gc=False):
     configuration_index: Positive
     instances: Annotated[dict[Id, OptionalId], Meta(max_length=MAX_MEMBERS)]
     """The instance id of each member, by node id; empty if it is not known yet."""
+    verdicts: Verdicts = Verdicts()
 
 
 HandshakeMessage: TypeAlias = Hello | Challenge | Proof | Welcome | Rejection

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from minicloud.cli import output
+from minicloud.cli import exits, output
 from tests.cli.conftest import SERVER, Cloudctl
-from tests.client.network import Network, document, member, members, raw
+from tests.client.network import Network, document, member, members, problem, raw
 
 LISTED = members(
     member("node1", SERVER, is_leader=True, lag_entries=0, last_contact_ms=0),
@@ -170,3 +170,46 @@ def test_join_rejects_an_address_without_host_or_port(cloudctl: Cloudctl, argume
 )
 def test_durations_have_two_units(seconds: object, shown: str) -> None:
     assert output.duration(seconds) == shown
+
+
+OTHER = "127.0.0.1:9002"
+
+
+@pytest.mark.parametrize("name", ["node1", "node2"])
+def test_status_fails_if_the_servers_are_in_different_clusters(network: Network, cloudctl: Cloudctl, name: str) -> None:
+    network.serve(SERVER, members(member("node1", SERVER, is_leader=True)), document(STATUS | {"cluster_id": "one"}))
+    network.serve(OTHER, document(STATUS | {"node_id": name, "cluster_id": "two"}))
+    done = cloudctl("-s", f"{SERVER},{OTHER}", "status")
+    assert done.status == 5
+    assert done.err == f"cloudctl: The nodes are in different clusters: node1 in one; {name} in two.\n"
+    assert done.out.decode().splitlines()[2].endswith("in cluster two")
+
+
+def test_status_asks_nodes_of_an_older_version_for_their_cluster(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(
+        SERVER, members(member("node1", SERVER, is_leader=True)), document(STATUS), document({"cluster_id": "one"})
+    )
+    network.serve(OTHER, document(STATUS | {"node_id": "node2"}), document({"cluster_id": "two"}))
+    assert cloudctl("-s", f"{SERVER},{OTHER}", "status", "--check").status == 5
+
+
+def test_status_shows_a_warning_about_another_cluster_and_stays_healthy(network: Network, cloudctl: Cloudctl) -> None:
+    warned = STATUS | {"other_clusters": {"old": "There is another cluster."}}
+    network.serve(SERVER, members(member("node1", SERVER, is_leader=True)), document(warned))
+    done = cloudctl("status", "--check")
+    assert done.status == 0
+    assert "There is another cluster." in done.out.decode()
+
+
+def test_dismiss_finds_the_member_that_has_met_the_cluster(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, LISTED, problem(404, "unknown_cluster"))
+    network.serve(OTHER, raw(204))
+    done = cloudctl("dismiss", "old")
+    assert (done.status, done.out) == (0, b"old: dismissed\n")
+
+
+def test_dismiss_reports_an_unknown_cluster_rather_than_a_member_that_is_down(
+    network: Network, cloudctl: Cloudctl
+) -> None:
+    network.serve(SERVER, LISTED, problem(404, "unknown_cluster"))
+    assert cloudctl("dismiss", "typo").status == exits.NOT_FOUND

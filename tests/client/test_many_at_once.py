@@ -20,7 +20,7 @@ WATCHES = 140
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     with nodes_in(tmp_path_factory.mktemp("nodes")) as nodes:
-        yield nodes.add("node1", bootstrap=True).start().wait_ready()
+        yield nodes.add("node1", bootstrap_expect=1).start().wait_ready()
 
 
 @pytest.fixture

@@ -75,6 +75,14 @@ def test_membership_changes_and_transfers_reach_the_node(network, cluster) -> No
     assert calls[0][1].http_addr == "127.0.0.1:9004"
 
 
+def test_the_node_that_is_asked_dismisses_a_cluster_itself(network, cluster) -> None:
+    client = network.client(SECOND)
+    network.result(client.dismiss("retired"))
+    assert [node.calls for node in cluster.nodes.values()] == [[], [("dismiss", "retired")], []]
+    with pytest.raises(NotFound, match="has not met another cluster"):
+        network.result(client.dismiss("typo"))
+
+
 def test_a_former_leader_forwards_a_change_to_the_new_one(network, cluster) -> None:
     client = network.client(FIRST)
     network.result(client.transfer("node2"))

@@ -151,6 +151,12 @@ def test_each_node_has_its_own_config(node: str, service: dict[str, Any]) -> Non
     assert (service["build"], service["image"]) == (".", image.IMAGE)
 
 
+def test_the_nodes_create_a_cluster_only_when_all_have_met(node: str, service: dict[str, Any]) -> None:
+    expect = {"MINICLOUD_BOOTSTRAP_EXPECT": service["environment"]["MINICLOUD_BOOTSTRAP_EXPECT"]}
+    found = load_settings(TOP / "configs" / f"docker-{node}.yaml", {SECRET: "a secret", **expect})
+    assert found.bootstrap_expect == len(PORTS) == len(found.join_url) + 1
+
+
 def test_a_node_has_no_privileges(service: dict[str, Any]) -> None:
     assert service["read_only"] is True
     assert service["cap_drop"] == ["ALL"]
@@ -190,6 +196,6 @@ def test_a_stopping_node_has_time_to_finish_its_requests(service: dict[str, Any]
 
 def test_a_node_reads_secret_and_token_from_the_environment(service: dict[str, Any]) -> None:
     variables = service["environment"]
-    assert set(variables) == {SECRET, "AUTH_TOKEN"}
+    assert set(variables) == {SECRET, "AUTH_TOKEN", "MINICLOUD_BOOTSTRAP_EXPECT"}
     assert variables[SECRET].startswith(f"${{{SECRET}:-"), "there must be a default"
     assert variables["AUTH_TOKEN"] is None, "there must be no default"

@@ -14,7 +14,7 @@ from tests.process.cluster import nodes_in
 @pytest_twisted.ensureDeferred
 async def test_a_real_node_serves_the_page_and_stores_a_key(browser: Browser, tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("solo", bootstrap=True).start().wait_ready()
+        node = nodes.add("solo", bootstrap_expect=1).start().wait_ready()
         keys = await KeysPage.open_at(browser, f"http://127.0.0.1:{node.http_port}/dashboard")
         page = keys.page
         await page.until("document.getElementById('live-text').textContent === 'Live'")

@@ -18,7 +18,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
     """Three nodes that have served requests and taken a snapshot."""
     with nodes_in(tmp_path_factory.mktemp("nodes")) as cluster:
         settings = {"snapshot_entries": 20, "snapshot_trailing_entries": 10, "follower_writes": "forward"}
-        first = cluster.add("node1", bootstrap=True, **settings).start().wait_ready()
+        first = cluster.add("node1", bootstrap_expect=1, **settings).start().wait_ready()
         for name in ("node2", "node3"):
             cluster.add(name, join_url=f"http://127.0.0.1:{first.http_port}", **settings).start().wait_ready()
         send_requests(cluster.up)

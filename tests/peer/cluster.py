@@ -59,7 +59,10 @@ class Notes:
     def removal_claimed(self, node_id, configuration_index):
         self.note("removed", node_id, configuration_index)
 
-    def claimed(self, node_id, cluster_id):
+    def verdicts_told(self, node_id, verdicts):
+        pass
+
+    def claimed(self, node_id, cluster_id, claim):
         self.note("claimed", node_id, cluster_id)
 
     def cluster_offered(self, cluster_id):

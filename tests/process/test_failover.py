@@ -54,7 +54,7 @@ def test_a_cluster_keeps_all_acknowledged_writes_when_all_its_nodes_are_killed(c
 
 def test_a_cluster_of_one_keeps_all_acknowledged_writes_when_it_is_killed(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as alone:
-        alone.add("lone", bootstrap=True).start()
+        alone.add("lone", bootstrap_expect=1).start()
         with load_on(alone) as load:
             for _ in range(2):
                 load.wait_acknowledged(50)

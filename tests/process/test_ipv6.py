@@ -23,7 +23,7 @@ def has_ipv6_loopback() -> bool:
 @pytest.mark.skipif(not has_ipv6_loopback(), reason="this machine has no IPv6 loopback address")
 def test_nodes_on_ipv6_form_a_cluster_and_forward_writes_and_cloudctl_reaches_them(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        first = nodes.add("n1", "::1", bootstrap=True).start().wait_ready()
+        first = nodes.add("n1", "::1", bootstrap_expect=1).start().wait_ready()
         join_url = f"http://[::1]:{first.http_port}"
         second = nodes.add("n2", "::1", join_url=join_url, follower_writes="forward").start().wait_ready()
         nodes.wait_voters("n1", "n2")

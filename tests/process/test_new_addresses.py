@@ -23,7 +23,7 @@ def wait_addresses(cluster: Cluster) -> None:
 
 def test_nodes_that_join_a_node_with_a_new_address_forward_writes_to_it(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as cluster:
-        cluster.add("node1", bootstrap=True).start().wait_ready()
+        cluster.add("node1", bootstrap_expect=1).start().wait_ready()
         cluster.terminate("node1")
         cluster.move("node1")
         cluster.members["node1"].start().wait_ready()

@@ -89,6 +89,9 @@ class FakeLinks:
         assert not self.listens_on, "listens already"
         self.listens_on = raft_addr
 
+    def abort_all(self) -> None:
+        pass
+
     def set_peers(self, *_) -> None:
         pass
 

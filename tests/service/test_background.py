@@ -30,7 +30,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 
 def test_the_command_returns_once_the_node_runs_in_the_background(tmp_path: Path, start: Start) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True)
+        node = nodes.add("n", bootstrap_expect=1)
         (tmp_path / "node.pid").write_text("2147483646")
         started = start(node.config)
         assert (started.returncode, started.stdout, started.stderr) == (0, "", "")
@@ -56,7 +56,7 @@ def test_a_node_that_fails_to_start_in_the_background_prints_the_same_line_as_in
 
 def test_sighup_and_sigusr1_reopen_the_log_file_and_never_stop_a_node(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True)
+        node = nodes.add("n", bootstrap_expect=1)
         node.start("twistd", "-n", "--logfile", "node.log", "minicloud").wait_ready()
         log = tmp_path / "node.log"
         for number in (signal.SIGHUP, signal.SIGUSR1):
@@ -69,7 +69,7 @@ def test_sighup_and_sigusr1_reopen_the_log_file_and_never_stop_a_node(tmp_path: 
 
 def test_sighup_does_nothing_to_a_node_without_a_log_file(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         node.send_signal(signal.SIGHUP)
         assert node.ask("GET", "/livez").status == 200
         assert node.end() == 0

@@ -115,7 +115,7 @@ def renewals(node: Node, held: dict[str, Any]) -> int:
 def test_58_cloudctl_keeps_its_lock_when_the_wall_clock_is_set_back(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(WALL_CLOCK_THAT_STEPS)
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         command = [*CLOUDCTL, "lock", "deploy", "--ttl", "1s", "--", "sleep", "30"]
         path = os.pathsep.join([str(tmp_path), str(TOP)])
         holder = begin(command, tmp_path, None, None, PYTHONPATH=path, MINICLOUD_SERVER=f"127.0.0.1:{node.http_port}")
@@ -136,7 +136,7 @@ def test_08_a_node_keeps_working_when_the_wall_clock_steps_by_an_hour(tmp_path: 
     (tmp_path / "sitecustomize.py").write_text(WALL_CLOCK_THAT_STEPS)
     with nodes_in(tmp_path) as nodes:
         path = os.pathsep.join([str(tmp_path), str(TOP)])
-        node = nodes.add("n", bootstrap=True).start(PYTHONPATH=path).wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start(PYTHONPATH=path).wait_ready()
         before = node.status()
         (tmp_path / "step").write_text(str(step_s))
         node.put("a", b"b")

@@ -5,7 +5,7 @@ import itertools
 import pytest
 from attrs import evolve
 
-from minicloud.service.cluster_choice import Action, MemberReport, OwnState, decide
+from minicloud.service.cluster_choice import Action, MemberReport, OwnState, decide, decide_member, suspension
 
 EMPTY = OwnState("node1", bootstrap=True, data_dir="data/node1")
 OURS = OwnState("node1", True, True, "data/node1", "ours", frozenset({"node1", "node2"}), has_stored=True)
@@ -13,7 +13,7 @@ OURS = OwnState("node1", True, True, "data/node1", "ours", frozenset({"node1", "
 ABSENT = MemberReport("http://b:1", "connection refused", is_absent=True)
 SILENT = MemberReport("http://b:1", "no response within 1 s")
 BLANK = MemberReport("http://b:1", node_id="node2")
-MEMBER = MemberReport("http://b:1", node_id="node2", cluster_id="theirs", lists_us=True)
+MEMBER = MemberReport("http://b:1", node_id="node3", cluster_id="theirs", lists_us=True)
 OTHER_CLUSTER = MemberReport("http://b:1", node_id="other", cluster_id="theirs")
 
 
@@ -123,18 +123,19 @@ def test_51_a_node_leaves_its_own_cluster_for_another_only_if_it_stored_nothing(
     assert decide(evolve(alone, members=frozenset({OURS.node_id, "other"})), (MEMBER,)).action is Action.SUSPEND, (
         "the other member needs this node's vote"
     )
-    assert decide(evolve(alone, members=frozenset()), (MEMBER,)).action is Action.SUSPEND, (
+    assert decide(evolve(alone, members=frozenset()), (MEMBER,)).action is not Action.LEAVE, (
         "unknown members may need this node's vote"
     )
     kept = decide(OURS, (MEMBER,))
     assert kept.action is Action.SUSPEND
-    assert "?stale" in kept.reason
-    assert "delete data/node1" in kept.reason
+    message = suspension(OURS, {"theirs": kept.reason})
+    assert "?stale" in message
+    assert "delete data/node1" in message
 
 
 def test_a_member_stays_in_its_cluster_if_another_member_has_lost_its_disk() -> None:
     """node2 has created another cluster, which does not list this node. Our cluster lists node2, and will claim it."""
-    assert choice(OURS, evolve(MEMBER, lists_us=False)) is Action.TAKE_PART
+    assert choice(OURS, evolve(MEMBER, node_id="node2", lists_us=False)) is Action.TAKE_PART
 
 
 def test_a_data_folder_of_another_cluster_is_rejected_with_both_ids_and_both_ways_out() -> None:
@@ -155,14 +156,88 @@ def test_one_report_of_another_cluster_does_not_stop_a_member_while_others_do_no
     assert choice(OURS, SILENT, OTHER_CLUSTER) is Action.TAKE_PART
 
 
-def test_a_claim_is_ignored_if_a_member_confirms_our_cluster() -> None:
-    claim = MemberReport("", node_id="node3", cluster_id="theirs", lists_us=True)
-    confirmed = MemberReport("http://b:1", node_id="node2", cluster_id="ours")
-    assert choice(OURS, ABSENT, claim=claim) is Action.SUSPEND
-    assert choice(OURS, confirmed, claim=claim) is Action.TAKE_PART
-    assert choice(OURS, confirmed, MEMBER, claim=claim) is Action.SUSPEND
+CLAIM = MemberReport("", node_id="node9", cluster_id="theirs", lists_us=True, is_in_join_url=False)
+CONFIRMED = MemberReport("http://b:1", node_id="node2", cluster_id="ours")
 
 
-def test_a_node_without_join_url_does_not_leave_its_cluster() -> None:
-    claim = MemberReport("", node_id="node3", cluster_id="theirs", lists_us=True)
-    assert choice(evolve(OURS, has_stored=False, can_join=False), claim=claim) is Action.SUSPEND
+def member_choice(own: OwnState, *reports: MemberReport) -> Action:
+    return decide_member(own, reports).action
+
+
+def test_the_claim_of_a_cluster_with_a_quorum_is_never_outvoted() -> None:
+    assert member_choice(OURS, CONFIRMED, evolve(CLAIM, has_quorum=True)) is Action.SUSPEND
+    assert member_choice(OURS, CONFIRMED, evolve(CLAIM, has_quorum=True, node_id="node2")) is Action.SUSPEND
+
+
+@pytest.mark.parametrize("member", [CONFIRMED, ABSENT, SILENT])
+def test_a_claim_without_a_quorum_counts_only_from_a_node_in_join_url(member: MemberReport) -> None:
+    assert member_choice(OURS, member, CLAIM) is Action.TAKE_PART
+    assert member_choice(OURS, member, MEMBER) is Action.SUSPEND
+
+
+def test_a_member_that_returns_with_the_folder_of_an_old_cluster_does_not_stop_ours() -> None:
+    assert member_choice(OURS, evolve(MEMBER, node_id="node2")) is Action.TAKE_PART
+
+
+def test_a_cluster_that_is_suspended_or_dismissed_stops_no_other() -> None:
+    assert member_choice(OURS, evolve(MEMBER, is_suspended=True)) is Action.TAKE_PART
+    assert (
+        member_choice(evolve(OURS, dismissed=frozenset({"theirs"})), evolve(MEMBER, has_quorum=True))
+        is Action.TAKE_PART
+    )
+
+
+def test_an_empty_cluster_that_one_of_our_members_has_founded_does_not_stop_ours() -> None:
+    astray = evolve(CLAIM, node_id="node2", has_quorum=True, has_stored=False)
+    assert member_choice(OURS, astray) is Action.TAKE_PART
+    assert member_choice(OURS, evolve(astray, has_stored=True)) is Action.SUSPEND
+
+
+def test_a_node_without_join_url_leaves_its_cluster_only_if_it_learns_where_to_join() -> None:
+    alone = evolve(OURS, has_stored=False, can_join=False, members=frozenset({"node1"}))
+    assert member_choice(alone, CLAIM) is Action.SUSPEND
+    assert member_choice(alone, evolve(CLAIM, server="http://c:1")) is Action.LEAVE
+
+
+@pytest.mark.parametrize(
+    ("member", "action"),
+    [
+        (evolve(CONFIRMED, is_suspended=True, has_stored=False), Action.LEAVE),
+        (BLANK, Action.LEAVE),
+        (evolve(CONFIRMED, is_suspended=True, has_stored=True), Action.SUSPEND),
+        (evolve(CONFIRMED, has_stored=False), Action.SUSPEND),
+        (ABSENT, Action.SUSPEND),
+    ],
+)
+def test_a_member_leaves_only_if_no_other_member_has_or_can_get_keys(member: MemberReport, action: Action) -> None:
+    assert member_choice(evolve(OURS, has_stored=False), member, MEMBER) is action
+
+
+@pytest.mark.parametrize(
+    ("has_stored", "actions"),
+    [
+        ((False, False), (Action.TAKE_PART, Action.LEAVE)),
+        ((True, False), (Action.TAKE_PART, Action.LEAVE)),
+        ((False, True), (Action.LEAVE, Action.TAKE_PART)),
+        ((True, True), (Action.TAKE_PART, Action.SUSPEND)),
+    ],
+)
+def test_of_two_founders_that_find_each_other_one_goes_on(has_stored, actions) -> None:
+    founders = [
+        OwnState(name, True, True, "", cluster_id, frozenset({name}), stored, is_searching=True)
+        for name, cluster_id, stored in zip("ab", "zy", has_stored, strict=True)
+    ]
+    reports = [
+        MemberReport(
+            "http://b:1",
+            "",
+            False,
+            each.node_id,
+            each.cluster_id,
+            first_member=each.node_id,
+            has_stored=each.has_stored,
+        )
+        for each in founders
+    ]
+    assert tuple(member_choice(each, *reports) for each in founders) == actions
+    assert {member_choice(evolve(each, is_searching=False), *reports) for each in founders} == {Action.TAKE_PART}

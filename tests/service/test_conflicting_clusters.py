@@ -1,17 +1,19 @@
 """What a node does if another cluster claims it."""
 
 import json
+from random import Random
 
+import pytest
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from minicloud.kv.commands import Put
-from minicloud.node.errors import NodeStarting, NodeStopping, Suspended
+from minicloud.node.errors import NodeStarting, NodeStopping, Suspended, UnknownCluster
 from minicloud.node.status import JoinRequest
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
-from minicloud.service.participation import MAX_SETTLING_DELAY_S
-from minicloud.wire.handshake import FORMAT
+from minicloud.service.participation import FORGET_S, MAX_SETTLING_DELAY_S, PATIENCE_S
+from minicloud.wire.handshake import FORMAT, Claim
 from tests.service.startup import (
     ADDED,
     FIRST_ENTRY,
@@ -95,25 +97,46 @@ def test_51_a_claimed_node_with_data_acknowledges_nothing_after_a_restart() -> N
     assert again.node.store.get("k").value == b"v", "its keys can still be read"
 
 
-def test_a_suspended_node_serves_again_once_the_others_are_in_its_cluster() -> None:
+def suspended() -> Startup:
+    """Return a node with data that has given way to a cluster. That cluster does not respond any more."""
     startup = after_bootstrap(has_data=True)
-    startup.others.status = {A: LISTS_US}
-    startup.node.claimed("node2", "theirs")
-    startup.advance(5)
+    startup.node.claimed("node2", "theirs", Claim(has_quorum=True))
+    return startup
+
+
+def test_neither_silence_nor_a_confirmation_nor_a_restart_ends_a_suspension() -> None:
+    startup = suspended()
+    startup.others.status = {A: status("a-cluster")}
+    startup.advance(15)
     assert isinstance(startup.put(), Suspended)
-    startup.others.status = {A: status("a-cluster")}
-    startup.advance(MAX_SETTLING_DELAY_S)
+    again = bootstrapping(files=startup.files.crash(Random(1))).start()
+    assert isinstance(again.put(), Suspended)
+    assert again.node.status().problem.endswith("cloudctl dismiss theirs")
+
+
+def test_a_dismissed_cluster_is_ignored_for_good() -> None:
+    startup = suspended()
+    with pytest.raises(UnknownCluster):
+        startup.node.dismiss("a-typing-error")
+    startup.node.dismiss("theirs")
     assert startup.put().created is False
+    again = bootstrapping(files=startup.files.crash(Random(1)))
+    again.others.status = {A: LISTS_US}
+    again.start().node.claimed("node2", "theirs", Claim(has_quorum=True))
+    assert again.put().created is False
+    assert not again.node.status().rival_warnings
 
 
-def test_a_claim_is_ignored_if_the_others_are_in_this_cluster() -> None:
+def test_a_suspension_on_a_full_disk_holds_and_is_saved_later() -> None:
     startup = after_bootstrap(has_data=True)
-    startup.others.status = {A: status("a-cluster")}
-    startup.node.claimed("node9", "theirs")
-    assert startup.put().created is False
-    startup.others.status = {A: "silence"}
-    startup.node.claimed("node9", "theirs")
-    assert startup.put().created is False
+    startup.files.capacity = startup.files.used_bytes
+    startup.node.claimed("node2", "theirs", Claim(has_quorum=True))
+    with pytest.raises(Suspended, match="disk of this node is full"):
+        startup.node.dismiss("theirs")
+    assert isinstance(startup.put(), Suspended)
+    startup.files.capacity = None
+    startup.advance(MAX_SETTLING_DELAY_S)
+    assert isinstance(bootstrapping(files=startup.files.crash(Random(1))).start().put(), Suspended)
 
 
 def restarted_member_of_three(**settings) -> Startup:
@@ -167,14 +190,33 @@ def test_a_data_folder_of_another_cluster_is_rejected() -> None:
     assert not again.links.listens_on
 
 
-def test_a_member_without_join_url_asks_the_other_members_about_a_claim() -> None:
-    startup = after_bootstrap(has_data=True, join_url=())
+def test_a_claim_without_a_quorum_is_shown_and_checked_again() -> None:
+    startup = after_bootstrap(has_data=True, join_url=(), bootstrap_expect=1)
     startup.node.join(JoinRequest("node2", "b:12", "b:2"), 1.0)
     startup.advance(1)
-    startup.others.status = {B: status("a-cluster")}
     startup.node.claimed("node9", "theirs")
     assert startup.put().created is False
-    startup.node.claimed("node9", "another one")
-    startup.others.status = {}
-    startup.node.claimed("node9", "a third one")
+    assert "node node9 is in cluster theirs" in startup.node.status().rival_warnings["theirs"]
+    startup.advance(FORGET_S + MAX_SETTLING_DELAY_S)
+    assert not startup.node.status().rival_warnings
+    startup.node.claimed("node9", "theirs", Claim(has_quorum=True))
     assert isinstance(startup.put(), Suspended)
+
+
+def test_a_founder_gives_way_to_a_cluster_that_never_finds_it() -> None:
+    """Both have data, and ours has the smaller node id. But the other one has no join_url that leads here."""
+    startup = after_bootstrap(has_data=True)
+    startup.others.status = {A: status("theirs") | {"has_stored": True}}
+    startup.advance(MAX_SETTLING_DELAY_S)
+    assert startup.put().created is False
+    startup.advance(PATIENCE_S + MAX_SETTLING_DELAY_S)
+    assert isinstance(startup.put(), Suspended)
+
+
+def test_a_founder_stops_searching_once_all_of_join_url_is_in_its_cluster() -> None:
+    startup = after_bootstrap(has_data=True)
+    startup.others.status = {A: status("a-cluster"), B: status("a-cluster", node_id="node3")}
+    startup.advance(MAX_SETTLING_DELAY_S)
+    again = bootstrapping(files=startup.files.kill())
+    again.others.status = startup.others.status | {B: status("theirs", node_id="a-node") | {"has_stored": True}}
+    assert again.start().put().created is False

@@ -53,9 +53,9 @@ def test_a_port_in_use_is_reported_on_one_line(tmp_path: Path, key: str, command
 
 def test_a_data_folder_of_another_node_is_reported_on_one_line_and_not_changed(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        assert nodes.add("one", bootstrap=True).start().wait_ready().end() == 0
+        assert nodes.add("one", bootstrap_expect=1).start().wait_ready().end() == 0
         before = files_below(tmp_path / "data")
-        config = nodes.add("other", data_dir="data/one", bootstrap=True).config
+        config = nodes.add("other", data_dir="data/one", bootstrap_expect=1).config
         failed = run(tmp_path, NODE, "--config", config)
         assert failed.returncode == 1
         assert failed.stderr.startswith(f"minicloud: {config}: data_dir: data folder data/one belongs to node 'one'")
@@ -65,7 +65,7 @@ def test_a_data_folder_of_another_node_is_reported_on_one_line_and_not_changed(t
 
 def test_a_data_folder_in_use_is_reported_on_one_line(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         http_port, raft_port = free_ports(2)
         failed = run(
             tmp_path,
@@ -83,7 +83,7 @@ def test_a_data_folder_in_use_is_reported_on_one_line(tmp_path: Path) -> None:
 
 def test_a_damaged_data_folder_is_reported_on_one_line_with_advice(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True)
+        node = nodes.add("n", bootstrap_expect=1)
         node.start().wait_ready().end()
         identity = tmp_path / "data" / "n" / "identity.json"
         identity.write_bytes(identity.read_bytes().replace(b"cluster", b"clutter"))
@@ -112,10 +112,10 @@ def test_invalid_tls_files_are_reported_on_one_line(tmp_path: Path) -> None:
 
 def test_a_data_folder_of_another_cluster_is_reported_on_one_line_and_not_changed(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        ours = nodes.add("ours", bootstrap=True)
+        ours = nodes.add("ours", bootstrap_expect=1)
         assert ours.start().wait_ready().end() == 0
         before = files_below(tmp_path / "data" / "ours")
-        theirs = nodes.add("theirs", bootstrap=True).start().wait_ready()
+        theirs = nodes.add("theirs", bootstrap_expect=1).start().wait_ready()
         failed = run(tmp_path, NODE, "--config", ours.config, MINICLOUD_JOIN_URL=f"http://127.0.0.1:{theirs.http_port}")
         assert failed.returncode == 1
         assert failed.stderr.startswith(f"minicloud: {ours.config}: data_dir: expected a data folder of cluster ")

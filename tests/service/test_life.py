@@ -21,7 +21,7 @@ from tests.process.plain_http import Connection, NoResponse, NotSent
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_node_starts_serves_and_exits_with_0(tmp_path: Path, command: tuple[str, ...], number: int) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start(*command).wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start(*command).wait_ready()
         node.put("a", b"b")
         assert node.get("a") == b"b"
         assert node.end(number) == 0
@@ -59,7 +59,7 @@ def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config:
 
 def test_data_survives_a_restart(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         node.put("durable", b"value")
         cluster_id = node.json("/cluster/status")["cluster_id"]
         assert node.end() == 0
@@ -73,24 +73,24 @@ def test_data_survives_a_restart(tmp_path: Path) -> None:
 @pytest.mark.thorough
 def test_a_new_cluster_can_be_founded_from_a_backup(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        old = nodes.add("old", bootstrap=True).start().wait_ready()
+        old = nodes.add("old", bootstrap_expect=1).start().wait_ready()
         revision = max(old.put(key, b"value") for key in "abc")
         server = f"http://127.0.0.1:{old.http_port}"
         assert run(tmp_path, CLOUDCTL, "backup", "backup.ndjson", MINICLOUD_SERVER=server).returncode == 0
         assert old.end() == 0
-        first = nodes.add("new1", bootstrap=True).start(MINICLOUD_BOOTSTRAP_FROM="backup.ndjson").wait_ready()
+        first = nodes.add("new1", bootstrap_expect=1).start(MINICLOUD_BOOTSTRAP_FROM="backup.ndjson").wait_ready()
         second = nodes.add("new2", join_url=f"http://127.0.0.1:{first.http_port}").start().wait_ready()
         assert [second.get(key) for key in "abc"] == [b"value"] * 3
         assert second.json("/kv/a?format=json")["revision"] > revision
         (tmp_path / "backup.ndjson").write_bytes(b"cut")
-        rejected = nodes.add("new3", bootstrap=True, bootstrap_from="backup.ndjson").start()
+        rejected = nodes.add("new3", bootstrap_expect=1, bootstrap_from="backup.ndjson").start()
         assert rejected.wait() == 1
         assert "bootstrap_from: backup.ndjson is damaged at line 1" in rejected.log
 
 
 def test_three_nodes_in_one_folder_form_a_cluster_and_leave_no_pid_file(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        first = nodes.add("node1", bootstrap=True).start()
+        first = nodes.add("node1", bootstrap_expect=1).start()
         for name in ("node2", "node3"):
             nodes.add(name, join_url=f"http://127.0.0.1:{first.http_port}").start()
         nodes.wait_voters(*NAMES)
@@ -102,7 +102,7 @@ def test_three_nodes_in_one_folder_form_a_cluster_and_leave_no_pid_file(tmp_path
 
 def test_a_pending_request_is_finished_before_the_node_stops(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         with contextlib.closing(Connection(node.http_port)) as slow:
             rest = slow.begin_put("/kv/slow", b"abcd")
             node.send_signal(signal.SIGTERM)
@@ -123,7 +123,7 @@ def rejects_connections(port: int) -> bool:
 
 def test_a_second_signal_stops_the_node_at_once(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         with contextlib.closing(Connection(node.http_port)) as never_ending:
             never_ending.begin_put("/kv/slow", b"abcd")
             node.send_signal(signal.SIGINT)
@@ -154,7 +154,7 @@ def test_a_failed_disk_stops_the_node_with_status_1_and_one_line(tmp_path: Path)
     (tmp_path / "sitecustomize.py").write_text(BREAKABLE_DISK)
     path = os.pathsep.join([str(tmp_path), str(TOP)])
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start(PYTHONPATH=path).wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start(PYTHONPATH=path).wait_ready()
         before = node.log
         (tmp_path / "disk-is-broken").touch()
         with contextlib.suppress(NoResponse, NotSent):
@@ -188,7 +188,7 @@ def test_40_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(
     full = tmp_path / "disk-is-full"
     full.touch()
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True)
+        node = nodes.add("n", bootstrap_expect=1)
         failed = run(tmp_path, TWISTD, "--config", node.config, PYTHONPATH=path)
         assert (failed.returncode, failed.stderr.count("\n")) == (1, 1)
         assert failed.stderr.startswith(f"minicloud: {node.config}: data_dir: no room to write data/n/")
@@ -209,7 +209,7 @@ def test_40_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(
 
 def test_log_format_json_makes_each_line_a_json_object(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start(MINICLOUD_LOG_FORMAT="json").wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start(MINICLOUD_LOG_FORMAT="json").wait_ready()
         node.end()
         records = [json.loads(line) for line in node.log.splitlines()]
         assert {record["node_id"] for record in records} == {"n"}
@@ -250,7 +250,7 @@ def test_a_cluster_works_with_tls_a_token_and_a_secret(tmp_path: Path) -> None:
 
 def test_the_metrics_show_the_state_of_a_running_node(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         for _ in range(3):
             node.put("a", b"b")
         metrics = node.metrics()

@@ -54,7 +54,7 @@ def test_47_a_node_with_256_open_files_writes_and_responds_to_health_checks_besi
 ) -> None:
     with nodes_in(tmp_path) as nodes, contextlib.ExitStack() as clients:
         command = ("sh", "-c", 'ulimit -n 256 && exec "$@"', "sh", *TWISTD)
-        node = nodes.add("n", bootstrap=True, snapshot_entries=10).start(*command).wait_ready()
+        node = nodes.add("n", bootstrap_expect=1, snapshot_entries=10).start(*command).wait_ready()
         steady = clients.enter_context(contextlib.closing(Connection(node.http_port)))
         for number in range(300):
             with contextlib.suppress(NoResponse, NotSent):

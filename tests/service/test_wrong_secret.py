@@ -18,7 +18,7 @@ from tests.process.cluster import Node, nodes_in
 @pytest.mark.parametrize("secret", [b"", b"a guess"], ids=["no secret", "a wrong secret"])
 def test_a_local_process_without_the_secret_cannot_lead_the_cluster(tmp_path: Path, secret: bytes, key: str) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True, **{key: "a-secret-of-ours"}).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1, **{key: "a-secret-of-ours"}).start().wait_ready()
         _add_member(node, "intruder")  # now only the secret is missing
         before = node.status()
         port = int(before["leader"].partition(":")[2])

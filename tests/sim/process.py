@@ -69,6 +69,7 @@ class Machine:
     joins_through: tuple[str, ...] = ()
     """Node ids in its ``join_url``."""
     has_bootstrap: bool = False
+    bootstrap_expect: int = 0
     load_s: float = 0.0
     """How long a process loads its data. Requests wait meanwhile, because its port is bound already."""
     changed_at_s: float = 0.0
@@ -83,6 +84,7 @@ class Machine:
             advertise_addr=Address(self.host, 9001),
             data_dir=Path("data"),
             bootstrap=self.has_bootstrap,
+            bootstrap_expect=self.bootstrap_expect,
             join_url=tuple(f"http://{other}:9001" for other in self.joins_through),
         )
 
@@ -177,6 +179,7 @@ class Process:
         self.node_id = machine.node_id
         self.name = f"{machine.node_id}.{machine.started}"
         self.is_up = True
+        self.has_join_url = bool(machine.joins_through)
         self.is_stopped = False
         self.busy_until = 0.0
         self.acceptor: Any = None
@@ -222,6 +225,8 @@ class Process:
             lambda: self.node.cluster_format,
             max_store_bytes=self._settings().memory.max_store_bytes,
             presence=self.node.presence,
+            claim=lambda: self.node.claim(machine.http_addr),
+            verdicts=self.node.rivals.verdicts,
         )
         self.links = PeerLinks(
             self.clock, local, SECRET, self.node, random, endpoints=SimEndpoints(self), new_nonce=world.new_id
@@ -307,9 +312,10 @@ class Process:
         if self.is_up and what != TICK:
             if self._cluster_id != self.storage.identity.cluster_id:
                 self._cluster_id = self.storage.identity.cluster_id
-                if self.is_foreign:
+                if self.is_foreign and self.raft.log.last_index:  # a node that joins has an empty log
                     world.check_founding(self)
             world.check(self, world.invariants.after)
+            world.check(self, world.suspensions.after, in_any_cluster=True)
 
     def _go_on(self) -> None:
         """Handle the inputs that came during a pause, all in one turn."""
@@ -361,6 +367,9 @@ class Process:
 
     def listen(self, raft_addr: str) -> None:
         self.links.listen(raft_addr)
+
+    def abort_all(self) -> None:
+        self.links.abort_all()
 
     def set_peers(self, peers: Mapping[str, PeerAddress], *others: Any) -> None:
         self.links.set_peers(peers, *others)

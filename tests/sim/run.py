@@ -19,6 +19,7 @@ from minicloud.service import participation
 from tests.harness.memory_files import MachineStopped
 from tests.sim.fault_kinds.targets import Undo, not_injected
 from tests.sim.faults import FAULTS
+from tests.sim.forks import end_second_clusters
 from tests.sim.leftovers import leftovers
 from tests.sim.linearizability import BudgetExhausted, NotLinearizable, check_history
 from tests.sim.log_order import check_log_order
@@ -131,6 +132,7 @@ class Run:
             world.clock.call_at(began + request.at_s, self._ask, request)
         world.run(self.plan.length_s)
         self._end_faults()
+        end_second_clusters(self)
         self._recover()
         self._converge()
         check_clients(world)
@@ -220,7 +222,6 @@ class Run:
 
         def supervise() -> None:
             if not self._is_converged():
-                self._delete_second_cluster()
                 self.start_all()
                 world.clock.call_in(SUPERVISOR_S, supervise)
 
@@ -239,17 +240,6 @@ class Run:
         self._check_responses()
         world.until(lambda: all(call.is_settled for call in world.clients.calls), CONVERGENCE_S, "clients are done")
         self._check_leftovers()
-
-    def _delete_second_cluster(self) -> None:
-        """Act as the operator if a new node has joined a cluster that was founded by mistake.
-
-        The founder leaves such a cluster by itself only while it is the only member. Otherwise, it suspends itself and asks the operator.
-        """
-        foreign = [process for process in self.world.up if process.is_foreign]
-        if any(len(process.raft.configuration.members) > 1 and process.node.status().problem for process in foreign):
-            for process in foreign:
-                self.world.kill(process.node_id)
-                process.machine.disk.wiped()
 
     def _repeat_and_expire(self) -> None:
         """Send all requests with an Idempotency-Key again. Wait until keys with a TTL and unfinished restores are gone."""

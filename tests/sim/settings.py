@@ -36,6 +36,9 @@ class SimSettings:
     has_join_url: bool = False
     """Whether the founders' configs list each other, so that a starting node asks the others for their cluster."""
 
+    has_bootstrap_expect: bool = False
+    """Whether those configs also have ``bootstrap_expect``. Then nodes that lose their disks never found another cluster."""
+
     all_operations: bool = False
     """Whether clients use all commands, and not only puts and deletes."""
 

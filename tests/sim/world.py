@@ -27,6 +27,7 @@ from tests.harness.memory_files import MachineStopped
 from tests.sim.clients import Clients
 from tests.sim.clock import WorldClock
 from tests.sim.describe import describe
+from tests.sim.forks import Suspensions
 from tests.sim.invariants.registry import Invariants
 from tests.sim.network import SimNetwork
 from tests.sim.process import CLUSTER_ID, Machine, Process, Rebuilding
@@ -100,6 +101,7 @@ class World:
         self.current: Process | None = None
         self.clients = Clients(self)
         self.invariants = Invariants(self)
+        self.suspensions = Suspensions()
         self._hash = hashlib.blake2b(digest_size=16)
         self._ids = 0
         self._changes: dict[str, Requester | None] = {}
@@ -131,6 +133,7 @@ class World:
             machine = self.add_machine(name)
             if self.settings.has_join_url:
                 machine.has_bootstrap, machine.joins_through = True, tuple(other for other in names if other != name)
+                machine.bootstrap_expect = len(names) if self.settings.has_bootstrap_expect else 0
             storage = Storage.open(
                 machine.disk.files,
                 node_id=name,
@@ -382,9 +385,12 @@ class World:
     def check_founding(self, founder: Process) -> None:
         """Check that no member of this cluster was running when a node founded another one (scenario 51).
 
-        A machine without power counts as running: it does not respond, so the founder must wait for it.
+        A machine without power counts as running: it does not respond, so the founder must wait for it. A founder without
+        join_url cannot ask anybody.
         """
         self.counts["founded another"] += 1
+        if not founder.has_join_url:
+            return
         for node_id, machine in sorted(self.machines.items()):
             is_there = machine.process is not None or machine.rebuilding is not None or not machine.has_power
             is_steady = self.clock.rightNow - machine.changed_at_s > FOUNDING_S
@@ -397,9 +403,9 @@ class World:
         if self.timeline is not None:
             self.note("sends", process.node_id, f"to {to}: {describe(message)}")
 
-    def check(self, process: Process, invariant: Callable[..., None], *args: Any) -> None:
+    def check(self, process: Process, invariant: Callable[..., None], *args: Any, in_any_cluster: bool = False) -> None:
         """Call an invariant for a process. Never raises: the violation is recorded."""
-        if self.violation is not None or process.is_foreign:
+        if self.violation is not None or (process.is_foreign and not in_any_cluster):
             return
         try:
             invariant(process, *args)

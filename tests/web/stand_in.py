@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from minicloud.kv.commands import DeleteDone, Keyed, PreconditionNotMet, Put, PutDone, Record
 from minicloud.kv.views import FrozenView
-from minicloud.node.errors import NodeError, NotLeader, ReadTimeout, UnknownMember
+from minicloud.node.errors import NodeError, NotLeader, ReadTimeout, UnknownCluster, UnknownMember
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.node.watches import Watches
 from minicloud.raft.configuration import Configuration, Member, Suffrage
@@ -224,6 +224,15 @@ class StandInNode:
             self._change(lambda old: old.without(node_id))
 
         return self._scripted(("remove", node_id, force, timeout_s), removed)
+
+    @property
+    def has_stored(self):
+        return self.store.applied_index > 0
+
+    def dismiss(self, cluster_id):
+        if cluster_id != "retired":
+            raise UnknownCluster(cluster_id)
+        self.calls.append(("dismiss", cluster_id))
 
     def _change(self, change):
         cluster = self.cluster

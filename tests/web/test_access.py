@@ -84,6 +84,7 @@ WRITES = {
     "POST /raft/restore": [("/raft/restore", NDJSON, EMPTY)],
     "POST /raft/join": [("/raft/join", JSON, b'{"node_id":"new","raft_addr":"10.0.0.7:9011"}')],
     "POST /raft/remove": [("/raft/remove", JSON, b'{"node_id":"n3"}')],
+    "POST /cluster/dismiss": [("/cluster/dismiss", JSON, b'{"cluster_id": "retired"}')],
     "POST /raft/transfer": [("/raft/transfer", JSON, b"{}")],
 }
 """Requests that always need the token."""
@@ -154,9 +155,10 @@ def test_the_token_is_checked_before_the_query(guarded, node):
 
 
 @pytest.mark.parametrize("route", REQUESTS)
-def test_the_same_requests_succeed_with_the_token(make_world, guarded, route, node):
+def test_the_same_requests_succeed_with_the_token(make_world, guarded, route, node, monkeypatch):
     for request in REQUESTS[route]:
         world = with_key(make_world(auth_token=TOKEN)) if route in WRITES else guarded
+        monkeypatch.setattr(world.node(node).rivals, "warnings", {"retired": "a cluster to dismiss"})
         assert send(world, route, request, node, BEARER).code < 400, request
 
 

@@ -75,6 +75,8 @@ def test_raft_status_of_the_leader(world):
         "store_bytes",
         "max_store_bytes",
         "memory_limit_bytes",
+        "cluster_id",
+        "other_clusters",
     ], "update the example in docs/http.md, too"
     assert (status["node_id"], status["state"], status["is_leader"]) == (leader.node_id, "Leader", True)
     assert (status["leader"], status["leader_id"]) == (leader.raft_addr, leader.node_id)

@@ -9,7 +9,7 @@ from tests.process.cluster import nodes_in
 
 def test_the_events_have_the_start_the_election_and_the_writes_of_a_node(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         samples = node.json("/events?format=json")["rates"]["samples"]
         before = len(samples)  # the numbers begin with 1
         for number in range(5):
@@ -29,7 +29,7 @@ def test_the_events_have_the_start_the_election_and_the_writes_of_a_node(tmp_pat
 
 def test_an_open_stream_does_not_delay_the_stop_of_a_node(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
-        node = nodes.add("n", bootstrap=True).start().wait_ready()
+        node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
         connection = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=START_LIMIT_S)
         connection.request("GET", "/events")
         stream = connection.getresponse()

@@ -1,4 +1,4 @@
-"""Admin requests: join, remove, transfer. Followers forward them to the leader."""
+"""Admin requests: join, remove, transfer. Followers forward them to the leader. Also dismiss, which any node carries out."""
 
 from __future__ import annotations
 
@@ -67,6 +67,12 @@ class TransferBody(msgspec.Struct, forbid_unknown_fields=True):
     node_id: Id | None = None
 
 
+class DismissBody(msgspec.Struct, forbid_unknown_fields=True):
+    """Body of POST /cluster/dismiss."""
+
+    cluster_id: Id
+
+
 @route(
     "POST",
     "/raft/join",
@@ -112,6 +118,20 @@ def raft_transfer(site: Services, request: KvRequest) -> Deferred[Response]:
     """Transfer leadership."""
     body = decode_json(request, TransferBody, may_be_empty=True)
     return _on_leader(site, request, partial(site.node.transfer, body.node_id))
+
+
+@route(
+    "POST",
+    "/cluster/dismiss",
+    Access.WRITER,
+    body=DismissBody,
+    otherwise=("404 unknown_cluster", "503 stopping", "503 suspended"),
+    is_vital=True,
+)
+def cluster_dismiss(site: Services, request: KvRequest) -> Response:
+    """Ignore another cluster for good, and end a suspension for it."""
+    site.node.dismiss(decode_json(request, DismissBody).cluster_id)
+    return Response(204)
 
 
 def _on_leader(site: Services, request: KvRequest, act: Callable[[float], Deferred[None]]) -> Deferred[Response]:

@@ -54,6 +54,9 @@ class RaftStatusDocument(msgspec.Struct):
     """The limit on ``store_bytes``: that of the smallest voter."""
     memory_limit_bytes: int | None
     """How much memory this node may use."""
+    cluster_id: str
+    other_clusters: dict[str, str]
+    """A warning about each other cluster that this node has met and does not give way to, by its id."""
 
 
 class ServerDocument(msgspec.Struct, kw_only=True):
@@ -98,6 +101,15 @@ class ClusterStatusDocument(msgspec.Struct):
     peers: list[str]
     cluster_id: str
     founding: bool
+    bootstrap_expect: int
+    """How many empty nodes this node waits for; 0 if it does not wait for any."""
+    members: list[str]
+    """The ids of all members."""
+    has_quorum: bool
+    has_stored: bool
+    """Whether a key may ever have been written."""
+    suspended_for: list[str]
+    """The ids of the clusters that this one gives way to."""
 
 
 @route("GET", "/health", Access.OPEN, returns=TEXT_TYPE, is_vital=True)
@@ -157,6 +169,8 @@ def raft_status_document(site: Services) -> RaftStatusDocument:
         store_bytes=status.store_bytes,
         max_store_bytes=status.max_store_bytes,
         memory_limit_bytes=status.memory_limit_bytes,
+        cluster_id=status.cluster_id,
+        other_clusters=dict(status.rival_warnings),
     )
 
 
@@ -193,6 +207,11 @@ def cluster_status(site: Services, request: KvRequest) -> Response:
             peers=others,
             cluster_id=status.cluster_id,
             founding=status.is_founding,
+            bootstrap_expect=status.bootstrap_expect,
+            members=[member.node_id for member in status.configuration.members],
+            has_quorum=status.has_quorum,
+            has_stored=site.node.has_stored,
+            suspended_for=list(status.suspended_for),
         )
     )
 

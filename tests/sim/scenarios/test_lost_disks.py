@@ -12,6 +12,7 @@ from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
 from tests.harness.stores import state_of
 from tests.sim.clients import Call
+from tests.sim.forks import dismiss
 from tests.sim.process import CLUSTER_ID, Process
 from tests.sim.scenarios.test_damaged_files import SEVERAL_SEGMENTS, counted_bytes, fill
 from tests.sim.stage import (
@@ -353,11 +354,9 @@ def test_the_operator_can_keep_the_old_members_instead_of_the_recovered_cluster(
     world, last = reach_recovered_cluster()
     problem = world.process("n1").node.status().problem
     assert "stop the nodes of" in problem
-    assert f"restart all nodes of {CLUSTER_ID}" in problem
     world.kill("n2")
     world.machines["n2"].disk.wiped()
-    for name in ("n1", "n3"):
-        world.kill(name)
-        world.start(name)
+    dismiss(world.process("n1"), problem.partition("cloudctl dismiss ")[2])
+    world.until(lambda: not world.process("n3").node.status().problem, ELECTION_S, "the other member has heard it")
     check(world)
     assert read(world) == last.number

@@ -1,0 +1,128 @@
+"""What a node knows about *rivals*: other clusters that list this cluster's nodes, replace it, or were founded beside it.
+
+A cluster that gives way to a rival is *suspended*, until an operator *dismisses* that rival. Both facts are on disk, so neither a
+restart nor the rival's silence undoes them. Members pass them on to each other (see ``MemberList``), so they hold for the whole
+cluster. They cannot go through the log, because a suspended cluster often has no leader.
+
+:mod:`minicloud.service.cluster_choice` decides when to give way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from minicloud.node.errors import Suspended, UnknownCluster
+from minicloud.storage.errors import DiskFull
+from minicloud.storage.identity import is_recovered_from
+from minicloud.storage.storage import Storage
+from minicloud.wire.handshake import MAX_RIVALS, Verdicts
+
+RECORD = "rivals"
+
+
+class RivalsRecord(Struct, frozen=True):
+    """The content of ``rivals.record``."""
+
+    cluster_id: str = ""
+    """The cluster that the next three fields are about. They do not hold for another one, for example after ``cloudctl recover``."""
+    suspended_for: dict[str, str] = {}
+    """The rivals that this cluster gives way to, each with what was found out about it."""
+    dismissed: tuple[str, ...] = ()
+    is_searching: bool = False
+    """Whether this node has founded the cluster, and has not seen all nodes of its join_url in it yet."""
+    left: str = ""
+    """The cluster that this node has left last. The node has forgotten its votes there, so it must not return."""
+
+
+class Rivals:
+    """The rivals of this node's cluster. Methods that change something may raise StorageError."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+        self._record = self._saved = storage.read_record(RECORD, RivalsRecord) or RivalsRecord()
+        self.warnings: Mapping[str, str] = {}
+        """The rivals that this cluster does not give way to, each with a message for the operator. Kept in memory only."""
+        self.on_changed: Callable[[], object] = lambda: None
+        """Called after a rival was dismissed, or the cluster was suspended for one."""
+
+    @property
+    def known(self) -> RivalsRecord:
+        """What holds for the cluster that this node is in now."""
+        record, cluster_id = self._record, self._storage.identity.cluster_id
+        if record.cluster_id == cluster_id:
+            return record
+        dismissed = record.dismissed if is_recovered_from(cluster_id, record.cluster_id) else ()
+        return RivalsRecord(cluster_id, dismissed=dismissed, left=record.left)
+
+    def verdicts(self) -> Verdicts:
+        """Return what to tell the other members."""
+        known = self.known
+        return Verdicts(tuple(known.suspended_for), known.dismissed)
+
+    def suspend_for(self, cluster_id: str, finding: str) -> None:
+        """Give way to a rival. ``finding`` tells the operator why."""
+        self._merge({cluster_id: finding}, ())
+
+    def hear(self, node_id: str, verdicts: Verdicts) -> None:
+        """Adopt the verdicts of another member."""
+        found = {each: f"member {node_id} has given way to cluster {each}" for each in verdicts.suspended_for}
+        self._merge(found, verdicts.dismissed)
+
+    def dismiss(self, cluster_id: str) -> None:
+        """Ignore a rival for good. Raises UnknownCluster, and Suspended if the disk is full."""
+        known = self.known
+        if cluster_id not in (*known.suspended_for, *self.warnings, *known.dismissed):
+            raise UnknownCluster(cluster_id)
+        try:
+            self._save(self._merged({}, (cluster_id,)))
+        except DiskFull as error:
+            raise Suspended(f"The disk of this node is full ({error}). Make room, and try again.") from None
+        self.on_changed()
+
+    def _merge(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> None:
+        merged = self._merged(found, dismissed)
+        if merged != self.known:
+            self._record = merged
+            self.save()
+            self.on_changed()
+
+    def _merged(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> RivalsRecord:
+        """Add verdicts. A dismissal is final, so all members come to the same result in any order."""
+        known = self.known
+        dismissed = tuple(sorted({*known.dismissed, *dismissed}))
+        rivals = sorted(each for each in {**found, **known.suspended_for}.items() if each[0] not in dismissed)
+        return replace(known, suspended_for=dict(rivals[:MAX_RIVALS]), dismissed=dismissed[:MAX_RIVALS])
+
+    def begin_search(self, cluster_id: str) -> None:
+        """Record that this node is about to found a cluster, although its join_url may lead to another one later."""
+        self._save(RivalsRecord(cluster_id, is_searching=True, left=self._record.left))
+
+    def end_search(self) -> None:
+        """Record that all nodes in join_url are in this cluster."""
+        self._record = replace(self.known, is_searching=False)
+        self.save()
+
+    def leave(self) -> None:
+        """Record that this node is about to leave a cluster with other members."""
+        self._save(replace(self.known, left=self._storage.identity.cluster_id))
+
+    def carry_over(self) -> None:
+        """Keep the verdicts, although the node has replaced its data folder."""
+        self._saved = RivalsRecord()
+        self.save()
+        if self._record.suspended_for:
+            self.on_changed()
+
+    def save(self) -> None:
+        """Write what is not on disk yet. If the disk is full, it holds in memory, and a later call writes it."""
+        with suppress(DiskFull):
+            self._save(self._record)
+
+    def _save(self, record: RivalsRecord) -> None:
+        if record != self._saved:
+            self._storage.write_record(RECORD, record)
+        self._record = self._saved = record
