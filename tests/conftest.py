@@ -37,6 +37,7 @@ LONG = (
     "tests/process/test_orderly_ends.py",
     "tests/sim/test_campaign.py",
     "tests/service/test_packaging.py",
+    "tests/readme/test_installing.py",
     "tests/process/test_snapshots.py",
     "tests/dashboard/test_tree_million.py",
     "tests/dashboard/",

@@ -6,6 +6,7 @@ All guides share one session, and so one cluster. The mark after the language of
 ``stop=node1``     first stop node1 with Ctrl+C (``all``: the three nodes)
 ``start=node1``    first start node1 again
 ``leader=node1``   first make node1 the leader
+``dev``            ``cloudctl dev`` runs during this example, instead of the three nodes
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
@@ -29,7 +30,9 @@ from tests.readme.output import beginning
 from tests.readme.terminal import Terminal
 
 ELSEWHERE = {
-    "install": "tests/service/test_packaging.py",
+    "install": "tests/readme/test_installing.py",
+    "wheel": "tests/readme/test_installing.py",
+    "git": "tests/readme/test_installing.py",
     "docker": "tests/containers/walkthrough.py",
     "monitoring": "tests/containers/monitoring.py",
     "systemd": "tests/service/test_packaging.py",
@@ -100,6 +103,8 @@ class Session:
             return ""
         if block.mark == "endless":
             return self._start_endless_command(example)
+        if block.mark == "dev":
+            return self._run_with_dev(example)
         if block.mark == "token":
             return self._run_with_token(example)
         if block.mark == "leader=node1":
@@ -133,6 +138,14 @@ class Session:
         self._start([f"AUTH_TOKEN={TOKEN} {command}" for command in _commands(SHIPPED)])
         output = self._run(example)
         self.prepare()
+        return output
+
+    def _run_with_dev(self, example: Example) -> str:
+        self._stop_or_start("stop=all")
+        self._terminal.paste(": > dev.log; (cloudctl dev >> dev.log 2>&1 & echo $! > dev.pid)")
+        self._terminal.paste("while kill -0 $(cat dev.pid) && ! grep -q 'is ready' dev.log; do sleep 0.1; done")
+        output = self._run(example)
+        self._terminal.paste("kill $(cat dev.pid); while kill -0 $(cat dev.pid) 2> /dev/null; do sleep 0.05; done")
         return output
 
     def _start_endless_command(self, example: Example) -> str:

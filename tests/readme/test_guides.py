@@ -23,6 +23,8 @@ from tests.readme.session import ELSEWHERE
 MOST_LINES = 150
 """Of the README, so that people read it."""
 
+FIRST_SCREEN_LINES = 25
+
 POWERSHELL_LIMIT_S = 60
 FIND_ERRORS = """
 $errors = $null
@@ -42,10 +44,12 @@ def place(example: document.Example) -> str:
     return example.place
 
 
-def test_the_readme_is_short_and_begins_with_a_picture_and_the_first_steps() -> None:
+def test_the_readme_is_short_and_begins_with_the_lines_that_start_a_cluster_and_the_tests() -> None:
     readme = document.read("README.md")
     assert len(readme.splitlines()) <= MOST_LINES
-    assert readme.index("<picture>") < readme.index("pip install") < readme.index("twistd -n minicloud")
+    first_screen = "\n".join(readme.splitlines()[:FIRST_SCREEN_LINES])
+    assert first_screen.count("cloudctl dev") == first_screen.count("python -m pytest") == 2, "for sh and PowerShell"
+    assert readme.index("curl -L -X PUT") < readme.index("twistd -n minicloud") < readme.index("<picture>")
 
 
 @pytest.mark.parametrize("guide", document.GUIDES)

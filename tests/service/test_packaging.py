@@ -30,8 +30,7 @@ class Installation:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        if not folder.exists():
-            venv.create(folder, with_pip=False, symlinks=os.name != "nt")
+        venv.create(folder, with_pip=False, symlinks=os.name != "nt")
         self.scripts = folder / ("Scripts" if os.name == "nt" else "bin")
         self.python = self.scripts / ("python.exe" if os.name == "nt" else "python")
         site = Path(sysconfig.get_path("purelib", vars={"base": str(folder)}))
@@ -78,12 +77,9 @@ def source(tmp_path: Path) -> Path:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("way", ["pip install wheel", "README", "README in PowerShell", "pip install -e ."])
+@pytest.mark.parametrize("way", ["pip install wheel", "pip install -e ."])
 def test_a_node_and_cloudctl_run_from_any_folder(way: str, source: Path, tmp_path: Path) -> None:
-    follows_readme = way.startswith("README")
-    if follows_readme:
-        follow_readme(source, in_powershell=way == "README in PowerShell" or os.name == "nt")
-    installation = Installation(source / ".venv" if follows_readme else tmp_path / "environment")
+    installation = Installation(tmp_path / "environment")
     if way == "pip install wheel":
         installation.pip("wheel", "--wheel-dir", str(tmp_path / "wheels"), str(source))
         installation.pip("install", *map(str, (tmp_path / "wheels").glob("*.whl")))
@@ -95,40 +91,6 @@ def test_a_node_and_cloudctl_run_from_any_folder(way: str, source: Path, tmp_pat
         check_node(nodes, installation)
     done = installation.run(installation.script("cloudctl"), "--help", cwd=elsewhere)
     assert done.returncode == 0, done.stderr
-
-
-FOUND_HERE = {
-    "PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]),
-    "PYTHONPATH": sysconfig.get_path("purelib"),
-    "PIP_NO_INDEX": "1",
-    "PIP_NO_BUILD_ISOLATION": "0",  # pip reads this as "no isolation"
-    "PIP_DISABLE_PIP_VERSION_CHECK": "1",
-}
-"""With these variables, pip finds the dependencies of minicloud in this environment."""
-
-
-LIKE_WINDOWS = "function py { python3 @args; ln -s bin .venv/Scripts }\n"
-"""The Python launcher, and the folder with scripts where Windows has it."""
-
-
-def follow_readme(folder: Path, in_powershell: bool) -> None:
-    """Install as the README says, in a copy of the project."""
-    example = next(found for found in examples("README.md") if found.block.mark == "install")
-    if in_powershell:
-        powershell = shutil.which("pwsh") or shutil.which("powershell")
-        if powershell is None:
-            pytest.skip("PowerShell is not installed")
-        assert example.powershell is not None
-        # The status is that of pip. The last line fails if there is no alias to remove.
-        script = ("" if os.name == "nt" else LIKE_WINDOWS) + example.powershell.text + "exit $LASTEXITCODE"
-        command = [powershell, "-ExecutionPolicy", "Bypass", "-Command", script]
-    else:
-        command = ["sh", "-ec", example.block.text]
-    environment = {**os.environ, **FOUND_HERE}
-    done = subprocess.run(
-        command, cwd=folder, env=environment, capture_output=True, text=True, timeout=INSTALL_TIMEOUT_S, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 NEW_MACHINE = f"""\
