@@ -71,8 +71,8 @@ class LocalNode:
             "ADVERTISE_ADDR": "",
             "RAFT_ADDR": f"{HOST}:{port + RAFT_PORT_OFFSET}",
             "DATA_DIR": str(folder / self.name),
-            "BOOTSTRAP": "true" if port == ports[0] else "",
-            "JOIN_URL": ",".join(f"http://{HOST}:{other}" for other in ports if other != port),
+            "BOOTSTRAP_EXPECT": str(len(ports)),
+            "JOIN_URL": ",".join(f"http://{HOST}:{other}" for other in ports),
             "TLS": "",
         }
 
