@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from tests.sim.fault_kinds import disks, links, members, processes
+from tests.sim.fault_kinds import clusters, disks, links, members, processes
 from tests.sim.fault_kinds.targets import Undo
 
 if TYPE_CHECKING:
@@ -32,6 +32,9 @@ FAULTS: dict[str, Callable[[Run, Fault], Undo]] = {
         disks.wiped_founder,
         disks.exchanged_disks,
         disks.other_cluster,
+        clusters.wiped_minority,
+        clusters.wiped_without_join_url,
+        clusters.recovered_by_mistake,
         links.cut_one_way,
         links.isolate,
         links.split,

@@ -116,7 +116,9 @@ def draw_plan(
         all_operations: whether clients use more than put, delete and get. The faults stay the same.
     """
     random = Random(seed * 2 + 1)
-    settings = evolve(_settings(random, nodes, all_operations), small_turns=seed % 4 == 0)
+    settings = evolve(
+        _settings(random, nodes, all_operations), small_turns=seed % 4 == 0, has_bootstrap_expect=seed % 5 == 1
+    )
     length_s = random.uniform(*LENGTH_S)
     chosen = random.sample(list(kinds), min(len(kinds), random.randint(*KINDS_A_RUN))) if kinds else []
     faults = [_fault(random, chosen, length_s) for _ in range(random.randint(*FAULTS_A_RUN))] if chosen else []

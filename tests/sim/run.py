@@ -111,8 +111,9 @@ class Run:
     def __init__(self, plan: Plan, *, keeps_timeline: bool = False) -> None:
         self.plan = plan
         self.world = World(plan.settings, plan.seed, keeps_timeline=keeps_timeline)
-        self.lost_data: str = ""
-        """The node that has lost its data, until it is a member again. There is at most one, because Raft does not tolerate more."""
+        self.lost_data: set[str] = set()
+        """The nodes that have lost their data, until they are members again. They are a minority, because Raft does not tolerate more."""
+        self.have_faults_ended = False
         self.recovery_s = 0.0
         self.mix = Mix(self.world.clients)
         self.watchers: list[Watcher] = []
@@ -185,6 +186,7 @@ class Run:
         for number in sorted(self._undo):
             self._undo_one(number)
         world.note("all faults end", "")
+        self.have_faults_ended = True
         world.network.mend_all()
         world.clients.response_loss = 0.0
         for node_id, machine in sorted(world.machines.items()):
@@ -377,16 +379,15 @@ class Run:
 
     def lose_data(self, node_id: str) -> None:
         """Record that a node has lost its data. It will return as another instance."""
-        self.lost_data = node_id
+        self.lost_data.add(node_id)
         self.world.forget_join(node_id)
 
     def _forget_lost_data(self) -> None:
-        if not self.lost_data:
-            return
-        process = self.world.machines[self.lost_data].process
-        member = self.world.configuration.get(self.lost_data)
-        if process is not None and member is not None and member.instance_id == process.instance_id:
-            self.lost_data = ""
+        for node_id in sorted(self.lost_data):
+            process, member = self.world.machines[node_id].process, self.world.configuration.get(node_id)
+            is_listed = process is not None and member is not None and member.instance_id == process.instance_id
+            if is_listed and not process.is_foreign:
+                self.lost_data.remove(node_id)
 
 
 def check_clients(world: World) -> None:

@@ -389,6 +389,8 @@ class World:
         join_url cannot ask anybody.
         """
         self.counts["founded another"] += 1
+        if founder.machine.bootstrap_expect > sum(not each.cluster_id for each in self.machines.values()) + 1:
+            self.violated("a cluster never forks", f"{founder.name} founds a cluster although too few nodes are empty")
         if not founder.has_join_url:
             return
         for node_id, machine in sorted(self.machines.items()):

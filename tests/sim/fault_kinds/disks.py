@@ -132,7 +132,7 @@ def wiped_founder(run: Run, fault: Fault) -> Undo:
 def exchanged_disks(run: Run, fault: Fault) -> Undo:
     """Start two nodes with each other's folders. Both must refuse."""
     one, other = machines_for(run, fault)[:2] if len(run.world.machines) > 1 else (None, None)
-    if one is None or other is None or run.lost_data in (one.node_id, other.node_id):
+    if one is None or other is None or run.lost_data & {one.node_id, other.node_id}:
         return not_injected
     for machine in (one, other):
         run.world.kill(machine.node_id)

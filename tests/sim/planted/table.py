@@ -7,6 +7,7 @@ from collections.abc import Callable
 from tests.sim.planted import (
     disk,
     elections,
+    forks,
     leaks,
     membership,
     operations,
@@ -23,7 +24,20 @@ from tests.sim.scenarios import test_reads_and_clients
 BUGS: dict[str, PlantedBug] = {}
 """By name, in the order of the modules."""
 
-for _each in (elections, replication, reads, membership, disk, store, snapshots, leaks, operations, watches, restores):
+for _each in (
+    elections,
+    replication,
+    reads,
+    membership,
+    disk,
+    store,
+    snapshots,
+    leaks,
+    operations,
+    watches,
+    restores,
+    forks,
+):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):
             assert BUGS.setdefault(_item.name, _item) is _item, f"two bugs have the name {_item.name}"
@@ -168,6 +182,9 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "restore_forgets_outcomes": (2, "stores match the model"),
     "restored_keys_stay": (20, "liveness"),
     "unfinished_restores_stay": (0, "liveness"),
+    "silence_ends_a_suspension": (0, "only an operator ends a suspension"),
+    "suspension_not_saved": (0, "only an operator ends a suspension"),
+    "claim_is_outvoted": (0, "a cluster never forks"),
     "foreign_restore_reuses_revisions": (2, "stores match the model"),
     "snapshot_forgets_revision_offset": (2, "state machine safety"),
 }

@@ -1,0 +1,36 @@
+"""Bugs that let two clusters go on."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from minicloud.node.rivals import Rivals
+from minicloud.service import cluster_choice
+from minicloud.service.participation import Participation
+from tests.sim.planted.patcher import Patcher, bug
+
+
+@bug("A suspended node resumes when the other cluster goes quiet.")
+def silence_ends_a_suspension(patcher: Patcher) -> None:
+    original = Participation._consider
+
+    def consider(participation, reports):
+        rivals = participation._node.rivals
+        if rivals.known.suspended_for and not any(each.cluster_id in rivals.known.suspended_for for each in reports):
+            rivals._record = replace(rivals.known, suspended_for={})
+            participation._meetings.clear()
+            participation._follow_verdicts()
+        original(participation, reports)
+
+    patcher.set(Participation, "_consider", consider)
+
+
+@bug("A restart ends a suspension.")
+def suspension_not_saved(patcher: Patcher) -> None:
+    patcher.set(Rivals, "save", lambda rivals: None)
+
+
+@bug("Members of a second cluster confirm each other, and so outvote a cluster that has a quorum.")
+def claim_is_outvoted(patcher: Patcher) -> None:
+    original = cluster_choice._prevails
+    patcher.set(cluster_choice, "_prevails", lambda own, other: len(own.members) == 1 and original(own, other))
