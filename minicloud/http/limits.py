@@ -20,6 +20,12 @@ MAX_BODY_BYTES = 64 * 1024
 MAX_ALL_BODIES_BYTES = 256 * 1024 * 1024
 """Limit on the total body size of all requests in progress. Further requests get a 503."""
 
+SMALL_BODY_BYTES = 4096
+"""Bodies up to this size, such as the renewal of a lock, may use all of MAX_ALL_BODIES_BYTES."""
+
+LARGE_BODIES_SHARE = 15 / 16
+"""Share of MAX_ALL_BODIES_BYTES that larger bodies may fill."""
+
 MAX_REQUEST_ID_BYTES = 128
 """Longest ``X-Request-ID`` that is echoed."""
 

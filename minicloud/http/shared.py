@@ -106,7 +106,8 @@ class SharedState:
         """Raise Problem if ``more_bytes`` would exceed the limit for this body, or for all bodies together."""
         if request.body_bytes + more_bytes > request.max_body_bytes:
             raise request.too_large()
-        if self.body_bytes + more_bytes > self.max_body_bytes:
+        share = 1 if request.body_bytes + more_bytes <= limits.SMALL_BODY_BYTES else limits.LARGE_BODIES_SHARE
+        if self.body_bytes + more_bytes > share * self.max_body_bytes:
             raise overloaded("Too many request bodies are in memory at the moment.")
 
     def keep_body(self, request: Request, piece: bytes) -> None:

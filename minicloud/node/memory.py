@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from attrs import frozen
 
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+
 _MIB = 1024 * 1024
 
-PROGRAM_BYTES = 64 * _MIB
-"""Memory that a node needs before it stores anything: Python, the libraries and the dashboard's files."""
+PROGRAM_BYTES = 96 * _MIB
+"""Memory that even a node with a tiny store needs: 64 MiB for Python and the libraries, and the rest for the shortest log and for entries on
+their way to the disk and to peers."""
 
 STORE_SHARE = 4
 """By default, the store may use 1/STORE_SHARE of the remaining memory. A second share is for a second copy of the store: a node holds
@@ -19,12 +22,15 @@ SMALLEST_SHARE_BYTES = 4 * _MIB
 FULL_BUFFERS_BYTES = 256 * _MIB
 """With a share of this size, the buffers have their full size. That takes a little more than 1 GiB of memory."""
 
-SMALLEST_SCALE = 1 / 8
+SMALLEST_SCALE = 0.15
 """The buffers never shrink below this fraction of their full size, so that the largest value still fits into each."""
+
+MIN_IN_FLIGHT_BYTES = 2 * MAX_VALUE_BYTES_LIMIT
+"""Even the smallest node has this much room for writes in flight."""
 
 
 def buffer_scale(share_bytes: int) -> float:
-    """Return the factor for the limits on the watch history, remembered outcomes, old log entries and request bodies.
+    """Return the factor for the limits on the watch history, remembered outcomes and old log entries.
 
     At their full size, these buffers alone would end a small node. ``share_bytes`` is 0 if the memory is unknown.
     """
@@ -56,3 +62,7 @@ class MemoryBudget:
     def scale(self) -> float:
         """The factor for this node's buffers, see :func:`buffer_scale`."""
         return buffer_scale(self.share_bytes)
+
+    def in_flight_bytes(self, usual_bytes: int) -> int:
+        """Return a limit on writes in flight, reduced for a small node. Each write is also held encoded, once for each peer."""
+        return min(usual_bytes, max(MIN_IN_FLIGHT_BYTES, self.share_bytes // 4)) if self.memory_bytes else usual_bytes

@@ -144,7 +144,7 @@ class Proposals:
             self.deliver()
             return
         log, commit_index = self._raft.log, self._raft.commit_index
-        if log.bytes_after(commit_index) > MAX_UNCOMMITTED_BYTES:
+        if log.bytes_after(commit_index) > self._quota.budget.in_flight_bytes(MAX_UNCOMMITTED_BYTES):
             self._fail(new, Overloaded(log.last_index - commit_index))
             self.deliver()
             return

@@ -119,7 +119,7 @@ class Assembly:
         self._metrics.register(NodeGauges(self.node, self._storage))
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self.server = self._make_server()
-        self.server.max_body_bytes = int(self.server.max_body_bytes * self._memory.scale)
+        self.server.max_body_bytes = self._memory.in_flight_bytes(self.server.max_body_bytes)
         self._metrics.register(ConnectionCounters(self.server))
         self._reach = LeaderReach(self.node, Exchange(self._sender), reactor, self._web_settings.scheme)
         self._participation = Participation(

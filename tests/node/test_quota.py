@@ -332,11 +332,16 @@ def test_deletes_and_locks_go_on_when_there_are_too_many_outcomes(monkeypatch):
     [
         (MemoryBudget(), 0, 1),
         (MemoryBudget(0, LIMIT), LIMIT, 1),
-        (MemoryBudget(MIB), 4 * MIB, 1 / 8),
-        (MemoryBudget(256 * MIB), 48 * MIB, 3 / 16),
-        (MemoryBudget(2048 * MIB), 496 * MIB, 1),
+        (MemoryBudget(MIB), 4 * MIB, 0.15),
+        (MemoryBudget(256 * MIB), 40 * MIB, 40 / 256),
+        (MemoryBudget(2048 * MIB), 488 * MIB, 1),
         (MemoryBudget(2048 * MIB, LIMIT), LIMIT, 1),
     ],
 )
 def test_the_limit_and_the_buffers_follow_from_the_memory(budget, max_store_bytes, scale):
     assert (budget.max_store_bytes, budget.scale) == (max_store_bytes, scale)
+
+
+def test_a_small_node_has_fewer_writes_in_flight():
+    budgets = [MemoryBudget(memory * MIB) for memory in (0, 200, 1120, 8192)]
+    assert [budget.in_flight_bytes(256 * MIB) // MIB for budget in budgets] == [256, 16, 64, 256]

@@ -102,6 +102,16 @@ def test_all_bodies_together_have_a_maximum_size(small):
     assert server.body_bytes == 0
 
 
+def test_large_bodies_leave_room_for_small_ones(scripted):
+    size = 10_000
+    scripted.servers[scripted.id_of("leader")].max_body_bytes = 16 * size
+    for _ in range(15):
+        scripted.leader.script.append(Deferred())
+        scripted.connect().request("PUT", "/kv/a", body=b"x" * size)
+    assert scripted.ask("PUT", "/kv/a", body=b"x" * size).problem == "overloaded"
+    assert scripted.ask("PUT", "/kv/lock", body=b"holder").code == 200
+
+
 def test_a_body_counts_until_the_response_is_sent(small):
     done = Deferred()
     small.leader.script.append(done)
