@@ -52,6 +52,7 @@ class Server(SharedState, protocol.Factory):
     ) -> None:
         super().__init__(application, reactor, request_id_prefix, on_requests)
         self.counters = Counters()
+        self.max_unsent_bytes = limits.MAX_UNSENT_BYTES
         self.unsent_bytes = 0
         """Total waiting output of all connections."""
         self.on_start: Callable[[], object] = do_nothing
@@ -146,7 +147,7 @@ class Server(SharedState, protocol.Factory):
     def count_unsent(self, waiting_bytes: int) -> None:
         """Add to ``unsent_bytes``. Above the limit, disconnect the client that has been stalled longest."""
         self.unsent_bytes += waiting_bytes
-        if waiting_bytes > 0 and self.unsent_bytes > limits.MAX_UNSENT_BYTES:
+        if waiting_bytes > 0 and self.unsent_bytes > self.max_unsent_bytes:
             stalled = min((one for one in self.connections if one.output.waiting_bytes), key=lambda one: one.since)
             self.counters.shed += 1
             stalled.abort()

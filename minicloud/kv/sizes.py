@@ -63,7 +63,9 @@ class Trial:
         records = OrderedRecords[Record]()
         for key, record in existing.items():
             records.put(key, record)
-        copy = Store(self._store.applied_index, byte_size(existing), records)
+        copy = Store(
+            self._store.applied_index, byte_size(existing), records, revision_offset=self._store.revision_offset
+        )
         size = store_bytes(copy)
         outcome = copy.apply(index, write)
         after = {key: copy.get(key) for key in before}

@@ -9,8 +9,8 @@ from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 _MIB = 1024 * 1024
 
 PROGRAM_BYTES = 96 * _MIB
-"""Memory that even a node with a tiny store needs: 64 MiB for Python and the libraries, and the rest for the shortest log and for entries on
-their way to the disk and to peers."""
+"""Memory that even a node with a tiny store needs: 64 MiB for Python and the libraries, and the rest for the shortest log and for entries
+on their way to the disk and to peers."""
 
 STORE_SHARE = 4
 """By default, the store may use 1/STORE_SHARE of the remaining memory. A second share is for a second copy of the store: a node holds
@@ -66,3 +66,7 @@ class MemoryBudget:
     def in_flight_bytes(self, usual_bytes: int) -> int:
         """Return a limit on writes in flight, reduced for a small node. Each write is also held encoded, once for each peer."""
         return min(usual_bytes, max(MIN_IN_FLIGHT_BYTES, self.share_bytes // 4)) if self.memory_bytes else usual_bytes
+
+    def unsent_bytes(self, usual_bytes: int) -> int:
+        """Return the limit on responses that wait for their clients, reduced for a small node. JSON can be much longer than its values."""
+        return min(usual_bytes, 2 * self.in_flight_bytes(usual_bytes))

@@ -120,6 +120,7 @@ class Assembly:
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self.server = self._make_server()
         self.server.max_body_bytes = self._memory.in_flight_bytes(self.server.max_body_bytes)
+        self.server.max_unsent_bytes = self._memory.unsent_bytes(self.server.max_unsent_bytes)
         self._metrics.register(ConnectionCounters(self.server))
         self._reach = LeaderReach(self.node, Exchange(self._sender), reactor, self._web_settings.scheme)
         self._participation = Participation(

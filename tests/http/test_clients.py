@@ -237,9 +237,9 @@ def test_a_client_that_does_not_read_its_response_is_disconnected(stage):
 
 
 def test_with_too_many_unsent_bytes_the_client_that_has_not_read_for_the_longest_time_is_disconnected(
-    stage, monkeypatch
+    stage,
 ):
-    monkeypatch.setattr("minicloud.http.limits.MAX_UNSENT_BYTES", 1_100_000)
+    stage.server.max_unsent_bytes = 1_100_000
     stage.echo.routes[b"/large"] = lambda request: Response(200, b"x" * 300_000)
     clients = [Connection(stage.server) for _ in range(5)]
     for connection in reversed(clients):

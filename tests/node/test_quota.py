@@ -270,6 +270,13 @@ def test_a_backup_must_fit_by_itself(full):
     assert store_bytes(leader_of(full).node.store) == staged
 
 
+def test_a_trial_uses_the_revisions_that_the_writes_will_get():
+    world = limited()
+    *_, restored = run(world, Stage("r", 0, ()), Restore("r", 0, min_revision=10**9))
+    guessed = Precondition(revisions=(restored.revision + 1,))
+    assert accepted(world, Put("a", b""), put_of("a", 2 * LIMIT, precondition=guessed)) == [True, False]
+
+
 # Remembered outcomes
 
 RESULTS_LIMIT = 100_000
@@ -345,3 +352,12 @@ def test_the_limit_and_the_buffers_follow_from_the_memory(budget, max_store_byte
 def test_a_small_node_has_fewer_writes_in_flight():
     budgets = [MemoryBudget(memory * MIB) for memory in (0, 200, 1120, 8192)]
     assert [budget.in_flight_bytes(256 * MIB) // MIB for budget in budgets] == [256, 16, 64, 256]
+    assert [budget.unsent_bytes(64 * MIB) // MIB for budget in budgets] == [64, 32, 64, 64]
+
+
+def test_a_small_node_keeps_a_shorter_history(monkeypatch):
+    monkeypatch.setattr("minicloud.node.watches.MAX_CHANGES", 10_000)
+    monkeypatch.setattr(MemoryBudget, "share_bytes", 64 * MIB)
+    world = limited(n1=64 * MIB)
+    run(world, *[PutMany(tuple((f"k{number}", b"", 0) for number in range(1000)))] * 3)
+    assert len(leader_of(world).node.history) == 2000
