@@ -192,6 +192,7 @@ def _row(report: NodeReport, is_forked: bool) -> tuple[object, ...]:
     note = (
         _note(report)
         or _other_clusters(status)
+        or _refused(status)
         or (f"in cluster {report.cluster_id}" if is_forked and report.cluster_id else "")
     )
     return (report.node_id, status.get("state"), *numbers, status.get("leader_id"), contact, age, http, note)
@@ -204,6 +205,14 @@ def _note(report: NodeReport) -> str:
     if report.status.get("node_id") != report.node_id:
         return f"this address belongs to {report.status.get('node_id')}"
     return report.status.get("problem") or ""
+
+
+def _refused(status: Mapping[str, Any]) -> str:
+    """Return the node's warning about machines that use a member's id. They do not make it unhealthy."""
+    ids = status.get("refused_ids")
+    if not isinstance(ids, list) or not ids:
+        return ""
+    return f"Another machine runs as {', '.join(map(str, ids))}, and is refused: it is a copy, or its id was taken over. Stop it."
 
 
 def _other_clusters(status: Mapping[str, Any]) -> str:

@@ -59,6 +59,9 @@ MAX_APPLY_S = 0.003
 ROOM_CHECK_S = 1.0
 """How often the node tries to write again while its disk is full."""
 
+REFUSAL_S = 15.0
+"""How long the status shows that another machine with a member's id was refused. While it runs, it tries at least every 10 s."""
+
 MAX_FIRST_READ = 2**62
 """Limit on the random id of the first ReadIndex request. Later ids count up from there and must fit into 63 bits."""
 
@@ -132,6 +135,8 @@ class Driver:
         """Lets ``_update_links`` skip its work if nothing has changed since its last call."""
         self._moved: dict[str, tuple[str, str]] = {}
         """Old and new Raft address of each peer whose new address is not yet in the configuration."""
+        self._refused_s: dict[str, float] = {}
+        """When another machine with a member's id was last refused."""
         self._room_check: IDelayedCall | None = None
 
     # Starting and stopping
@@ -380,6 +385,22 @@ class Driver:
         """Return the process that has a link with this node and uses the member's data folder, or None."""
         linked = None if self.network is None else self.network.linked(member.node_id)
         return linked if linked is not None and member.instance_id in ("", linked.instance_id) else None
+
+    def record_refusal(self, member: Member) -> None:
+        """Record that another machine has tried to act as that member."""
+        self._refused_s[member.node_id] = self._reactor.seconds()
+
+    @property
+    def refused_ids(self) -> tuple[str, ...]:
+        """See NodeStatus.refused_ids."""
+        return tuple(
+            sorted(name for name, at_s in self._refused_s.items() if self._reactor.seconds() < at_s + REFUSAL_S)
+        )
+
+    def peer_found(self, node_id: str) -> None:
+        """Undo :meth:`peer_moved`, because the member runs at its listed address."""
+        if self._moved.pop(node_id, None) is not None:
+            self.refresh_links()
 
     def peer_moved(self, peer: Member, raft_addr: str) -> None:
         """Dial a member at ``raft_addr``, too, for as long as the configuration still has its old address.

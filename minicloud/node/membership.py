@@ -75,6 +75,8 @@ class Membership:
         member = self._raft.log.configuration.get(node_id)
         if member is None or self._driver.process_of(member) is None:
             self._wrong_instances[node_id] = instance_id
+        else:
+            self._driver.record_refusal(member)
 
     def instance_of(self, node_id: str) -> str:
         """Return the instance id with which a peer last connected; empty if it has not."""
@@ -103,6 +105,7 @@ class Membership:
         self._check_limit(self._raft.log.configuration, request)
         if self._replaces_data(member):
             if member.node_id == self._node_id:
+                self._driver.record_refusal(member)
                 raise ChangeRejected(
                     f"The leader already has the id {member.node_id}. Start the new node with another node_id."
                 )
@@ -110,8 +113,8 @@ class Membership:
         before = self._raft.log.configuration.get(member.node_id)
         await self._change(lambda old: self._with_joiner(old, member, request), deadline_s)
         after = self._raft.log.configuration.get(member.node_id)
-        if before is not None and after is not None and before.instance_id not in ("", after.instance_id):
-            _log.warn("{takeover}", takeover=_takeover(before, after))
+        if before is not None and after is not None:
+            _warn_of_change(before, after)
 
     def _check_limit(self, configuration: Configuration, request: JoinRequest) -> None:
         """Reject a request that would have to do more than its ``only`` allows."""
@@ -185,6 +188,7 @@ class Membership:
             if responds is False:
                 break
             if responds and self._reactor.seconds() >= until_s:
+                self._driver.record_refusal(present)
                 raise ChangeRejected(
                     f"{member.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id."
                 )
@@ -330,13 +334,9 @@ class Membership:
     def record_moves(self) -> None:
         """On the leader, record the new addresses of a member that has moved. Called at each tick."""
         moved = self.moves.next_move() if self._raft.role is Role.LEADER else None
-        if moved is not None and self._try_change(self._raft.configuration.with_member(moved)):
-            _log.info(
-                "node {peer} has moved to {raft} and {http}",
-                peer=moved.node_id,
-                raft=moved.raft_addr,
-                http=moved.http_addr,
-            )
+        before = None if moved is None else self._raft.configuration.get(moved.node_id)
+        if moved is not None and before is not None and self._try_change(self._raft.configuration.with_member(moved)):
+            _warn_of_change(before, moved)
 
     def raise_format(self) -> None:
         """Switch the cluster to the newest wire format that all members understand. Called at each tick.
@@ -402,14 +402,18 @@ class Membership:
             raise TransferFailed(f"{target} did not take over in time.", has_begun=True)
 
 
-def _takeover(old: Member, new: Member) -> str:
-    """Return the warning for a member whose data folder was replaced."""
-    if old.raft_addr == new.raft_addr:
-        return f"node {new.node_id} has a new data folder, and starts again as a learner"
-    return (
-        f"the machine at {new.raft_addr} has taken over the id {new.node_id} with a new data folder; "
-        f"the one at {old.raft_addr} is no longer a member"
-    )
+def _warn_of_change(old: Member, new: Member) -> None:
+    """Log a member's new data folder or addresses. Either may mean that another machine has its id by mistake."""
+    names: dict[str, Any] = {"peer": new.node_id, "old": old.raft_addr, "new": new.raft_addr}
+    has_new_data = old.instance_id not in ("", new.instance_id)
+    if has_new_data and old.raft_addr == new.raft_addr:
+        _log.warn("node {peer} has a new data folder, and starts again as a learner", peer=new.node_id)
+    elif has_new_data:
+        _log.warn(
+            "the machine at {new} has taken over the id {peer} with a new data folder; the one at {old} is out", **names
+        )
+    elif old.addresses != new.addresses:
+        _log.warn("node {peer} has moved from {old} to {new}, with HTTP at {http}", http=new.http_addr, **names)
 
 
 def _check_address(old: Configuration, wanted: Member) -> None:

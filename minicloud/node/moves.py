@@ -28,6 +28,9 @@ class Moves:
     def link_up(self, node_id: str) -> None:
         """Record that a peer has a new link."""
         self._unchecked[node_id] = None
+        member = self._driver.raft.configuration.get(node_id)
+        if member is not None and self._runs_at(member) == member.raft_addr:
+            self._driver.peer_found(node_id)
 
     def next_move(self) -> Member | None:
         """Return a member with its new addresses; None if there are none to record."""
@@ -56,7 +59,8 @@ class Moves:
         member = driver.raft.configuration.get(request.node_id)
         if member is None or not request.instance_id or member.instance_id not in ("", request.instance_id):
             return
-        if request.cluster_id == driver.storage.identity.cluster_id and driver.process_of(member) is None:
+        is_running = member.node_id == self._node_id or driver.process_of(member) is not None
+        if request.cluster_id == driver.storage.identity.cluster_id and not is_running:
             driver.peer_moved(member, request.raft_addr)
 
     def check(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
@@ -68,6 +72,7 @@ class Moves:
         # If a process names no addresses in its handshake, only its place tells it from a copy.
         is_in_place = process is not None and process.reached_at == present.raft_addr != request.raft_addr
         if named != (request.raft_addr, request.http_addr) and (named is not None or is_in_place):
+            self._driver.record_refusal(present)
             raise ChangeRejected(
                 f"{present.node_id} already runs, and this is a copy of its data folder. Stop the copy. "
                 "To add its machine, start it with an empty data folder and another node_id."

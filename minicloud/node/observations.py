@@ -67,6 +67,7 @@ def status_of(
         store_bytes=store_bytes(driver.store),
         max_store_bytes=driver.quota.limit()[0] or None,
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
+        refused_ids=driver.refused_ids,
         leader_problem=unreachable[1] if unreachable is not None and unreachable[0] == driver.leader() else "",
         bootstrap_expect=bootstrap_expect,
         suspended_for=tuple(rivals.known.suspended_for),

@@ -49,6 +49,8 @@ class NodeStatus:
     """How much memory this process may use; None if that is unknown."""
     log_bytes: int = 0
     """Size of the entries that ``log_entries`` counts."""
+    refused_ids: tuple[str, ...] = ()
+    """Ids of running members that another machine has just tried to use: a copy, or a machine that has lost the id."""
     leader_problem: str = ""
     """Why writes that this node forwards or redirects cannot reach the leader; empty if they can."""
     bootstrap_expect: int = 0

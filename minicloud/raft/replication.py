@@ -141,7 +141,7 @@ def on_append_reply(raft: State, sender: str, message: AppendReply) -> None:
     if message.success:
         _record_match(raft, sender, progress, message.match_index)
     else:
-        _back_up(raft, progress, message)
+        _back_up(raft, sender, progress, message)
     _record_round(raft, sender, message.round)
 
 
@@ -161,12 +161,13 @@ def _record_match(raft: State, sender: str, progress: Progress, match_index: int
         membership.step_down_if_removed(raft)
 
 
-def _back_up(raft: State, progress: Progress, message: AppendReply) -> None:
+def _back_up(raft: State, sender: str, progress: Progress, message: AppendReply) -> None:
     """Go back to where the logs may agree. The follower's hint skips a whole term at a time (paper, end of section 5.3)."""
     rejected = message.match_index
     if progress.may_lack_entries and progress.mode is Mode.PROBE and rejected == progress.match_index:
         # The follower rejects an index that it once acknowledged, so assume that it has lost entries.
         # If the rejection was merely delayed, this costs one extra probe.
+        raft.once_acknowledged[sender] = raft.acknowledged_by(sender)
         progress.match_index = 0
     if progress.mode is Mode.SNAPSHOT or rejected <= progress.match_index:
         return  # an outdated response

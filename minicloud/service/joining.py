@@ -123,7 +123,7 @@ class Joining:
         """Return the recorded stage, unless the log shows a later one: minicloud 0.2 may have run on the folder since."""
         status, record = self._node.status(), self._record
         if not status.cluster_id:
-            return Stage.JOINING if self._settings.join_url else Stage.ADDED
+            return Stage.JOINING if self._settings.join_url or self._members.has_preferred else Stage.ADDED
         if self._node.presence.has_been_member:
             return Stage.MEMBER
         if record is not None and record.cluster_id in ("", status.cluster_id):

@@ -101,6 +101,29 @@ def test_status_shows_why_a_node_is_suspended(network: Network, cloudctl: Cloudc
     assert "node2 may be in a cluster." in shown
 
 
+@pytest.mark.parametrize("servers", [[SERVER, "127.0.0.1:9003"], ["127.0.0.1:9003", SERVER]])
+def test_status_shows_a_displaced_node_beside_the_member_that_has_its_id(
+    network: Network, cloudctl: Cloudctl, servers: list[str]
+) -> None:
+    listed = [member("node1", SERVER), member("node2", "127.0.0.1:9002")]
+    displaced = {**STATUS, "node_id": "node2", "state": "Removed", "problem": "Another machine has taken over."}
+    statuses = {SERVER: STATUS, "127.0.0.1:9002": {**STATUS, "node_id": "node2"}, "127.0.0.1:9003": displaced}
+    for server, status in statuses.items():
+        first = [members(*listed)] if server == servers[0] else []
+        network.serve(server, *first, always=document(status))
+    done = cloudctl("-s", ",".join(f"http://{server}" for server in servers), "status", "--check")
+    rows = [line.split("\t")[-2:] for line in done.out.decode().splitlines() if line.startswith("node2")]
+    assert rows == [["127.0.0.1:9002", ""], ["127.0.0.1:9003", "Another machine has taken over."]]
+    assert done.status == 5
+
+
+def test_status_notes_a_refused_machine_but_the_cluster_is_healthy(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, members(member("node1", SERVER)), document({**STATUS, "refused_ids": ["node3"]}))
+    done = cloudctl("status", "--check")
+    assert b"Another machine runs as node3, and is refused" in done.out
+    assert done.status == 0
+
+
 @pytest.mark.parametrize(
     ("second", "status"),
     [

@@ -116,7 +116,7 @@ def test_a_member_is_reached_at_its_new_address():
     name = others(world, leader.node_id)[0]
     world.kill(name)
     world.run(0.1)
-    world.machines[name].host = "elsewhere"
+    world.hosts[name] = "elsewhere"
     instance_id = world.configuration.get(name).instance_id
     result(world, leader.node.join(JoinRequest(name, "elsewhere:9011", "elsewhere:9001", True, instance_id), 10.0))
     assert world.configuration.get(name).raft_addr == "elsewhere:9011"

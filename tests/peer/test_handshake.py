@@ -5,6 +5,7 @@ from itertools import count
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from minicloud.peer.handshake import (
     AcceptorHandshake,
@@ -17,7 +18,17 @@ from minicloud.peer.handshake import (
 )
 from minicloud.peer.identity import LocalPeer, RemotePeer
 from minicloud.peer.proofs import ACCEPTOR, DIALLER, is_proof, prove
-from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, PROTOCOL_VERSION, Challenge, Hello, Proof, Rejection, Welcome
+from minicloud.wire.handshake import (
+    FIRST_FORMAT,
+    FORMAT,
+    PROTOCOL_VERSION,
+    Challenge,
+    Hello,
+    Introduction,
+    Proof,
+    Rejection,
+    Welcome,
+)
 
 SECRET = b"shared"
 _nonces = count(1)
@@ -59,6 +70,32 @@ def test_both_sides_learn_the_others_identity():
     assert ours == Complete(remote("n2"), None)
     assert theirs == Complete(remote("n1", index=3), Welcome())
     assert [type(line) for line in lines] == [Hello, Challenge, Proof, Welcome]
+
+
+class Introducing:
+    def __init__(self, process_id):
+        self.introduction = Introduction(process_id, ("a:1", "a:2"), (3, 7, 5))
+
+    def introduce(self, node_id, instance_id):
+        return self.introduction
+
+    def check(self, remote):
+        return ""
+
+
+def test_both_sides_learn_the_others_process_and_link_with_a_version_that_names_none():
+    ours, theirs, _ = shake(dialler(presence=Introducing("one")), acceptor(presence=Introducing("other")))
+    assert (ours.remote.process_id, theirs.remote.process_id) == ("other", "one")
+    new, old = dialler(presence=Introducing("one")), acceptor()
+    challenge = old.receive(replace(new.hello, introduction=None)).line  # it ignores the field
+    assert isinstance(old.receive(new.receive(challenge).line), Complete)
+
+
+@pytest.mark.parametrize("change", [{"process_id": "x"}, {"addresses": None}, {"acknowledged": (3, 8, 5)}])
+def test_the_proofs_cover_the_introduction(change):
+    one, other = dialler(presence=Introducing("one")), acceptor(presence=Introducing("other"))
+    challenge = other.receive(replace(one.hello, introduction=replace(one.hello.introduction, **change))).line
+    assert one.receive(challenge).cause is Cause.WRONG_SECRET
 
 
 def test_both_sides_learn_the_others_format():

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from minicloud.raft.progress import Mode, Progress
+import pytest
+
+from minicloud.raft.progress import Acknowledged, Mode, Progress
 
 
 def replicating() -> Progress:
@@ -53,3 +55,14 @@ def test_after_a_failed_snapshot_probing_starts_after_the_last_matching_entry() 
     progress.acknowledged(20, 1)
     progress.become_probe()
     assert progress.next_index == 21
+
+
+@pytest.mark.parametrize(
+    ("current_term", "last_index", "is_missing"),
+    [(3, 7, False), (3, 6, True), (2, 9, True), (4, 5, False), (4, 4, True)],
+    ids=["all of it", "shorter", "older term", "replaced in a later term", "committed entries are gone"],
+)
+def test_a_log_may_lose_acknowledged_entries_only_to_a_later_leader(
+    current_term: int, last_index: int, is_missing: bool
+) -> None:
+    assert Acknowledged(term=3, match_index=7, commit_index=5).is_missing_from(current_term, last_index) == is_missing

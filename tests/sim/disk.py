@@ -45,6 +45,10 @@ class Disk:
         """Replace the disk by an empty one."""
         self._replace(MemoryFiles())
 
+    def restored(self, files: MemoryFiles) -> None:
+        """Replace the disk by a copy that was taken earlier."""
+        self._replace(files)
+
     def exchanged(self, other: Disk) -> None:
         """Swap the contents with the disk of another machine."""
         mine, theirs = self.files, other.files

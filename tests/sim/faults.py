@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from tests.sim.fault_kinds import clusters, disks, links, members, processes
+from tests.sim.fault_kinds import clusters, disks, links, machines, members, processes
 from tests.sim.fault_kinds.targets import Undo
 
 if TYPE_CHECKING:
@@ -48,6 +48,9 @@ FAULTS: dict[str, Callable[[Run, Fault], Undo]] = {
         members.remove_member,
         members.rejoin,
         members.transfer,
+        machines.copied_folder,
+        machines.old_copy,
+        machines.permuted_addresses,
     )
 }
 """By name. Seeds depend on the order."""

@@ -295,7 +295,7 @@ class SimNetwork:
             self.counts.delivered += 1
             self.world.trace_line(transport.host, other.host, data)
             other.process.run("line", other.receive, data)
-        elif self.world.machines[other.host].has_power and self.passes(other.host, transport.host):
+        elif other.process.machine.has_power and self.passes(other.host, transport.host):
             self.clock.call_in(self.delay(), transport.end, ConnectionLost())
 
 
@@ -329,7 +329,9 @@ class SimTransport:
 
     def receive(self, data: bytes) -> None:
         """Pass a line to the protocol."""
-        if self.is_open and self.protocol is not None:
+        if not self.network.world.copies.may_meet(self.process, self.other.process):
+            self.abortConnection()
+        elif self.is_open and self.protocol is not None:
             self.protocol.dataReceived(data)
 
     def end(self, error: Exception) -> None:

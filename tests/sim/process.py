@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
-from attrs import Factory, define, evolve, field
+from attrs import define, evolve, field
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
@@ -51,8 +51,8 @@ class Machine:
     """A machine with one node. It outlasts the node's processes."""
 
     node_id: str
-    host: str = field(default=Factory(lambda machine: machine.node_id, takes_self=True), kw_only=True)
-    """The host in its addresses. Machines may get each other's."""
+    hosts: dict[str, str] = field(factory=dict, kw_only=True)
+    """The hosts of all machines that no longer have the name of their node. Config files are kept up to date."""
     disk: Disk = field(factory=Disk)
     clock_rate: float = 1.0
     has_power: bool = True
@@ -85,7 +85,7 @@ class Machine:
             data_dir=Path("data"),
             bootstrap=self.has_bootstrap,
             bootstrap_expect=self.bootstrap_expect,
-            join_url=tuple(f"http://{other}:9001" for other in self.joins_through),
+            join_url=tuple(f"http://{self.hosts.get(other, other)}:9001" for other in self.joins_through),
         )
 
     @property
@@ -98,6 +98,11 @@ class Machine:
             return decode_identity(self.disk.files.content(IDENTITY_FILE), IDENTITY_FILE).cluster_id
         except (FileNotFoundError, Damaged):
             return ""
+
+    @property
+    def host(self) -> str:
+        """The host in its addresses."""
+        return self.hosts.get(self.node_id, self.node_id)
 
     @property
     def raft_addr(self) -> str:

@@ -141,7 +141,8 @@ class Run:
     def _inject(self, number: int, fault: Fault) -> None:
         world = self.world
         world.note("fault", "", str(fault))
-        self._forget_lost_data()
+        if not any(map(world.copies.is_copy, world.up)):  # an old copy still has the instance id of the member
+            self._forget_lost_data()
         undo = FAULTS[fault.kind](self, fault)
         if undo is not_injected:
             return
@@ -328,6 +329,8 @@ class Run:
                 return False
             if member.auto_promote and member.suffrage is not Suffrage.VOTER:
                 return False
+            if member.addresses != (process.machine.raft_addr, process.machine.http_addr):
+                return False
             status = process.node.status()
             if status.problem or not status.caught_up:  # a suspended node asks the others every two seconds
                 return False
@@ -370,6 +373,8 @@ class Run:
             other = world.machines[member.node_id].process
             if other is None or other.is_foreign or other.failure is not None:
                 return False
+            if member.addresses != (other.machine.raft_addr, other.machine.http_addr):
+                return False  # with an empty folder, it could not know that it is the member that has moved
             voters = other.raft.configuration.voters
             if len(voters) < 3 or other.raft.log.configuration_index > other.raft.commit_index:
                 return False

@@ -26,6 +26,7 @@ from minicloud.storage.storage import Storage
 from tests.harness.memory_files import MachineStopped
 from tests.sim.clients import Clients
 from tests.sim.clock import WorldClock
+from tests.sim.copies import Copies
 from tests.sim.describe import describe
 from tests.sim.forks import Suspensions
 from tests.sim.invariants.registry import Invariants
@@ -96,6 +97,9 @@ class World:
         """Total leap of all clocks, in seconds."""
         self.network = SimNetwork(self, Random(self.random.random()))
         self.machines: dict[str, Machine] = {}
+        self.hosts: dict[str, str] = {}
+        """See Machine.hosts."""
+        self.copies = Copies(self)
         self.timeline: list[str] | None = [] if keeps_timeline else None
         self.violation: Violation | None = None
         self.current: Process | None = None
@@ -149,7 +153,9 @@ class World:
     def add_machine(self, node_id: str) -> Machine:
         """Add a machine with an empty disk. No process runs there yet."""
         rate = self.random.uniform(0.97, 1.03)
-        machine = self.machines[node_id] = Machine(node_id, clock_rate=rate, format=self.settings.format)
+        machine = self.machines[node_id] = Machine(
+            node_id, hosts=self.hosts, clock_rate=rate, format=self.settings.format
+        )
         return machine
 
     def machine_at(self, host: str) -> str:
@@ -410,7 +416,10 @@ class World:
         if self.violation is not None or (process.is_foreign and not in_any_cluster):
             return
         try:
-            invariant(process, *args)
+            if self.copies.is_copy(process) and invariant != self.invariants.reading:  # it serves stale reads
+                self.copies.check(process)
+            else:
+                invariant(process, *args)
         except Violation as violation:
             self.violation = violation
         except Exception as error:

@@ -110,6 +110,7 @@ class StandInNode:
         self.last_contact_ms = 7
         self.caught_up = True
         self.problem = ""
+        self.leader_problem = ""
         self.state = None
 
     @property
@@ -196,6 +197,7 @@ class StandInNode:
             configuration_index=self.cluster.configuration_index,
             committed_configuration=self.cluster.committed_configuration,
             problem=self.problem,
+            leader_problem=self.leader_problem,
         )
 
     def members(self):

@@ -48,6 +48,13 @@ def test_40_a_node_that_cannot_write_is_not_ready_and_reports_the_reason(scripte
     assert response.json["checks"] == {"leader_known": True, "caught_up": True, "member": False}
 
 
+def test_a_node_whose_writes_cannot_reach_the_leader_is_not_ready(scripted):
+    problem = scripted.follower.leader_problem = "Writes cannot reach the leader."
+    response = scripted.ask("GET", "/readyz", node="follower")
+    assert (response.code, response.json["detail"], response.json["checks"]["leader_known"]) == (503, problem, False)
+    assert scripted.ask("GET", "/raft/status", node="follower").json["problem"] == problem
+
+
 def test_raft_status_of_the_leader(world):
     world.put("a")
     status, leader = world.ask("GET", "/raft/status").json, world.member()
@@ -77,6 +84,7 @@ def test_raft_status_of_the_leader(world):
         "memory_limit_bytes",
         "cluster_id",
         "other_clusters",
+        "refused_ids",
     ], "update the example in docs/http.md, too"
     assert (status["node_id"], status["state"], status["is_leader"]) == (leader.node_id, "Leader", True)
     assert (status["leader"], status["leader_id"]) == (leader.raft_addr, leader.node_id)

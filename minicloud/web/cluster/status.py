@@ -57,6 +57,8 @@ class RaftStatusDocument(msgspec.Struct):
     cluster_id: str
     other_clusters: dict[str, str]
     """A warning about each other cluster that this node has met and does not give way to, by its id."""
+    refused_ids: list[str]
+    """Ids of running members that another machine has just tried to use."""
 
 
 class ServerDocument(msgspec.Struct, kw_only=True):
@@ -171,6 +173,7 @@ def raft_status_document(site: Services) -> RaftStatusDocument:
         memory_limit_bytes=status.memory_limit_bytes,
         cluster_id=status.cluster_id,
         other_clusters=dict(status.rival_warnings),
+        refused_ids=list(status.refused_ids),
     )
 
 

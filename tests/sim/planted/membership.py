@@ -9,6 +9,7 @@ from minicloud.peer.links import PeerLinks
 from minicloud.raft import membership, replication
 from minicloud.raft.entries import EntryKind
 from minicloud.raft.log import RaftLog
+from minicloud.raft.progress import Acknowledged
 from minicloud.raft.state import State
 from tests.sim.planted.patcher import Patcher, bug
 
@@ -81,6 +82,17 @@ def wiped_node_votes(patcher: Patcher) -> None:
         original(self, without_instances, *others)
 
     patcher.set(PeerLinks, "set_peers", set_peers)
+
+
+@bug("A second process with a member's data folder gets its links.")
+def clone_is_accepted(patcher: Patcher) -> None:
+    patcher.set(PeerLinks, "_twin_problem", lambda links, remote: None)
+    old_copy_is_accepted.plant(patcher)
+
+
+@bug("A node takes part although its log lacks what it has acknowledged.")
+def old_copy_is_accepted(patcher: Patcher) -> None:
+    patcher.set(Acknowledged, "is_missing_from", lambda seen, current_term, last_index: False)
 
 
 @bug("Nodes of another cluster can join with their data.")

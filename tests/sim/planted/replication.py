@@ -82,7 +82,7 @@ def counts_what_was_sent(patcher: Patcher) -> None:
 
 @bug("A leader repeats a rejected message without going back in the log.")
 def never_backs_up(patcher: Patcher) -> None:
-    patcher.set(replication, "_back_up", lambda raft, progress, message: None)
+    patcher.set(replication, "_back_up", lambda raft, sender, progress, message: None)
 
 
 @bug("A lost probe is not repeated.")

@@ -94,6 +94,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "learners_commit": (10, "commit rule"),
     "removed_leader_counts_itself": (28, "commit rule"),
     "wiped_node_votes": (9, "liveness"),
+    "clone_is_accepted": (10, "a member has one body"),
+    "old_copy_is_accepted": (13, "a member has one body"),
     "other_cluster_joins": (9, "liveness"),
     "two_removals_in_one_change": (2, "one vote at a time"),
     "log_not_synced": (0, "synced before sent"),

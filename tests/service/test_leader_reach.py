@@ -1,0 +1,64 @@
+"""A node checks that the leader answers at its listed HTTP address."""
+
+from types import SimpleNamespace
+
+import pytest
+from attrs import evolve
+from twisted.internet.task import Clock
+from twisted.web.http_headers import Headers
+
+from minicloud.http.sending.sender import ClientResponse, NoResponse, NotSent
+from minicloud.raft.configuration import Member
+from minicloud.service.leader_reach import LOOK_S, RECHECK_S, LeaderReach
+
+LEADER = Member("node1", "a:9011", "a:9001")
+
+
+class Follower:
+    def __init__(self, answer: str | Exception) -> None:
+        self.answer = answer
+        """The node that answers, or the error."""
+        self.asked: list[str] = []
+        self.clock = Clock()
+        self.node = SimpleNamespace(node_id="node2", leader=LEADER, unreachable_leader=None)
+        self.reach = LeaderReach(self.node, self, self.clock, "http")
+        self.reach.start()
+        self.advance(LOOK_S)
+
+    async def send(self, server, request, token, timeout_s) -> ClientResponse:
+        assert not token
+        self.asked.append(server)
+        if isinstance(self.answer, Exception):
+            raise self.answer
+        return ClientResponse(server, 200, Headers({"Minicloud-Node": [self.answer]}), b"OK")
+
+    def advance(self, seconds: float) -> None:
+        self.clock.pump([LOOK_S] * round(seconds / LOOK_S))
+
+
+@pytest.mark.parametrize(
+    ("answer", "reason"),
+    [("node3", "another node answers there"), (NotSent("connection refused"), "connection refused")],
+)
+def test_an_unreachable_leader_is_reported_until_it_answers(answer: str | Exception, reason: str) -> None:
+    follower = Follower(answer)
+    leader, problem = follower.node.unreachable_leader
+    assert leader == LEADER
+    assert f"node1 at a:9001: {reason}" in problem
+    follower.answer = "node1"
+    follower.advance(LOOK_S)
+    assert follower.node.unreachable_leader is None
+
+
+def test_a_slow_leader_counts_as_reachable() -> None:
+    assert Follower(NoResponse("no response within 4 s")).node.unreachable_leader is None
+
+
+def test_a_reachable_leader_is_asked_again_rarely_or_when_it_moves() -> None:
+    follower = Follower("node1")
+    follower.advance(RECHECK_S + 1)
+    follower.node.leader = evolve(LEADER, http_addr="b:9001")
+    follower.advance(LOOK_S)
+    assert follower.asked == ["http://a:9001", "http://a:9001", "http://b:9001"]
+    follower.reach.stop()
+    assert follower.clock.getDelayedCalls() == []

@@ -1,0 +1,84 @@
+"""Processes that run on copies of data folders. None of them may get a link.
+
+The guide names the copies that cannot be detected: those that first meet a member that cannot know. Here, a copy reaches only members
+that can, until it has found out that it is a copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from random import Random
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+
+from tests.sim.disk import Disk
+from tests.sim.process import Process
+from tests.sim.violation import Violation
+
+if TYPE_CHECKING:
+    from tests.sim.world import World
+
+
+class Twin(Process):
+    """A second process of a member, on a machine that nobody else uses. It is switched off once it knows that it is a copy."""
+
+    def _after(self, what: str) -> None:
+        self.world.check(self, self.world.invariants.after)
+        if self.node.presence.is_excluded:
+            self.world.counts["copy refused"] += 1
+        if self.node.presence.is_excluded or self.failure is not None:
+            self.switch_off()
+
+    def switch_off(self) -> None:
+        """End the process."""
+        if self.is_up:
+            self.is_up = False
+            self.world.network.process_ended(self, is_told=True)
+
+
+class Copies:
+    """All copies of a run."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._twins = 0
+        self.witnesses: dict[str, Collection[Process]] = {}
+        """For the instance id of each folder that was replaced by an old copy: the processes that know what it lacks."""
+
+    def start_twin(self, original: Process) -> Twin:
+        """Clone the machine of a process, and start the clone at other addresses."""
+        self._twins += 1
+        disk = Disk()
+        disk.files = original.disk.files.clone()
+        disk.heal()
+        hosts = self._world.hosts | {original.node_id: f"copy{self._twins}"}
+        machine = evolve(original.machine, hosts=hosts, disk=disk, started=-self._twins, process=None)
+        twin = Twin(self._world, machine, Random(self._world.random.random()))
+        twin.run("start", twin.start)
+        return twin
+
+    def is_copy(self, process: Process) -> bool:
+        """Return whether a process runs on a copy. Raft's invariants do not apply to it."""
+        return isinstance(process, Twin) or process.instance_id in self.witnesses
+
+    def may_meet(self, one: Process, other: Process) -> bool:
+        """Return whether lines may pass between two processes now."""
+        return not (self._twins or self.witnesses) or (self._can_tell(one, other) and self._can_tell(other, one))
+
+    def _can_tell(self, member: Process, copy: Process) -> bool:
+        if not self.is_copy(copy) or copy.node.presence.is_excluded:
+            return True
+        if not isinstance(copy, Twin):
+            return member in self.witnesses[copy.instance_id]
+        linked = member.linked(copy.node_id)
+        return linked is not None and linked.instance_id == copy.instance_id
+
+    def check(self, copy: Process) -> None:
+        """Check that a copy has no link, and is not listed. Raises Violation."""
+        for node_id, machine in sorted(self._world.machines.items()):
+            if copy.linked(node_id) is not None:
+                raise Violation("a member has one body", f"{copy.name} runs on a copy, and has a link with {node_id}")
+            member = machine.process and machine.process.raft.configuration.get(copy.node_id)
+            if isinstance(copy, Twin) and member and member.raft_addr == copy.machine.raft_addr:
+                raise Violation("a member has one body", f"{node_id} lists the address of the copy {copy.name}")

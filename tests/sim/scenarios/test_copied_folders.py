@@ -1,0 +1,210 @@
+"""Cloned machines, old copies of data folders, and machines that take over a node id."""
+
+import pytest
+
+from minicloud.node.driver import REFUSAL_S
+from minicloud.node.errors import ChangeRejected
+from minicloud.node.status import JoinRequest
+from minicloud.raft.configuration import Suffrage
+from minicloud.raft.messages import PreVoteReply, VoteReply
+from minicloud.storage.whole_files import replace_whole
+from tests.sim.copies import Twin
+from tests.sim.stage import Traffic, check, elect, leader_of, read, result, settle, world_of, write
+
+
+def cluster():
+    world = world_of(has_join_url=True)
+    elect(world, "n1")
+    write(world)
+    settle(world)
+    return world
+
+
+def go_back(world, node_id, files):
+    """Start a node on an old copy of its disk. Unlike in random runs, it may meet every member."""
+    instance_id = world.configuration.get(node_id).instance_id
+    world.kill(node_id)
+    world.machines[node_id].disk.restored(files)
+    world.copies.witnesses[instance_id] = Everyone()
+    return world.start(node_id)
+
+
+class Everyone:
+    def __contains__(self, process):
+        return True
+
+
+def is_rebuilt(world, node_id, old_instance_id):
+    member = world.configuration.get(node_id)
+    return member is not None and member.instance_id != old_instance_id and member.suffrage is Suffrage.VOTER
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
+def test_a_clone_is_refused_and_changes_nothing(node_id, monkeypatch):
+    monkeypatch.setattr(Twin, "switch_off", lambda twin: None)
+    world = cluster()
+    leader, before = leader_of(world), world.configuration
+    term, links = leader.raft.current_term, {each.node_id: each.linked(node_id) for each in world.up}
+    twin = world.copies.start_twin(world.process(node_id))
+    world.run(5.0)
+    assert "This data folder is a copy" in twin.node.status().problem
+    assert (world.configuration, leader.raft.current_term) == (before, term)
+    assert {each.node_id: each.linked(node_id) for each in world.up} == links
+    assert not any(each.node._driver._moved or each.node._membership._wrong_instances for each in world.up)
+    assert twin.instance_id == before.get(node_id).instance_id, "its data is not moved aside"
+    assert leader.node.status().refused_ids == (node_id,)
+    twin.is_up = False
+    world.clock.rightNow += REFUSAL_S
+    assert leader.node.status().refused_ids == ()
+
+
+@pytest.mark.parametrize("only", ["", "move"], ids=["older version", "this version"])
+@pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
+def test_the_join_request_of_a_clone_is_rejected(node_id, only):
+    world = cluster()
+    process = world.process(node_id)
+    request = JoinRequest(
+        node_id, "copy:9011", "copy:9001", True, process.instance_id, process.machine.cluster_id, only
+    )
+    with pytest.raises(ChangeRejected, match="copy of its data folder"):
+        result(world, leader_of(world).node.join(request, 5.0))
+
+
+def test_the_process_at_the_listed_address_wins_over_a_clone_that_was_faster(monkeypatch):
+    world = cluster()
+    monkeypatch.setattr(world.copies, "may_meet", lambda *_: True)
+    monkeypatch.setattr(world.copies, "check", lambda _: None)
+    original = world.process("n3")
+    original.stop_acting()
+    for node_id in ("n1", "n2"):
+        world.restart(node_id)
+    twin = world.copies.start_twin(original)
+    world.until(lambda: world.process("n1").linked("n3"), 0.1)
+    assert world.process("n1").linked("n3").process_id == twin.name
+    original.act_again()
+    world.until(lambda: twin.node.presence.is_excluded, 3.0)
+    assert world.process("n1").linked("n3").process_id == original.name
+    assert world.configuration.get("n3").raft_addr == "n3:9011"
+    check(world)
+
+
+@pytest.mark.parametrize("host", ["n3", "elsewhere"])
+def test_a_node_that_restarts_after_a_power_loss_is_not_taken_for_a_clone(host):
+    """Its peers still hold the links of its last process."""
+    world = cluster()
+    instance_id = world.process("n3").instance_id
+    world.cut_power("n3")
+    world.hosts["n3"] = host
+    world.start("n3")
+    world.until(lambda: world.process("n3").node.status().caught_up, 1.0)
+    check(world)
+    assert world.configuration.get("n3").instance_id == instance_id
+
+
+def test_an_old_copy_is_moved_aside_once_the_node_is_added_again():
+    world = cluster()
+    files, instance_id = world.machines["n3"].disk.files.clone(), world.process("n3").instance_id
+    newest = write(world)
+    settle(world)
+    process = go_back(world, "n3", files)
+    world.until(lambda: "old copy" in process.node.status().problem, 1.0)
+    world.until(lambda: is_rebuilt(world, "n3", instance_id), 5.0)
+    assert process.disk.files.exists("damaged-1/hard_state")
+    assert not process.node.status().problem
+    assert read(world, via="n3") == newest.number
+    check(world)
+
+
+def test_an_old_copy_keeps_its_data_and_does_not_vote_while_no_majority_can_add_it():
+    """Only n1 and the lost state of n3 have the write. If n3 voted, n2 would lead without it."""
+    world = cluster()
+    files, instance_id = world.machines["n3"].disk.files.clone(), world.process("n3").instance_id
+    world.kill("n2")
+    acknowledged = write(world)
+    world.kill("n3")
+    world.until(lambda: world.leader is None, 2.0, "n1 steps down, but remembers")
+    process = go_back(world, "n3", files)
+    world.until(lambda: process.node.presence.is_excluded, 1.0)
+    world.kill("n1")
+    traffic = Traffic(world)
+    process = world.restart("n3")
+    world.start("n2")
+    world.run(4.0)
+    assert world.leader is None
+    assert not traffic.messages(PreVoteReply, VoteReply, source="n3")
+    assert process.instance_id == instance_id
+    world.start("n1")
+    world.until(lambda: is_rebuilt(world, "n3", instance_id), 10.0)
+    assert read(world) == acknowledged.number
+    check(world)
+
+
+def test_an_old_copy_without_join_url_stays_out_and_says_why():
+    world = cluster()
+    files = world.machines["n3"].disk.files.clone()
+    write(world)
+    settle(world)
+    world.machines["n3"].joins_through = ()
+    process = go_back(world, "n3", files)
+    world.run(2.0)
+    assert "needs a current member in join_url" in process.node.status().problem
+    write(world)
+
+
+def test_an_exclusion_ends_if_an_older_version_has_caught_up_on_the_folder():
+    world = cluster()
+    machine = world.machines["n3"]
+    machine.joins_through = ()
+    process = world.restart("n3")
+    process.run("test", process.node.presence.refused_as_copy, "n1")
+    record = machine.disk.files.content("excluded.record")
+    assert world.restart("n3").node.presence.is_excluded
+    machine.disk.files.remove("excluded.record")  # that version ignores it
+    world.restart("n3")
+    write(world)
+    settle(world)
+    replace_whole(machine.disk.files, "excluded.record", record)
+    assert not world.restart("n3").node.presence.is_excluded
+
+
+def take_over(world, node_id):
+    """Let an empty machine take the id of a node that is down. Return the old disk."""
+    machine, instance_id = world.machines[node_id], world.process(node_id).instance_id
+    world.kill(node_id)
+    files = machine.disk.files.clone()
+    machine.disk.wiped()
+    world.hosts[node_id] = "usurper"
+    world.start(node_id)
+    world.until(lambda: is_rebuilt(world, node_id, instance_id), 5.0)
+    return files
+
+
+def test_a_takeover_is_logged_and_the_displaced_node_says_so_and_stays_out(log_lines):
+    world = cluster()
+    files = take_over(world, "n3")
+    assert any("usurper:9011 has taken over the id n3" in line for line in log_lines)
+    usurper = world.configuration.get("n3")
+    world.kill("n3")  # even now, the old folder must not take the id back
+    world.machines["n3"].disk.restored(files)
+    world.hosts["n3"] = "elsewhere"
+    displaced = world.start("n3")
+    world.run(3.0)
+    status = displaced.node.status()
+    assert status.state == "Removed"
+    assert "Another machine has taken over the id n3" in status.problem
+    assert "usurper:9011" in status.problem
+    assert world.configuration.get("n3") == usurper
+    request = JoinRequest(
+        "n3", "elsewhere:9011", "elsewhere:9001", True, displaced.instance_id, status.cluster_id, "move"
+    )
+    with pytest.raises(ChangeRejected, match="has taken over"):
+        result(world, leader_of(world).node.join(request, 5.0))
+
+
+def test_a_member_that_is_paused_for_a_moment_is_not_replaced():
+    world = cluster()
+    world.process("n3").stop_acting()
+    world.run(1.0)
+    with pytest.raises(ChangeRejected, match="already runs"):
+        result(world, leader_of(world).node.join(JoinRequest("n3", "new:9011", "new:9001", True, "new"), 5.0))
