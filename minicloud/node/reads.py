@@ -128,6 +128,7 @@ class Reads:
             self._forget(read)
             read.index = max(1, read.revision - revision_offset)
             self._confirm(read.index, {read: None})
+        self._heap = sorted(self._confirmed)  # the store would never reach the former indexes
 
     def _begin(self, timeout_s: float, on_readable: OnReadable) -> Read:
         now = self._now()

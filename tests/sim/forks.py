@@ -10,6 +10,7 @@ from minicloud.node.errors import NodeError
 from minicloud.raft.role import Role
 from minicloud.service import recover
 from minicloud.storage.identity import is_recovered_from, recovered_id
+from tests.sim.disk import Disk
 from tests.sim.process import CLUSTER_ID, Machine, Process
 from tests.sim.violation import Violation
 
@@ -30,8 +31,8 @@ class Suspensions:
     def __init__(self) -> None:
         self.dismissed: set[str] = set()
         """The clusters that an operator has dismissed."""
-        self._suspended: dict[tuple[str, str], dict[str, Process | None]] = {}
-        """The rivals of each instance in each cluster. With a full disk, only the given process must remember one."""
+        self._suspended: dict[tuple[Disk, str, str], dict[str, Process | None]] = {}
+        """The rivals of each data folder in each cluster. With a full disk, only the given process must remember one."""
         self._listed: dict[str, set[str]] = {}
         """The nodes that each other cluster has ever listed."""
         self._rivals: set[str] = set()
@@ -46,7 +47,7 @@ class Suspensions:
             )
         elif not self._listed:
             return
-        rivals = self._suspended.setdefault((process.instance_id, cluster_id), {})
+        rivals = self._suspended.setdefault((process.disk, process.instance_id, cluster_id), {})
         for rival in process.node.rivals.known.suspended_for:
             rivals.setdefault(rival, None if process.disk.files.capacity is None else process)
             if not process.is_foreign and rival not in self._rivals:

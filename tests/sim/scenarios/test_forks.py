@@ -70,6 +70,7 @@ def problems(world: World, *names: str) -> list[str]:
 
 
 @pytest.mark.parametrize("order", [THREE, THREE[::-1]])
+@pytest.mark.thorough(but_first=1)
 def test_nodes_with_bootstrap_expect_found_one_cluster_as_soon_as_all_have_met(order: Sequence[str]) -> None:
     world = without_cluster(bootstrap_expect=3, has_bootstrap=True)
     start(world, *order[:2])
@@ -82,6 +83,7 @@ def test_nodes_with_bootstrap_expect_found_one_cluster_as_soon_as_all_have_met(o
     assert problems(world, *THREE) == [""] * 3
 
 
+@pytest.mark.thorough
 def test_more_nodes_than_expected_found_one_cluster() -> None:
     names = (*THREE, "n4", "n5")
     world = without_cluster(names, bootstrap_expect=3)
@@ -96,6 +98,7 @@ def test_a_node_that_expects_only_itself_does_not_wait() -> None:
     world.until(lambda: leads(world.process("n1")), 0.1, "it leads")
 
 
+@pytest.mark.thorough
 def test_a_wiped_minority_with_bootstrap_expect_founds_nothing_and_rejoins() -> None:
     world = world_of(voters=5, has_join_url=True, has_bootstrap_expect=True)
     elect(world)
@@ -144,6 +147,7 @@ def test_a_new_founder_without_join_url_lets_requests_wait_while_it_listens() ->
 
 
 @pytest.mark.parametrize("down_s", [0.1, 6.0, 7.0])
+@pytest.mark.thorough(but_first=1)
 def test_a_wiped_founder_without_join_url_acknowledges_nothing_and_rejoins(down_s: float) -> None:
     world = world_of()
     elect(world)
@@ -191,6 +195,7 @@ def meet_late(world: World) -> None:
 
 
 @pytest.mark.parametrize(("with_data", "stays"), [((), "n1"), (("n3",), "n3")])
+@pytest.mark.thorough(but_first=1)
 def test_empty_founders_join_the_one_with_data_or_with_the_smallest_id(with_data: Sequence[str], stays: str) -> None:
     world = three_founders()
     store_alone(world, *with_data)
@@ -200,6 +205,7 @@ def test_empty_founders_join_the_one_with_data_or_with_the_smallest_id(with_data
     world.until(lambda: not any(each.node.rivals.known.is_searching for each in world.up), ELECTION_S, "none searches")
 
 
+@pytest.mark.thorough
 def test_of_founders_with_data_one_goes_on() -> None:
     world = three_founders()
     store_alone(world, *THREE)
@@ -228,6 +234,7 @@ def second_cluster(has_data: bool) -> World:
     return world
 
 
+@pytest.mark.thorough
 def test_a_cluster_with_a_quorum_stops_all_nodes_of_one_that_its_wiped_members_have_founded() -> None:
     """It lists only two of them. No node of it is in their join_url."""
     world = second_cluster(has_data=True)
@@ -248,6 +255,7 @@ def test_a_cluster_with_a_quorum_stops_all_nodes_of_one_that_its_wiped_members_h
     assert problems(world, "n1", "n3", "n4", "n5") == [""] * 4
 
 
+@pytest.mark.thorough
 def test_all_members_of_an_empty_second_cluster_join_the_first() -> None:
     world = second_cluster(has_data=False)
     start(world, "n3", "n4", "n5")
@@ -255,6 +263,7 @@ def test_all_members_of_an_empty_second_cluster_join_the_first() -> None:
     assert problems(world, *others(world)) == [""] * 6
 
 
+@pytest.mark.thorough
 def test_one_retired_machine_does_not_stop_a_cluster_even_while_that_restarts() -> None:
     world = second_cluster(has_data=True)
     start(world, "n5")
