@@ -7,6 +7,7 @@ on the same line.
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Protocol
@@ -71,6 +72,12 @@ class LineObserver:
                 line = line.replace(secret, _REDACTED).replace(escaped, _REDACTED)
         self.stream.write(_encodable(line, self.stream) + "\n")
         self.stream.flush()
+
+    def dropped_line(self, count: int) -> str:
+        """Return the line that stands for lines that could not be written."""
+        message = f"{count} lines were dropped here, because nobody was reading the log"
+        event: LogEvent = {"log_time": time.time(), "log_namespace": __name__, "log_format": message}
+        return (self._as_json(event, "warn") if self.as_json else self._as_text(event, "warn")) + "\n"
 
     def _as_text(self, event: LogEvent, level: str) -> str:
         parts = [_timestamp(event), level.upper(), self.node_id, f"{_module(event)}:", _message(event)]

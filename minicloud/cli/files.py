@@ -75,13 +75,11 @@ def open_output(file: str) -> Iterator[BinaryIO]:
         with stream:
             yield stream
         return
-    from tempfile import mkstemp
-
     file = os.path.realpath(file)
-    folder, name = os.path.split(file)
     try:
         # Two backups may run at once, so each needs its own temporary file.
-        descriptor, part = mkstemp(".part", f"{name}.", folder)
+        part = f"{file}.{os.urandom(4).hex()}.part"
+        descriptor = _create_private(part)
     except OSError as error:
         raise click.UsageError(f"cannot write {file!r}: {error.strerror or error}") from None
     try:
@@ -94,7 +92,16 @@ def open_output(file: str) -> Iterator[BinaryIO]:
         with suppress(OSError):
             os.unlink(part)
         raise
-    _sync_folder(folder)
+    _sync_folder(os.path.dirname(file))
+
+
+def _create_private(path: str) -> int:
+    """Create a file that only this user can read, and return its descriptor. Raises OSError, also if it exists."""
+    if sys.platform == "win32":
+        from minicloud.cli.windows_files import create_private
+
+        return create_private(path)
+    return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
 
 
 def _sync_folder(folder: str) -> None:

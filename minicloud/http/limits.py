@@ -63,7 +63,7 @@ class Phase(enum.Enum):
 
 READING: Final = (Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.DRAINING)
 """Phases in which the server waits for data from the client."""
-ENDED: Final = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
+ENDED: Final[tuple[Phase, ...]] = (Phase.ENDING, Phase.CLOSING, Phase.LINGERING)
 IGNORING: Final = (Phase.STREAMING, *ENDED)
 """Phases in which data from the client is ignored."""
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
+from attrs import evolve
 from twisted.application.service import IService
 from twisted.logger import Logger
 from twisted.python import usage
@@ -19,6 +20,7 @@ from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.http.sending.names import look_up_in_daemon_threads
 from minicloud.logs import LineObserver, TextSink
 from minicloud.service.background import start_in_background
+from minicloud.service.console import never_blocking
 from minicloud.service.node_service import NodeService
 from minicloud.service.signals import reopen_on_signals
 from minicloud.shipped import find_config
@@ -167,7 +169,8 @@ def take_over_logging(parent: Any, settings: Settings, reactor: Any) -> LineObse
 
     def observe(stream: TextSink) -> LineObserver:
         secrets = (settings.auth_token, settings.cluster_secret)
-        return LineObserver(stream, settings.node_id, settings.log_format == "json", secrets)
+        observer = LineObserver(stream, settings.node_id, settings.log_format == "json", secrets)
+        return evolve(observer, stream=never_blocking(stream, observer.dropped_line))
 
     if parent is None:
         return None

@@ -31,6 +31,8 @@ _BINARY = getattr(os, "O_BINARY", 0)  # without this flag, Windows would transla
 _CLOSE_ON_EXEC = getattr(os, "O_CLOEXEC", 0) | getattr(os, "O_NOINHERIT", 0)
 _LOCK_HELD_ERRNOS = frozenset({errno.EACCES, errno.EAGAIN, errno.EDEADLK, errno.EWOULDBLOCK})
 _CANNOT_SYNC_FOLDER_ERRNOS = frozenset({errno.EINVAL, errno.ENOTSUP})
+_NO_FULL_SYNC_ERRNOS = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY})
+"""For macOS: the file system does not support ``F_FULLFSYNC``, such as a network share."""
 
 _MOVE_FLAGS = 0x1 | 0x8
 """For Windows: ``MOVEFILE_REPLACE_EXISTING`` and ``MOVEFILE_WRITE_THROUGH``."""
@@ -98,10 +100,24 @@ _descriptors = _Descriptors()
 """One per process, because the limit is per process."""
 
 
+def _fsync(descriptor: int) -> None:
+    """Like ``os.fsync``. On macOS, that does not flush the drive's cache, so it is only used where nothing better is supported."""
+    if sys.platform == "darwin":
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+            return
+        except OSError as error:
+            if (
+                error.errno not in _NO_FULL_SYNC_ERRNOS
+            ):  # after a real failure, a second sync may succeed without the data
+                raise
+    os.fsync(descriptor)
+
+
 def _sync_descriptor(descriptor: int) -> None:
     """Write a file's content and size to disk, with the cheapest call that does so."""
-    if sys.platform == "darwin":  # pragma: no cover (the tests run on Linux)
-        fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)  # on macOS, fsync does not flush the drive's cache
+    if sys.platform == "darwin":
+        _fsync(descriptor)
     elif hasattr(os, "fdatasync"):
         os.fdatasync(descriptor)
     else:
@@ -197,10 +213,7 @@ def _sync_folder(folder: Path) -> None:
         return
     descriptor = _descriptors.open_or_wait(folder, os.O_RDONLY)
     try:
-        if sys.platform == "darwin":  # pragma: no cover (the tests run on Linux)
-            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
-        else:
-            os.fsync(descriptor)
+        _fsync(descriptor)
     except OSError as error:
         if error.errno not in _CANNOT_SYNC_FOLDER_ERRNOS:  # some network file systems cannot sync a folder
             raise

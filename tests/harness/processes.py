@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import ctypes
 import multiprocessing
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 TOP = Path(__file__).parents[2]
 TWISTD = (shutil.which("twistd", path=str(Path(sys.executable).parent)) or "twistd", "-n", "minicloud")
@@ -21,6 +25,11 @@ PYTHON_M_CLOUDCTL = (sys.executable, "-m", "minicloud.cli")
 NODE = ("twistd", "-n", "minicloud")
 CLOUDCTL = ("cloudctl",)
 """The same programs, forked from a process that has already imported them. A new Python would need 0.8 s for the imports."""
+
+_MAINS = {
+    "twistd": "from twisted.scripts.twistd import run; run()",
+    "cloudctl": "from minicloud.cli.main import main; sys.exit(main())",
+}
 
 START_LIMIT_S = 30
 """Timeout for a program to start, respond or end. It is long, since the machine may be busy."""
@@ -71,17 +80,40 @@ def begin(
     """Start a program, and append its output to files. None closes a stream."""
     if command[0] in (NODE[0], CLOUDCTL[0]) and sys.platform == "linux" and "PYTHONPATH" not in variables:
         return Fork(command, folder, environment(**variables), stdout, stderr)
-    program = shutil.which(command[0], path=str(Path(sys.executable).parent)) or command[0]
+    program = [shutil.which(command[0], path=str(Path(sys.executable).parent)) or command[0]]
     closed = [descriptor for descriptor, path in ((1, stdout), (2, stderr)) if path is None]
+    if sys.platform == "win32":
+        if closed:
+            pytest.skip("Windows cannot start a program with a closed stream")
+        if command[0] in _MAINS:
+            # An .exe of the environment is a launcher, which starts another. A test must kill and wait for the program itself.
+            program = [sys._base_executable, "-c", f"import sys; sys.argv[0] = {command[0]!r}; {_MAINS[command[0]]}"]
+            variables["__PYVENV_LAUNCHER__"] = sys.executable
     with open(stdout or os.devnull, "ab") as out, open(stderr or os.devnull, "ab") as err:
         return subprocess.Popen(
-            [program, *command[1:]],
+            [*program, *command[1:]],
             cwd=folder,
             env=environment(**variables),
             stdout=out,
             stderr=err,
             preexec_fn=(lambda: [os.close(descriptor) for descriptor in closed]) if closed else None,
         )
+
+
+def send_signal(process: Fork | subprocess.Popen, number: int) -> None:
+    """Send a signal. On Windows, skip the test."""
+    if sys.platform == "win32":
+        pytest.skip("Windows has no signals, and sends Ctrl+C to all processes of a console")
+    process.send_signal(number)
+
+
+def set_frozen(process: Fork | subprocess.Popen, is_frozen: bool) -> None:
+    """Pause a process, or let it continue."""
+    if sys.platform == "win32":
+        change = ctypes.windll.ntdll.NtSuspendProcess if is_frozen else ctypes.windll.ntdll.NtResumeProcess
+        assert change(ctypes.c_void_p(process._handle)) == 0
+    else:
+        process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
 
 
 def run(

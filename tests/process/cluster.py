@@ -17,7 +17,7 @@ import yaml
 from attrs import define, field
 
 from tests.harness.ports import free_ports
-from tests.harness.processes import NODE, TOP, Fork, begin
+from tests.harness.processes import NODE, TOP, Fork, begin, send_signal, set_frozen
 from tests.process.plain_http import NoResponse, NotSent, Response, ask_once
 
 NAMES = ("node1", "node2", "node3")
@@ -85,8 +85,8 @@ class Node:
         return self
 
     def send_signal(self, number: int) -> None:
-        """Send a signal."""
-        self.running.send_signal(number)
+        """Send a signal. On Windows, skip the test."""
+        send_signal(self.running, number)
 
     def wait(self) -> int:
         """Wait until the process ends, and return its exit status."""
@@ -233,11 +233,11 @@ class Cluster:
 
     def freeze(self, name: str) -> None:
         """Pause the process of a node."""
-        self.members[name].send_signal(signal.SIGSTOP)
+        set_frozen(self.members[name].running, True)
 
     def thaw(self, name: str) -> None:
         """Let a frozen node continue."""
-        self.members[name].send_signal(signal.SIGCONT)
+        set_frozen(self.members[name].running, False)
 
     def move(self, name: str) -> None:
         """Give a node that is down other ports, and update join_url in the configs of all nodes."""

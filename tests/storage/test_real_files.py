@@ -7,7 +7,9 @@ import os
 import stat
 import subprocess
 import sys
+from contextlib import closing, nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -382,3 +384,27 @@ def test_a_folder_that_was_moved_aside_only_in_part_counts_as_damaged(tmp_path, 
         replace_folder(files, Identity("n1", "i", "c"))
     with pytest.raises(Damaged):
         open_storage(files)
+
+
+@needs_posix
+@pytest.mark.parametrize(
+    ("number", "calls"),
+    [(0, ["full"]), (errno.ENOTSUP, ["full", "fsync"]), (errno.ENOTTY, ["full", "fsync"]), (errno.EIO, ["full"])],
+)
+def test_macos_falls_back_to_fsync_only_where_a_full_sync_is_not_supported(tmp_path, monkeypatch, number, calls):
+    made = []
+
+    def full_sync(descriptor, command):
+        made.append(command)
+        if number:
+            raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(real_files, "sys", SimpleNamespace(platform="darwin"))
+    monkeypatch.setattr(real_files, "fcntl", SimpleNamespace(fcntl=full_sync, F_FULLFSYNC="full"))
+    monkeypatch.setattr(os, "fsync", lambda descriptor: made.append("fsync"))
+    files = RealFiles(tmp_path)
+    with closing(files.create("file")) as file:
+        for sync in (file.sync, lambda: files.sync_dir("")):
+            with pytest.raises(OSError, match=os.strerror(number)) if number == errno.EIO else nullcontext():
+                sync()
+    assert made == calls * 2

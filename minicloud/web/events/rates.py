@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from minicloud.http.connection import CLIENT_GONE
+from minicloud.http.messages import CLIENT_GONE
 from minicloud.latencies import Latencies
 from minicloud.web.events.newest import Newest
 from minicloud.web.limits import KEPT_SAMPLES, SAMPLE_LATENCIES, SHORTEST_SAMPLE_S

@@ -1,0 +1,58 @@
+"""Creates a private file on Windows. There, a file's mode means nothing: a new file inherits who may read it from its folder."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import sys
+from ctypes import wintypes
+
+assert sys.platform == "win32"
+
+import msvcrt  # noqa: E402 - only Windows has it
+
+_advapi32 = ctypes.WinDLL("advapi32", use_last_error=True)
+_kernel32 = ctypes.WinDLL("kernel32", use_last_error=True)
+_kernel32.CreateFileW.restype = wintypes.HANDLE
+
+_OWN_TOKEN = wintypes.HANDLE(-4)
+"""What ``GetCurrentProcessToken`` returns."""
+_INVALID_HANDLE = wintypes.HANDLE(-1).value
+_TOKEN_USER, _SDDL_REVISION = 1, 1
+_GENERIC_WRITE, _CREATE_NEW, _FILE_ATTRIBUTE_NORMAL = 0x40000000, 1, 0x80
+
+
+class _SecurityAttributes(ctypes.Structure):
+    _fields_ = (("size", wintypes.DWORD), ("descriptor", wintypes.LPVOID), ("is_inherited", wintypes.BOOL))
+
+
+def create_private(path: str) -> int:
+    """Create a file that only this user may open, and return its descriptor for writing. Raises OSError, also if it exists."""
+    # P: inherit nothing. A;;FA: allow full access.
+    rules, descriptor = f"D:P(A;;FA;;;{_own_user()})", wintypes.LPVOID()
+    parse = _advapi32.ConvertStringSecurityDescriptorToSecurityDescriptorW
+    _check(parse(rules, _SDDL_REVISION, ctypes.byref(descriptor), None))
+    try:
+        attributes = ctypes.byref(_SecurityAttributes(ctypes.sizeof(_SecurityAttributes), descriptor, False))
+        handle = _kernel32.CreateFileW(path, _GENERIC_WRITE, 0, attributes, _CREATE_NEW, _FILE_ATTRIBUTE_NORMAL, None)
+        _check(handle != _INVALID_HANDLE)
+    finally:
+        _kernel32.LocalFree(descriptor)
+    return msvcrt.open_osfhandle(handle, os.O_WRONLY | os.O_NOINHERIT)
+
+
+def _own_user() -> str:
+    """Return the security identifier of this process's user, such as ``S-1-5-21-…``."""
+    user, size = (wintypes.LPVOID * 32)(), wintypes.DWORD()  # a pointer to the identifier, and room for it
+    _check(_advapi32.GetTokenInformation(_OWN_TOKEN, _TOKEN_USER, user, ctypes.sizeof(user), ctypes.byref(size)))
+    text = wintypes.LPWSTR()
+    _check(_advapi32.ConvertSidToStringSidW(wintypes.LPVOID(user[0]), ctypes.byref(text)))
+    try:
+        return str(text.value)
+    finally:
+        _kernel32.LocalFree(text)
+
+
+def _check(has_succeeded: object) -> None:
+    if not has_succeeded:
+        raise ctypes.WinError(ctypes.get_last_error())
