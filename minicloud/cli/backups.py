@@ -15,6 +15,7 @@ from minicloud.cli.keys import count_text
 from minicloud.cli.options import collect, shared_options
 from minicloud.cli.streams import is_interactive
 from minicloud.cli.transfers import save
+from minicloud.inputs.text import BadInput, TextFile, is_seekable
 
 if TYPE_CHECKING:
     from minicloud.backups import BackupStart
@@ -73,7 +74,7 @@ def restore(ctx: click.Context, file: str, yes: bool) -> int:
 
     options = collect(ctx)
     with open_input(file) as given, temporary_file() as copy:
-        if not given.seekable():
+        if not is_seekable(given):
             raise click.UsageError("give a file, not a pipe: it is checked before anything is sent")
         size = max(given.seek(0, os.SEEK_END), 1)
         with progress.display() as display:
@@ -104,7 +105,6 @@ def _check(file: str, stream: BinaryIO, copy: BinaryIO, show: Callable[[], objec
     into ``copy``.
     """
     from minicloud.backups import REPAIRED, BadBackup, as_written, read_object, verify
-    from minicloud.inputs.text import BadInput, TextFile
 
     size = stream.seek(0, os.SEEK_END)
     stream.seek(0)

@@ -11,6 +11,8 @@ from typing import IO, BinaryIO, cast
 
 import click
 
+from minicloud.inputs.text import is_seekable
+
 MAX_SPOOLED_BYTES = 16 * 1024 * 1024
 """A temporary file is kept in memory up to this size, so that small inputs need no writable folder."""
 
@@ -31,7 +33,7 @@ def open_input(file: str) -> AbstractContextManager[BinaryIO]:
 def open_seekable(file: str) -> Iterator[IO[bytes]]:
     """Open an input that can be read several times. A pipe is copied first. Raises click.UsageError."""
     with open_input(file) as stream:
-        if stream.seekable():
+        if is_seekable(stream):
             yield stream
             return
         from shutil import copyfileobj

@@ -23,7 +23,7 @@ from minicloud.cli.files import open_input
 from minicloud.cli.group import cli
 from minicloud.cli.options import SharedOptions, collect, shared_options
 from minicloud.cli.streams import is_interactive
-from minicloud.inputs.text import BadInput, TextFile, decode
+from minicloud.inputs.text import BadInput, TextFile, decode, is_seekable
 
 PROMPT: Final = "minicloud> "
 
@@ -101,7 +101,7 @@ def _read_script() -> Iterator[list[str] | None]:
         try:
             for number, line in TextFile(stream).lines():
                 try:
-                    yield _command(_decode(line, stream.seekable()))
+                    yield _command(_decode(line, is_seekable(stream)))
                 except ValueError as error:
                     output.write_message(f"cloudctl: {error.reason if isinstance(error, BadInput) else error}")
                     output.write_message(f"Line {number} was skipped.")

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import codecs
+import io
+import os
 import re
+import stat
+import sys
 from collections.abc import Iterator
 from functools import cache
 from itertools import islice
@@ -116,12 +120,19 @@ def decode(utf8: bytes, first_line: int = 1) -> str:
         raise BadInput("expected text in UTF-8 or UTF-16, found an invalid byte; save it as UTF-8", line) from None
 
 
+def is_seekable(stream: IO[bytes]) -> bool:
+    """Return whether a stream can be read again. On Windows, a pipe claims that it can."""
+    if sys.platform == "win32" and isinstance(stream, io.BufferedReader):
+        return stat.S_ISREG(os.fstat(stream.fileno()).st_mode)
+    return stream.seekable()
+
+
 class TextFile:
     """The lines of a file. If the file is seekable, they can be read several times."""
 
     def __init__(self, stream: IO[bytes], encoding: str = "") -> None:
         self._stream = stream
-        self.is_seekable = stream.seekable()
+        self.is_seekable = is_seekable(stream)
         self._start = stream.tell() if self.is_seekable else 0
         self._encoding = encoding
         self._recoder = Recoder(encoding)

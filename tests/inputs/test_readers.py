@@ -1,8 +1,9 @@
 """The readers of text, JSON, YAML and ``.env``, with seeded random input."""
 
 import json
+import os
 from contextlib import suppress
-from io import BytesIO
+from io import BufferedReader, BytesIO, FileIO
 from random import Random
 
 import pytest
@@ -34,6 +35,18 @@ def test_a_line_without_end_is_refused(monkeypatch):
     monkeypatch.setattr(text, "MAX_TEXT_BYTES", 100)
     with pytest.raises(BadInput, match="at most 100 bytes"):
         TextFile(BytesIO(b"a" * 101)).text()
+
+
+def test_a_pipe_on_windows_is_not_read_twice(monkeypatch):
+    class Pipe(BufferedReader):
+        def seekable(self):
+            return True
+
+    reader, writer = os.pipe()
+    os.close(writer)
+    with Pipe(FileIO(reader)) as pipe, open(__file__, "rb") as file, monkeypatch.context() as patch:
+        patch.setattr("sys.platform", "win32")
+        assert (text.is_seekable(pipe), text.is_seekable(file)) == (False, True)
 
 
 def test_clean_text_passes_without_a_copy():
