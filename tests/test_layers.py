@@ -9,5 +9,7 @@ LINT = "import sys; from importlinter.cli import lint_imports; sys.exit(lint_imp
 
 
 def test_packages_import_only_from_lower_layers() -> None:
-    checked = subprocess.run([sys.executable, "-c", LINT], cwd=TOP, capture_output=True, text=True, check=False)
+    checked = subprocess.run(
+        [sys.executable, "-X", "utf8", "-c", LINT], cwd=TOP, capture_output=True, encoding="utf-8", check=False
+    )
     assert checked.returncode == 0, checked.stdout + checked.stderr

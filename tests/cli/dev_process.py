@@ -13,8 +13,10 @@ from pathlib import Path
 from queue import Queue
 from threading import Thread
 
+import pytest
+
 from minicloud.cli.tether import Tethered
-from tests.harness.processes import START_LIMIT_S
+from tests.harness.processes import IS_WINE, START_LIMIT_S
 from tests.process.cluster import wait_for
 
 READY_LIMIT_S = 300
@@ -56,6 +58,8 @@ class Dev:
 
     def end(self, number: int = CTRL_C) -> int:
         """Send a signal, and return the exit status."""
+        if IS_WINE and number == CTRL_C:
+            pytest.skip("Ctrl+Break needs a console, and Wine runs the tests without one")
         self.process.send_signal(number)
         return self.process.wait(START_LIMIT_S)
 

@@ -141,7 +141,7 @@ def test_a_closed_stderr_does_not_affect_the_result(node: str, words: tuple[str,
     assert (done.returncode, done.stdout != "") == (0, True)
 
 
-@pytest.mark.skipif(not FULL_DISK.exists(), reason="needs /dev/full")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 @pytest.mark.parametrize(
     ("words", "status"),
     [
@@ -164,7 +164,7 @@ def test_a_full_stderr_does_not_change_the_status(tmp_path: Path, words: tuple[s
     assert (full.wait(START_LIMIT_S), (tmp_path / "stdout").read_text()) == (status, "")
 
 
-@pytest.mark.skipif(not FULL_DISK.exists(), reason="needs /dev/full")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 def test_an_early_ctrl_c_with_a_full_stderr_exits_with_130(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(ERROR_AT_IMPORT.format(name="click", error="KeyboardInterrupt"))
     path = os.pathsep.join([str(tmp_path), str(TOP)])

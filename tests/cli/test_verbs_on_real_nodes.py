@@ -12,7 +12,7 @@ import pytest
 
 from tests.cli.person import CTRL_C, Person
 from tests.cli.real_cluster import Cluster
-from tests.harness.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
+from tests.harness.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment, send_signal
 from tests.process.cluster import cluster_in
 
 
@@ -84,8 +84,12 @@ class Running:
         return self._process.stdout.read()
 
     def end(self, number: int = signal.SIGINT) -> int:
-        self._process.send_signal(number)
+        send_signal(self._process, number)
         return self.wait()
+
+    def kill(self) -> None:
+        self._process.kill()
+        self.wait()
 
     def wait(self) -> int:
         return self._process.wait(START_LIMIT_S)
@@ -270,7 +274,7 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -
     late = "import time; print('runs', flush=True); time.sleep(30); print('without the lock')"
     with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(late)) as lock:
         assert lock.line() == "runs"
-        lock.end(getattr(signal, "SIGKILL", signal.SIGTERM))
+        lock.kill()
         assert lock.rest() == ""
 
 

@@ -273,6 +273,12 @@ def _put_async(server: str, value: bytes) -> None:
     asyncio.run(put())
 
 
+accepts_after_a_reset = pytest.mark.skipif(
+    sys.platform == "win32", reason="on Windows, the test's server cannot accept a connection that was reset"
+)
+
+
+@accepts_after_a_reset
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("put", [_put, _put_async])
 def test_a_request_that_was_given_up_does_not_arrive_later(put: Callable[[str, bytes], None]) -> None:
@@ -289,6 +295,7 @@ def test_a_request_that_was_given_up_does_not_arrive_later(put: Callable[[str, b
                 pass
 
 
+@accepts_after_a_reset
 @pytest.mark.parametrize("put", [_put, _put_async])
 def test_a_request_is_not_sent_after_a_pause_that_was_longer_than_its_timeout(
     put: Callable[[str, bytes], None], monkeypatch: pytest.MonkeyPatch

@@ -16,6 +16,8 @@ from typing import Any
 
 import pytest
 
+from tests.harness import windows_program
+
 TOP = Path(__file__).parents[2]
 TWISTD = (shutil.which("twistd", path=str(Path(sys.executable).parent)) or "twistd", "-n", "minicloud")
 TWIST = (shutil.which("twist", path=str(Path(sys.executable).parent)) or "twist", "minicloud")
@@ -26,10 +28,7 @@ NODE = ("twistd", "-n", "minicloud")
 CLOUDCTL = ("cloudctl",)
 """The same programs, forked from a process that has already imported them. A new Python would need 0.8 s for the imports."""
 
-_MAINS = {
-    "twistd": "from twisted.scripts.twistd import run; run()",
-    "cloudctl": "from minicloud.cli.main import main; sys.exit(main())",
-}
+IS_WINE = sys.platform == "win32" and hasattr(ctypes.windll.ntdll, "wine_get_version")
 
 START_LIMIT_S = 30
 """Timeout for a program to start, respond or end. It is long, since the machine may be busy."""
@@ -85,9 +84,9 @@ def begin(
     if sys.platform == "win32":
         if closed:
             pytest.skip("Windows cannot start a program with a closed stream")
-        if command[0] in _MAINS:
+        if command[0] in (NODE[0], CLOUDCTL[0]):
             # An .exe of the environment is a launcher, which starts another. A test must kill and wait for the program itself.
-            program = [sys._base_executable, "-c", f"import sys; sys.argv[0] = {command[0]!r}; {_MAINS[command[0]]}"]
+            program = [sys._base_executable, "-P", windows_program.__file__, command[0]]
             variables["__PYVENV_LAUNCHER__"] = sys.executable
     with open(stdout or os.devnull, "ab") as out, open(stderr or os.devnull, "ab") as err:
         return subprocess.Popen(
@@ -101,10 +100,13 @@ def begin(
 
 
 def send_signal(process: Fork | subprocess.Popen, number: int) -> None:
-    """Send a signal. On Windows, skip the test."""
-    if sys.platform == "win32":
+    """Send a signal. On Windows, that works only for ``NODE`` and ``CLOUDCTL``. For other programs, skip the test."""
+    if sys.platform != "win32":
+        process.send_signal(number)
+    elif windows_program.__file__ in process.args:
+        windows_program.send(process.pid, number)
+    else:
         pytest.skip("Windows has no signals, and sends Ctrl+C to all processes of a console")
-    process.send_signal(number)
 
 
 def set_frozen(process: Fork | subprocess.Popen, is_frozen: bool) -> None:

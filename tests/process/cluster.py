@@ -85,7 +85,7 @@ class Node:
         return self
 
     def send_signal(self, number: int) -> None:
-        """Send a signal. On Windows, skip the test."""
+        """Send a signal."""
         send_signal(self.running, number)
 
     def wait(self) -> int:

@@ -58,7 +58,9 @@ def test_a_data_folder_of_another_node_is_reported_on_one_line_and_not_changed(t
         config = nodes.add("other", data_dir="data/one", bootstrap_expect=1).config
         failed = run(tmp_path, NODE, "--config", config)
         assert failed.returncode == 1
-        assert failed.stderr.startswith(f"minicloud: {config}: data_dir: data folder data/one belongs to node 'one'")
+        assert failed.stderr.startswith(
+            f"minicloud: {config}: data_dir: data folder {Path('data/one')} belongs to node 'one'"
+        )
         assert failed.stderr.count("\n") == 1
         assert files_below(tmp_path / "data") == before
 
@@ -76,7 +78,7 @@ def test_a_data_folder_in_use_is_reported_on_one_line(tmp_path: Path) -> None:
             MINICLOUD_RAFT_ADDR=f"127.0.0.1:{raft_port}",
         )
         assert failed.returncode == 1
-        assert "data_dir: data folder data/n is in use by another process" in failed.stderr
+        assert f"data_dir: data folder {Path('data/n')} is in use by another process" in failed.stderr
         assert failed.stderr.count("\n") == 1
         assert node.ask("GET", "/livez").status == 200
 

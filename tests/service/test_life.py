@@ -191,7 +191,9 @@ def test_40_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(
         node = nodes.add("n", bootstrap_expect=1)
         failed = run(tmp_path, TWISTD, "--config", node.config, PYTHONPATH=path)
         assert (failed.returncode, failed.stderr.count("\n")) == (1, 1)
-        assert failed.stderr.startswith(f"minicloud: {node.config}: data_dir: no room to write data/n/")
+        assert failed.stderr.startswith(
+            f"minicloud: {node.config}: data_dir: no room to write {Path('data/n')}{os.sep}"
+        )
         assert failed.stderr.endswith("; make room, and start this node again\n")
         full.unlink()
         node.start(PYTHONPATH=path).wait_ready()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 
 from minicloud.storage.files import read_all
@@ -144,7 +146,10 @@ def test_a_synced_folder_can_be_listed(files):
         lambda files: files.remove("no"),
         lambda files: files.rename("no", "a"),
         lambda files: files.list("no"),
-        lambda files: files.sync_dir("no"),
+        pytest.param(
+            lambda files: files.sync_dir("no"),
+            marks=pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot sync a folder"),
+        ),
         lambda files: files.create("no/a"),
         lambda files: files.open_read("no/a"),
     ],

@@ -20,6 +20,7 @@ from minicloud.storage.files import read_all
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity
 from minicloud.storage.real_files import RealFiles
+from tests.harness.links import link_or_skip
 from tests.storage.helpers import append_synced, entries, open_storage
 
 PROCESS_TIMEOUT_S = 30
@@ -85,7 +86,7 @@ def test_a_mounted_folder_that_shows_the_same_mode_for_all_files_is_accepted(tmp
 def test_a_symbolic_link_inside_a_data_folder_is_rejected_and_not_followed(tmp_path, name):
     folder, elsewhere = tmp_path / "data", tmp_path / "elsewhere"
     (folder / name).parent.mkdir(parents=True)
-    (folder / name).symlink_to(elsewhere)
+    link_or_skip(folder / name, elsewhere)
     with pytest.raises(UnsafeFolder, match="symbolic link"):
         open_storage(RealFiles(folder))
     assert not elsewhere.exists()
@@ -93,7 +94,7 @@ def test_a_symbolic_link_inside_a_data_folder_is_rejected_and_not_followed(tmp_p
 
 def test_the_data_folder_itself_may_be_a_symbolic_link(tmp_path):
     (tmp_path / "disk").mkdir()
-    (tmp_path / "data").symlink_to(tmp_path / "disk")
+    link_or_skip(tmp_path / "data", tmp_path / "disk")
     open_storage(RealFiles(tmp_path / "data")).close()
     assert (tmp_path / "disk" / "identity.json").is_file()
 

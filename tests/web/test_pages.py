@@ -6,6 +6,7 @@ import pytest
 
 from minicloud.web import pages
 from minicloud.web.pages import read_folder
+from tests.harness.links import link_or_skip
 
 PAGE = b"<!doctype html><title>minicloud</title>"
 
@@ -154,10 +155,7 @@ def test_without_a_folder_there_is_no_dashboard(world):
 
 
 def test_links_out_of_the_folder_are_not_followed(folder):
-    try:
-        (folder / "link.txt").symlink_to(folder.parent / "secret.txt")
-    except OSError:
-        pytest.skip("this system has no symbolic links")
+    link_or_skip(folder / "link.txt", folder.parent / "secret.txt")
     assert b"link.txt" not in read_folder(folder)
 
 

@@ -53,3 +53,4 @@ def test_three_nodes_keep_their_data_through_a_fail_over_a_restore_and_a_crash_o
             assert (node.get("binary"), node.get("later")) == (value, b"kept")
             assert node.succeed("GET", "/kv?count").json()["count"] == 2
         assert b"<html" in cluster.members[old].ask("GET", "/dashboard").body
+        assert cluster.terminate(old) == 0

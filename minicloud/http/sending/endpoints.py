@@ -178,8 +178,8 @@ class PromptReactor:
         """Connect to an IP address."""
         connector = self._reactor.connectTCP(host, *arguments, **named)
         # Twisted connects in the next reactor turn, so there is still time to configure the socket.
-        # There is no socket if file descriptors ran out.
-        socket = getattr(connector.transport, "socket", None)
+        # There is no socket if file descriptors ran out, or if the reactor is simulated.
+        socket = getattr(getattr(connector, "transport", None), "socket", None)
         if socket is not None and ipaddress.ip_address(host).is_loopback:
             _connect_without_retransmission(socket.fileno())
         return connector

@@ -1,6 +1,5 @@
 """The addresses and timeouts of outgoing HTTP connections."""
 
-import os
 import socket
 from typing import Any
 
@@ -234,8 +233,11 @@ async def test_windows_does_not_try_a_closed_port_of_this_machine_again(monkeypa
     bound: list[Any] = []
 
     def prepare(descriptor: int) -> None:
-        with socket.socket(fileno=os.dup(descriptor)) as prepared:
-            bound.append(prepared.getsockname())
+        with socket.socket(socket.AF_INET, socket.SOCK_STREAM, 0, socket.dup(descriptor)) as prepared:
+            try:
+                bound.append(prepared.getsockname())
+            except OSError:  # how Windows says that the socket has no address yet
+                bound.append(("0.0.0.0", 0))
 
     monkeypatch.setattr(endpoints_module, "_connect_without_retransmission", prepare)
     (port,) = free_ports(1)
