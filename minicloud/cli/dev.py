@@ -25,7 +25,7 @@ MAX_NODES = RAFT_PORT_OFFSET - 1
 """The largest odd number whose HTTP ports end before the Raft ports begin."""
 
 LAYOUT_FILE = "dev.json"
-"""In the data folder: ``--nodes`` and ``--port``. The members find each other only at the addresses in their logs."""
+"""In the data folder: ``--nodes`` and the last ``--port``. With fewer nodes, the cluster could lack its quorum."""
 
 
 @cli.command(short_help="Run a cluster on this machine, to try things out.")
@@ -51,7 +51,12 @@ def dev(nodes: int | None, port: int | None, data: str | None) -> None:
     from minicloud.cli import local_cluster
 
     given = {name: value for name, value in (("nodes", nodes), ("port", port)) if value is not None}
-    layout = DEFAULTS | given | ({} if data is None else _kept_layout(Path(data), given))
+    kept = {} if data is None else _kept_layout(Path(data))
+    layout = DEFAULTS | kept | given
+    if kept and kept["nodes"] != layout["nodes"]:
+        raise click.ClickException(
+            f"{data} has a cluster with --nodes {kept['nodes']}. Omit that option, or choose another --data."
+        )
     ports = range(layout["port"], layout["port"] + layout["nodes"])
     _check_free(local_cluster.HOST, [*ports, *(each + RAFT_PORT_OFFSET for each in ports)])
     with ExitStack() as stack:
@@ -62,15 +67,15 @@ def dev(nodes: int | None, port: int | None, data: str | None) -> None:
             else:
                 folder = Path(data).absolute()
                 folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-                if not (folder / LAYOUT_FILE).exists():
+                if layout != kept:
                     (folder / LAYOUT_FILE).write_text(json.dumps(layout) + "\n", encoding="utf-8")
         except OSError as error:
             raise click.ClickException(f"cannot write the data folder: {error}. Choose another with --data.") from None
         local_cluster.run(folder, ports, keeps_data=data is not None)
 
 
-def _kept_layout(folder: Path, given: dict[str, int]) -> dict[str, int]:
-    """Return the options with which the folder was created, or nothing if it is new. They must agree with the given ones."""
+def _kept_layout(folder: Path) -> dict[str, int]:
+    """Return the options with which the folder was last used, or nothing if it is new."""
     path = folder / LAYOUT_FILE
     if not os.path.exists(path):
         return {}
@@ -80,12 +85,8 @@ def _kept_layout(folder: Path, given: dict[str, int]) -> dict[str, int]:
         kept: dict[str, int] = {name: options[name](str(document[name])) for name in DEFAULTS}
     except (OSError, ValueError, LookupError, TypeError, RecursionError, click.BadParameter):
         raise click.ClickException(
-            f"cannot read {path}. Delete it, and give the --nodes and --port with which the cluster was created."
+            f"cannot read {path}. Delete it, and give the --nodes with which the cluster was created."
         ) from None
-    if kept | given != kept:
-        raise click.ClickException(
-            f"{folder} has a cluster with --nodes {kept['nodes']} --port {kept['port']}. Omit these options, or choose another --data."
-        )
     return kept
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -62,6 +63,7 @@ class LocalNode:
         self.name = f"node{ports.index(port) + 1}"
         self.url = f"http://{HOST}:{port}"
         self.log = folder / f"{self.name}.log"
+        self.is_new = not os.path.exists(folder / self.name)
         self.pid = 0
         self._program: Tethered | None = None
         # An empty variable counts as unset. The user's other variables reach the node.
@@ -162,6 +164,9 @@ class Supervisor:
         members = () if view is None else view.members
         leader = "" if view is None else view.leader
         up = {member.node_id for member in members if leader and member.healthy and member.suffrage == "Voter"}
+        if leader:  # Do not wait for a node that the user has removed from the cluster.
+            joined = {node.name for node in self._nodes if self._is_ready or not node.is_new}
+            up |= joined - {member.node_id for member in members}
         if not self._is_ready:
             self._see_start([node for node in self._nodes if node.name not in up], leader, now)
             return
@@ -210,6 +215,8 @@ def run(folder: Path, ports: Sequence[int], keeps_data: bool) -> None:
     """Run a node on each port until the user interrupts. Raises ClickException if a node does not start."""
     nodes = [LocalNode(folder, ports, port) for port in ports]
     lines = welcome(nodes[0].url, folder, keeps_data, os.environ)
+    # Like a node, stop on SIGINT even in the background of a script, where the shell has made us ignore it.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         for node in nodes:
             node.start()

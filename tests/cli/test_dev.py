@@ -56,14 +56,15 @@ def test_invalid_options_are_usage_errors(options: tuple[str, str], started, cap
     assert started == []
 
 
-def test_a_kept_cluster_keeps_its_nodes_and_ports(started, tmp_path: Path, capsys) -> None:
+def test_a_kept_cluster_remembers_its_nodes_and_ports(started, tmp_path: Path, capsys) -> None:
     port, data = free_range(), ["--data", str(tmp_path / "a" / "b")]
     assert run(["dev", *data, "--nodes", "2", "--port", str(port)]) == 0
     assert run(["dev", *data]) == 0
-    for other in (["--nodes", "1"], ["--port", str(port + 1)]):
-        assert run(["dev", *data, *other]) == 1
-        assert f"has a cluster with --nodes 2 --port {port}." in capsys.readouterr().err
-    assert started == [(tmp_path / "a" / "b", [port, port + 1])] * 2
+    assert run(["dev", *data, "--nodes", "1"]) == 1
+    assert "has a cluster with --nodes 2." in capsys.readouterr().err
+    assert run(["dev", *data, "--port", str(port + 1)]) == 0
+    assert run(["dev", *data]) == 0
+    assert started == [(tmp_path / "a" / "b", [first, first + 1]) for first in (port, port, port + 1, port + 1)]
 
 
 @pytest.mark.parametrize(
@@ -121,6 +122,15 @@ def test_it_is_ready_only_when_all_nodes_are_healthy_and_says_once_which_are_lat
     assert capsys.readouterr() == ("", f"Still waiting for node2. See {Path('data', 'node2.log')}.\n")
     supervisor.see(view("node2", "node1", "node2"), 20)
     assert "node2  http://127.0.0.1:2  pid 0  leader\n" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+def test_it_waits_for_a_new_node_to_join_but_not_for_a_removed_one(has_data: bool, tmp_path: Path) -> None:
+    if has_data:
+        (tmp_path / "node3").mkdir()
+    supervisor = Supervisor([FakeNode(tmp_path, (1, 2, 3), port) for port in (1, 2, 3)], [], now=0)
+    supervisor.see(view("node1", "node1", "node2"), 1)
+    assert supervisor.is_quiet == has_data
 
 
 def test_a_node_that_dies_during_the_start_ends_the_command(nodes) -> None:
@@ -192,7 +202,7 @@ def test_a_killed_leader_is_replaced_and_comes_back_and_ctrl_c_leaves_nothing(tm
 
 
 @pytest.mark.thorough
-def test_no_node_outlives_a_kill_and_kept_data_is_there_at_the_next_start(tmp_path: Path) -> None:
+def test_no_node_outlives_a_kill_and_kept_data_is_there_on_other_ports(tmp_path: Path) -> None:
     port = free_range()
     with dev(tmp_path, "--port", str(port), "--nodes", "2", "--data", "kept", AUTH_TOKEN="a-token") as running:
         assert len(running.wait_ready()) == 2
@@ -201,9 +211,9 @@ def test_no_node_outlives_a_kill_and_kept_data_is_there_at_the_next_start(tmp_pa
         assert left_behind(tmp_path, running)
         running.end(KILL)
         wait_for(lambda: not left_behind(tmp_path, running), "the nodes end")
-    with dev(tmp_path, "--data", "kept") as running:
+    with dev(tmp_path, "--data", "kept", "--port", str(port + 4)) as running:
         assert len(running.wait_ready()) == 2
-        with client(port + 1) as kv:
+        with client(port + 5) as kv:
             assert kv["color"] == b"blue"
         assert running.end() == 0
         assert left_behind(tmp_path, running) == []

@@ -1,4 +1,4 @@
-"""``cloudctl`` with three real nodes: the walkthrough of the README, and nodes that fail."""
+"""``cloudctl`` with three real nodes: a walkthrough, and nodes that fail."""
 
 import os
 import signal
