@@ -12,6 +12,7 @@ from minicloud.kv.commands import Record
 from minicloud.kv.contents import Contents, Staged
 from minicloud.kv.outcomes import RememberedOutcome, RememberedOutcomes
 from minicloud.kv.store import Store
+from minicloud.kv.ttl_clock import TtlClock
 from minicloud.kv.views import FrozenView
 
 _revision_of = attrgetter("revision")
@@ -24,6 +25,7 @@ class StoreBuilder:
     _contents: Contents = field(factory=Contents, init=False)
     _last_revision: int = field(default=0, init=False)
     _revision_offset: int = field(default=0, init=False)
+    clock: TtlClock = field(factory=TtlClock, init=False)
     _outcomes: RememberedOutcomes = field(factory=RememberedOutcomes, init=False)
     _staged: Staged | None = field(default=None, init=False)
 
@@ -67,7 +69,7 @@ class StoreBuilder:
         Raises:
             ValueError: a record or an outcome has a revision above that of this entry.
         """
-        last_revision = max(self._last_revision, self._outcomes.newest_revision)
+        last_revision = max(self._last_revision, self._outcomes.newest_revision, self.clock.revision)
         if last_revision > applied_index + self._revision_offset:
             raise ValueError(f"the snapshot ends at entry {applied_index}, but contains revision {last_revision}")
         contents = self._contents
@@ -78,5 +80,6 @@ class StoreBuilder:
             self._outcomes,
             ttl_changes=contents.keys_with_ttl,
             staged=self._staged,
+            clock=self.clock,
             revision_offset=self._revision_offset,
         )

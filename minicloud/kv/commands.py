@@ -10,6 +10,8 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
+from minicloud.kv.ttl_clock import Checkpoint
+
 MAX_KEY_BYTES = 1024
 """Longest key, in bytes of UTF-8. Keys must be short because every listing contains them."""
 
@@ -201,10 +203,12 @@ class Expire(_Command, frozen=True, tag="expire"):
     """Pairs ``(key, ttl_revision)``. If a client has renewed the key in the meantime, ``ttl_revision`` differs and the key is kept."""
     outcomes_through: int = 0
     """Forget the remembered outcomes of log entries up to this revision, see Keyed."""
+    checkpoint: Checkpoint | None = None
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
-        return sum([len(key) + OPERATION_OVERHEAD_BYTES for key, _ttl_revision in self.keys])
+        starts_bytes = 0 if self.checkpoint is None else 2 * REVISION_BYTES * (1 + len(self.checkpoint.starts))
+        return starts_bytes + sum([len(key) + OPERATION_OVERHEAD_BYTES for key, _ttl_revision in self.keys])
 
 
 # Restoring a backup: Stage commands, then one Restore

@@ -50,7 +50,7 @@ def total_of(command: Add, old: Record | None) -> int | NotANumber:
 
 
 def transact(
-    index: int,
+    revision: int,
     command: Transaction,
     get: Callable[[str], Record | None],
     write: Callable[[Put | Delete | Add], KeyOutcome],
@@ -58,7 +58,7 @@ def transact(
     """Carry out the operations of a transaction. If one fails, stop: the caller must then undo the earlier ones.
 
     Args:
-        index: the transaction's log index.
+        revision: that of the transaction's log entry.
         command: the transaction.
         get: returns the record of a key, with the effects of earlier operations.
         write: carries out an operation at once.
@@ -78,7 +78,7 @@ def transact(
         if not isinstance(result, PutDone | DeleteDone | AddDone):
             return TransactionFailed(number, succeeded, result)
         results.append(result)
-    return TransactionDone(index, succeeded, tuple(results))
+    return TransactionDone(revision, succeeded, tuple(results))
 
 
 def _holds(condition: Condition, record: Record | None) -> bool:

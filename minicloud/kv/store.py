@@ -53,6 +53,7 @@ from minicloud.kv.operations import KeyOutcome, merged, total_of, transact
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import RememberedOutcome, RememberedOutcomes
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.ttl_clock import TtlClock
 from minicloud.kv.views import FrozenView
 
 T = TypeVar("T")
@@ -77,6 +78,8 @@ class Store:
     """The keys of a restore in progress, or None."""
     revision_offset: int = 0
     """How far the revision of an entry is ahead of its index. Only a Restore raises it."""
+    clock: TtlClock = field(factory=TtlClock)
+    """How much time the ttls have used up."""
     restored_at: int = field(default=0, init=False)
     """Revision of the newest Restore that this object applied, or 0. The node detects a Restore by it, because a Restore adds
     nothing to ``changes``."""
@@ -146,6 +149,7 @@ class Store:
         blocks, staged = self._records.freeze()[::-1], self.staged
         view = FrozenView(self.applied_index, len(self), self.bytes_used, blocks, outcomes, self.restored_at)
         view.revision_offset = self.revision_offset
+        view.clock = self.clock.freeze() if self.clock.revision else None
         if staged is not None:
             view.restore_id = staged.restore_id
             view.staged = FrozenView(0, staged.records.count, staged.bytes_used, staged.records.freeze()[::-1])
@@ -160,14 +164,14 @@ class Store:
 
     # Commands for a single key
 
-    def _write_key(self, index: int, command: Put | Delete | Add) -> KeyOutcome:
+    def _write_key(self, revision: int, command: Put | Delete | Add) -> KeyOutcome:
         if not isinstance(command, Add):
-            return self._put_or_delete(index, command)
+            return self._put_or_delete(revision, command)
         lost = None if command.fence is None else self._lost(command.fence)
-        return lost or self._add(index, command, self.get(command.key))
+        return lost or self._add(revision, command, self.get(command.key))
 
     def _put_or_delete(
-        self, index: int, command: Put | Delete
+        self, revision: int, command: Put | Delete
     ) -> PutDone | DeleteDone | PreconditionNotMet | FenceLost:
         if command.fence is not None and (lost := self._lost(command.fence)) is not None:
             return lost
@@ -176,27 +180,27 @@ class Store:
         if old is not None and not old.revision:
             old = restored(old, self.restored_at)
         if command.precondition is not ALWAYS:
-            revision = None if old is None else old.revision
-            if not _holds(command.precondition, revision):
-                return PreconditionNotMet(revision)
+            current = None if old is None else old.revision
+            if not _holds(command.precondition, current):
+                return PreconditionNotMet(current)
         if type(command) is Put:
             value, ttl_ms = command.value, command.ttl_ms
-            ttl_revision = index if ttl_ms else 0
+            ttl_revision = revision if ttl_ms else 0
             if old is None:
-                record = Record(value, index, index, 1, ttl_ms, ttl_revision)
+                record = Record(value, revision, revision, 1, ttl_ms, ttl_revision)
                 self.bytes_used += len(key.encode("utf-8")) + len(value)
             else:
-                record = Record(value, index, old.create_revision, old.version + 1, ttl_ms, ttl_revision)
+                record = Record(value, revision, old.create_revision, old.version + 1, ttl_ms, ttl_revision)
                 self.bytes_used += len(value) - len(old.value)
             self._records.put(key, record)
             if ttl_ms or self._next_number or (old is not None and old.ttl_ms):
                 self._report("put", key, old, record)
             elif self.changes is not None:  # the common case: ``_report`` is inlined for speed
-                self.changes.append(Change(index, 0, key, "put", record, None if old is None else old.revision))
-            return PutDone(index, old is None)
+                self.changes.append(Change(revision, 0, key, "put", record, None if old is None else old.revision))
+            return PutDone(revision, old is None)
         if old is not None:
             self._replace("delete", key, old, None)
-        return DeleteDone(index, old is not None)
+        return DeleteDone(revision, old is not None)
 
     def _lost(self, fence: Fence) -> FenceLost | None:
         """Return FenceLost if the client no longer holds the lock, otherwise None."""
@@ -204,16 +208,16 @@ class Store:
         create_revision = None if lock is None else lock.create_revision
         return None if create_revision == fence.create_revision else FenceLost(fence.key, create_revision)
 
-    def _add(self, index: int, command: Add, old: Record | None) -> AddDone | NotANumber:
+    def _add(self, revision: int, command: Add, old: Record | None) -> AddDone | NotANumber:
         total = total_of(command, old)
         if isinstance(total, NotANumber):
             return total
         if old is None:
-            self._put_or_delete(index, Put(command.key, b"%d" % total, ttl_ms=command.ttl_ms))
+            self._put_or_delete(revision, Put(command.key, b"%d" % total, ttl_ms=command.ttl_ms))
         else:
-            changed = replace(old, value=b"%d" % total, revision=index, version=old.version + 1)
+            changed = replace(old, value=b"%d" % total, revision=revision, version=old.version + 1)
             self._replace("put", command.key, old, changed)
-        return AddDone(index, total, created=old is None)
+        return AddDone(revision, total, created=old is None)
 
     def _replace(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
         """Replace the record of a key. None stands for no record."""
@@ -236,20 +240,20 @@ class Store:
 
     # Other commands
 
-    def _apply_once(self, index: int, command: Keyed) -> WriteOutcome | KeyReused:
+    def _apply_once(self, revision: int, command: Keyed) -> WriteOutcome | KeyReused:
         first = self.outcomes.get(command.id)
         if first is not None:
             return first.outcome if first.fingerprint == command.fingerprint else KeyReused(first.revision)
-        outcome = self._write(index, command.command)
-        self.outcomes.add([RememberedOutcome(command.id, command.fingerprint, index, outcome)])
+        outcome = self._write(revision, command.command)
+        self.outcomes.add([RememberedOutcome(command.id, command.fingerprint, revision, outcome)])
         return outcome
 
-    def _write(self, index: int, command: Write) -> WriteOutcome:
+    def _write(self, revision: int, command: Write) -> WriteOutcome:
         if isinstance(command, Put | Delete | Add):
-            return self._write_key(index, command)
+            return self._write_key(revision, command)
         if command.fence is not None and (lost := self._lost(command.fence)) is not None:
             return lost
-        return self._together(lambda: self._write_many(index, command))
+        return self._together(lambda: self._write_many(revision, command))
 
     def _together(self, change: Callable[[], T]) -> T:
         """Call a function that may change several keys. Each changed key gets one Change, see ``Change.number``."""
@@ -262,27 +266,27 @@ class Store:
         self._next_number = 0
         return result
 
-    def _write_many(self, index: int, command: DeletePrefix | PutMany | Transaction) -> WriteOutcome:
+    def _write_many(self, revision: int, command: DeletePrefix | PutMany | Transaction) -> WriteOutcome:
         if isinstance(command, Transaction):
-            return self._transact(index, command)
+            return self._transact(revision, command)
         if isinstance(command, PutMany):
             for key, value, ttl_ms in {put[0]: put for put in command.puts}.values():
-                self._put_or_delete(index, Put(key, value, ttl_ms=ttl_ms))
-            return PutManyDone(index, len(command.puts))
+                self._put_or_delete(revision, Put(key, value, ttl_ms=ttl_ms))
+            return PutManyDone(revision, len(command.puts))
         found = list(islice(self.items(KeyRange(command.prefix)), MAX_DELETED_KEYS + 1))
         deleted = found[:MAX_DELETED_KEYS]
         for key, record in deleted:
             self._replace("delete", key, record, None)
-        return DeletePrefixDone(index, len(deleted), more=len(found) > len(deleted))
+        return DeletePrefixDone(revision, len(deleted), more=len(found) > len(deleted))
 
-    def _transact(self, index: int, command: Transaction) -> TransactionDone | TransactionFailed:
+    def _transact(self, revision: int, command: Transaction) -> TransactionDone | TransactionFailed:
         before: dict[str, Record | None] = {}
 
         def write(operation: Put | Delete | Add) -> KeyOutcome:
             before.setdefault(operation.key, self.get(operation.key))
-            return self._write_key(index, operation)
+            return self._write_key(revision, operation)
 
-        outcome = transact(index, command, self.get, write)
+        outcome = transact(revision, command, self.get, write)
         if isinstance(outcome, TransactionFailed):
             for key, old in before.items():
                 current = self.get(key)
@@ -290,7 +294,9 @@ class Store:
                     self._replace("put", key, current, old)
         return outcome
 
-    def _expire(self, index: int, command: Expire) -> ExpireDone:
+    def _expire(self, revision: int, command: Expire) -> ExpireDone:
+        if command.checkpoint is not None:
+            self.clock.advance(revision, command.checkpoint)
         count = len(self)
         for key, ttl_revision in command.keys:
             record = self._records.seek(key)
@@ -299,11 +305,11 @@ class Store:
             record = restored(record, self.restored_at)
             if record.ttl_revision == ttl_revision:
                 self._replace("expire", key, record, None)
-        return ExpireDone(index, count - len(self), self.outcomes.forget(command.outcomes_through))
+        return ExpireDone(revision, count - len(self), self.outcomes.forget(command.outcomes_through))
 
     # Restores
 
-    def _stage(self, index: int, command: Stage) -> StageDone | RestoreLost:
+    def _stage(self, revision: int, command: Stage) -> StageDone | RestoreLost:
         staged = self.staged
         if command.begin == 0:
             self._drop_staged()
@@ -314,24 +320,24 @@ class Store:
             staged.add({key: Record(value, 0, 0, 1, ttl_ms) for key, value, ttl_ms in command.puts})
         except ValueError:
             return RestoreLost()
-        return StageDone(index, staged.records.count)
+        return StageDone(revision, staged.records.count)
 
-    def _restore(self, index: int, command: Restore) -> RestoreDone | RestoreLost:
+    def _restore(self, revision: int, command: Restore) -> RestoreDone | RestoreLost:
         staged = self.staged
         if staged is None or (staged.restore_id, staged.records.count) != (command.restore_id, command.count):
             return RestoreLost()
         self.discarded.append(self._records.free_in_steps())
         self._records, self.bytes_used, self.ttl_changes = staged.records, staged.bytes_used, staged.keys_with_ttl
-        self.revision_offset += max(0, command.min_revision - index)
+        self.revision_offset += max(0, command.min_revision - revision)
         self.staged, self.restored_at = None, self.revision
         if self.changes is not None:
             self.changes = []
         return RestoreDone(self.revision, command.count)
 
-    def _abandon(self, index: int, command: Abandon) -> StageDone:
+    def _abandon(self, revision: int, command: Abandon) -> StageDone:
         if self.staged is not None and self.staged.restore_id == command.restore_id:
             self._drop_staged()
-        return StageDone(index, 0 if self.staged is None else self.staged.records.count)
+        return StageDone(revision, 0 if self.staged is None else self.staged.records.count)
 
     def _drop_staged(self) -> None:
         if self.staged is not None:

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from operator import attrgetter
 
 from attrs import define, field
 
 from minicloud.kv.contents import byte_size, restored
 from minicloud.kv.ordered import Block
 from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.kv.ttl_clock import Checkpoint, FrozenClock
 
 MAX_SLICE_BYTES = 256 * 1024
 """Limit on the keys and values that a view returns at once, in bytes. Encoding and writing them takes a millisecond."""
 
 MAX_SLICE_OUTCOMES = 1000
 """Limit on the outcomes that a view returns at once. Encoding them takes a millisecond."""
+
+_ttl_revision_of = attrgetter("ttl_revision")
 
 
 @define(eq=False)
@@ -42,6 +46,8 @@ class FrozenView:
     """The keys staged by that restore. They keep revision 0, see Staged."""
     revision_offset: int = 0
     """See ``Store.revision_offset``."""
+    clock: FrozenClock | None = None
+    """None before the first checkpoint, and in the view of a range."""
 
     @property
     def revision(self) -> int:
@@ -62,8 +68,16 @@ class FrozenView:
                 self._blocks += [{key: block[key] for key in part} for part in (keys[half:], keys[:half])]
             elif keys:
                 at = self._restored_at
-                return {key: restored(block[key], at) if at else block[key] for key in keys}
+                records = {key: restored(block[key], at) if at else block[key] for key in keys}
+                if self.clock is not None:
+                    self.clock.use(map(_ttl_revision_of, records.values()))
+                return records
         return {}
+
+    def clock_parts(self) -> Iterator[Checkpoint]:
+        """Yield the clock of the ttls in parts. Call this after all records were read."""
+        assert not self._blocks, "the clock keeps only the starts of the records that were read"
+        return iter(()) if self.clock is None else self.clock.parts()
 
     def next_outcomes(self) -> list[RememberedOutcome]:
         """Return the next remembered outcomes in order; an empty list at the end.

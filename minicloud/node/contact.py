@@ -44,6 +44,11 @@ class LeaderContact:
         return 0 if raft.leader_id is None else raft.tick_count - raft.leader_elapsed
 
     @property
+    def contact_s(self) -> float:
+        """Time of the last contact; before the first, that of this node's start."""
+        return self._contact_s
+
+    @property
     def age_ms(self) -> int | None:
         """Time since the last contact, in milliseconds. None before the first contact; 0 on a leader that is in contact with a majority."""
         raft = self._raft

@@ -3,8 +3,7 @@
 Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes Expire commands.
 A timer starts after the node has applied the write, so no key expires early.
 
-A new leader restarts all timers, because they may be ahead of the previous leader's. Otherwise, a key could expire sooner than
-that leader told its clients.
+The timers count only the time in which the cluster has a leader, see :mod:`minicloud.node.ttl_time`.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from itertools import islice, takewhile
 
 from msgspec import Struct
@@ -19,11 +19,13 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Command, Expire, Outcome, Record
+from minicloud.kv.commands import Command, Expire, ExpireDone, Outcome, Record
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
+from minicloud.node.contact import LeaderContact
 from minicloud.node.errors import NodeError
+from minicloud.node.ttl_time import TtlTime
 from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
 
@@ -39,7 +41,11 @@ MAX_KEYS_PER_TICK = 1000
 RETRY_S = 1.0
 """Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for example."""
 
+RECHECK_S = 0.25
+"""How often a follower looks at a key that is overdue. It may become the leader before the key is removed."""
+
 _ALL = KeyRange()
+_PLACE_DIGITS = 20
 
 
 class _Timer(Struct, frozen=True, gc=False):
@@ -48,6 +54,7 @@ class _Timer(Struct, frozen=True, gc=False):
     ttl_revision: int
     """``Record.ttl_revision``, which changes when the key is renewed."""
     began_s: float
+    """In local time."""
     place: str
     """The timer's sort key in ``Expiry._queue``, see ``_place``."""
 
@@ -56,97 +63,123 @@ class Expiry:
     """Tracks when keys and remembered outcomes expire."""
 
     def __init__(
-        self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
+        self,
+        raft: Raft,
+        contact: LeaderContact,
+        propose: Callable[[Command, float], Deferred[Outcome]],
+        now: Callable[[], float],
     ) -> None:
         self._raft = raft
         self._propose = propose
         self._now = now
         self._timers: OrderedRecords[_Timer] = OrderedRecords()
         self._queue: OrderedRecords[str] = OrderedRecords()
-        """The keys that have a timer, sorted by due time, see ``_place``."""
+        """The keys that have a timer, sorted by due time in cluster time, see ``_place``."""
+        self._estimated: dict[str, None] = {}
+        """The keys that were queued before a checkpoint had their start. The next checkpoint may give them an earlier place."""
+        self.time = TtlTime(raft, contact, now)
         self._term = 0
         """The term in which this node leads; 0 if it does not lead."""
-        self._leads_since_s = 0.0
         self._samples: deque[tuple[float, int]] = deque()
         """On the leader: (time, revision) pairs that cover the last OUTCOME_S seconds. They tell how old an outcome is."""
         self._not_before_s = 0.0
         """Earliest time for the next Expire. Infinite while an Expire is pending."""
 
-    def left_s(self, key: str, record: Record) -> float | None:
+    def left_s(self, store: Store, key: str, record: Record) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
         if not record.ttl_ms:
             return None
-        now = self._now()
-        began_s = self._began_s(record, self._timers.get(key), now)
-        if self._term:
-            began_s = max(began_s, self._leads_since_s)
-        return max(0.0, began_s + record.ttl_ms / 1000 - now)
+        left_s = self._left_s(store, record, self._began_s(record, self._timers.get(key)))
+        return min(max(0.0, left_s), record.ttl_ms / 1000)
 
     def tick(self, store: Store) -> None:
-        """Propose to remove expired keys and old outcomes, if there are any. Called at each tick."""
-        if not (store.ttl_changes or self._timers.count or store.outcomes):
+        """Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due. Called at each tick."""
+        has_ttls = bool(store.ttl_changes or self._timers.count)
+        if self.time.tick(store, has_ttls):
+            store.ttl_changes += self._estimated
+            self._estimated = {}
+        if not (has_ttls or store.outcomes):
             return
         now = self._now()
-        self._notice_leadership(now)
+        self._notice_leadership()
         if store.ttl_changes:
             changed = store.ttl_changes[-MAX_KEYS_PER_TICK:]
             del store.ttl_changes[-MAX_KEYS_PER_TICK:]
             for key in changed:
-                self._review(store, key, now)
+                self._review(store, key)
         if now < self._not_before_s:
             return
-        expired = [(key, ttl_revision) for key in self._due(now) if (ttl_revision := self._review(store, key, now))]
-        outcomes_through = self._outcomes_through(store, now) if self._term else 0
-        if expired or outcomes_through:
+        expired = [(key, ttl_revision) for key in self._due(store) if (ttl_revision := self._review(store, key))]
+        if not self._term:
+            return
+        outcomes_through, checkpoint = self._outcomes_through(store, now), self.time.checkpoint(self._next_due_s)
+        if expired or outcomes_through or checkpoint is not None:
             self._not_before_s = math.inf
-            command = Expire(tuple(expired), outcomes_through)
-            self._propose(command, DEFAULT_TIMEOUT_S).addCallbacks(self._done, self._failed)
+            command = Expire(tuple(expired), outcomes_through, checkpoint)
+            self._propose(command, DEFAULT_TIMEOUT_S).addCallbacks(partial(self._done, store), self._failed)
 
-    def _done(self, _outcome: Outcome) -> None:
+    def _done(self, store: Store, outcome: Outcome) -> None:
         self._not_before_s = 0.0
+        if isinstance(outcome, ExpireDone) and outcome.revision == store.clock.revision:
+            self.time.follow(store.clock)
+            self._estimated = {}  # our checkpoint agrees with our estimates
 
     def _failed(self, failure: Failure) -> None:
         """Try again after RETRY_S, if this node still leads."""
         failure.trap(NodeError)
         self._not_before_s = self._now() + RETRY_S
 
-    def _notice_leadership(self, now: float) -> None:
+    def _notice_leadership(self) -> None:
         term = self._raft.current_term if self._raft.role is Role.LEADER else 0
         if term != self._term:
-            self._term, self._leads_since_s = term, now
+            self._term = term
             self._samples.clear()
 
     # Keys
 
-    def _began_s(self, record: Record, timer: _Timer | None, now: float) -> float:
-        return now if timer is None or timer.ttl_revision != record.ttl_revision else timer.began_s
+    def _began_s(self, record: Record, timer: _Timer | None) -> float:
+        if timer is None or timer.ttl_revision != record.ttl_revision:
+            return self.time.applied_s(record.ttl_revision)
+        return timer.began_s
 
-    def _due_s(self, record: Record, began_s: float, now: float) -> float:
-        """Return when a key expires. On a follower, return when it would expire if this node became the leader now."""
-        return max(began_s, self._leads_since_s if self._term else now) + record.ttl_ms / 1000
+    def _left_s(self, store: Store, record: Record, began_s: float) -> float:
+        """Return the time until a key expires; negative if it is overdue."""
+        start_ms = store.clock.start_ms(record.ttl_revision)
+        age_s = (
+            self.time.local_s() - began_s if start_ms is None else self.time.cluster_s(store.clock) - start_ms / 1000
+        )
+        return record.ttl_ms / 1000 - age_s
 
-    def _review(self, store: Store, key: str, now: float) -> int:
+    def _review(self, store: Store, key: str) -> int:
         """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired, otherwise 0."""
         record, timer = store.get(key), self._timers.get(key)
         if timer is not None:
             self._queue.remove(timer.place)
             self._timers.remove(key)
         if record is None or not record.ttl_ms:
+            self._estimated.pop(key, None)
             return 0
-        began_s = self._began_s(record, timer, now)
-        due_s = self._due_s(record, began_s, now)
-        place = _place(due_s, key)
+        began_s = self._began_s(record, timer)
+        left_s = self._left_s(store, record, began_s)
+        wait_s = left_s if left_s > 0 or self._term else RECHECK_S
+        place = _place(self.time.cluster_s(store.clock) + wait_s, key)
         self._timers.put(key, _Timer(record.ttl_revision, began_s, place))
         self._queue.put(place, key)
-        return record.ttl_revision if due_s <= now else 0
+        if record.ttl_revision > store.clock.covered:
+            self._estimated[key] = None
+        return record.ttl_revision if left_s <= 0 else 0
 
-    def _due(self, now: float) -> list[str]:
+    def _due(self, store: Store) -> list[str]:
         """Return the queued keys that are due."""
         if not self._queue.count:
             return []
-        end = _place(now, "")
+        end = _place(self.time.cluster_s(store.clock), "")
         places = takewhile(lambda item: item[0] < end, self._queue.items(_ALL))
         return [key for _place, key in islice(places, MAX_KEYS_PER_TICK)]
+
+    def _next_due_s(self) -> float:
+        """Return the cluster time at which the next key is due."""
+        return next((int(place[:_PLACE_DIGITS]) / 1000 for place, _key in self._queue.items(_ALL)), math.inf)
 
     # Outcomes
 
@@ -165,4 +198,4 @@ class Expiry:
 
 def _place(due_s: float, key: str) -> str:
     """Return a string that sorts by time, to the millisecond, and then by key."""
-    return f"{int(due_s * 1000):020}{key}"
+    return f"{max(0, int(due_s * 1000)):0{_PLACE_DIGITS}}{key}"

@@ -111,7 +111,7 @@ class Node:
         self._driver = self._load()
         self._membership = Membership(self.node_id, self._driver, self._reactor)
         self.presence.load(self._driver, self._membership)
-        self._expiry = Expiry(self._driver.raft, self.propose, self._reactor.seconds)
+        self._expiry = Expiry(self._driver.raft, self._driver.contact, self.propose, self._reactor.seconds)
         self._unfinished_restore = UnfinishedRestore(self._driver.raft, self.propose, self._reactor.seconds)
 
     def stop(self) -> None:
@@ -247,7 +247,7 @@ class Node:
 
     def expires_in(self, key: str, record: Record) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
-        return self._expiry.left_s(key, record)
+        return self._expiry.left_s(self.store, key, record)
 
     @property
     def leader(self) -> Member | None:
@@ -418,6 +418,7 @@ class Node:
 
     def link_up(self, node_id: str, instance_id: str, peer_format: int) -> None:
         """See PeerEvents."""
+        self._expiry.time.link_up(node_id)
         has_new_data = self._membership.record_instance(node_id, instance_id, peer_format)
         if self._driver.is_running:
             self._driver.gate.tell(self._driver.raft.link_up, node_id, has_new_data)

@@ -246,7 +246,7 @@ class Proposals:
         timeout_s = NO_LEADER_TIMEOUT_S if self._raft.transfer_target is None and not is_held else float("inf")
         new, self._new = self._new, []
         for proposal in new:
-            # Drop an Expire once this node stops leading: the next leader restarts all ttls, so the keys are no longer due.
+            # Drop an Expire once this node stops leading: the next leader decides by its own time which keys are due.
             is_outdated = type(proposal.command) is Expire and self._raft.role is not Role.LEADER
             if not is_outdated and now < min(proposal.deadline_s, proposal.started_s + timeout_s):
                 self._new.append(proposal)

@@ -11,6 +11,7 @@ from twisted.logger import Logger
 
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.store import Store
+from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.kv.views import FrozenView
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
@@ -29,6 +30,7 @@ from minicloud.wire.snapshots import (
     SnapshotOutcomes,
     SnapshotStaged,
     decode_snapshot_payload,
+    encode_clock,
     encode_items,
     encode_outcomes,
     encode_snapshot_footer,
@@ -84,6 +86,8 @@ class RestoredStore:
         elif isinstance(part, SnapshotStaged):
             self._builder.stage(part.restore_id, part.records)
             self._staged += len(part.records)
+        elif isinstance(part, Checkpoint):
+            self._builder.clock.load(part)
         elif isinstance(part, SnapshotFooter):
             self._footer = evolve(part, revision_offset=0)
             self._builder.offset_revisions(part.revision_offset)
@@ -227,6 +231,9 @@ class SnapshotTaker:
 
         while records := view.next_records():
             write(encode_items(records))
+            yield
+        for part in view.clock_parts():
+            write(encode_clock(part))
             yield
         outcome_count = 0
         while outcomes := view.next_outcomes():

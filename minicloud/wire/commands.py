@@ -7,6 +7,7 @@ what a committed command means.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import Any
 
 from minicloud.kv.commands import (
@@ -32,10 +33,11 @@ from minicloud.kv.commands import (
     key_problem,
     prefix_problem,
 )
+from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
-from minicloud.wire.handshake import COMMANDS_FORMAT, FIRST_FORMAT, OFFSET_FORMAT
+from minicloud.wire.handshake import CHECKPOINT_FORMAT, COMMANDS_FORMAT, FIRST_FORMAT, OFFSET_FORMAT
 from minicloud.wire.limits import (
     MAX_FINGERPRINT_BYTES,
     MAX_INT,
@@ -74,6 +76,8 @@ def format_of(command: Command) -> int:
         return FIRST_FORMAT
     if isinstance(command, Restore) and command.min_revision:
         return OFFSET_FORMAT
+    if isinstance(command, Expire) and command.checkpoint is not None:
+        return CHECKPOINT_FORMAT
     return FIRST_FORMAT if isinstance(command, Delete) and command.fence is None else COMMANDS_FORMAT
 
 
@@ -159,6 +163,13 @@ def _check_expire(command: Expire) -> None:
     for key, _ttl_revision in command.keys:
         check_key(key)
     _check_numbers([command.outcomes_through, *(ttl_revision for _key, ttl_revision in command.keys)])
+    if command.checkpoint is not None:
+        check_checkpoint(command.checkpoint)
+
+
+def check_checkpoint(checkpoint: Checkpoint) -> None:
+    """Raise WireError if a number in the checkpoint is out of range."""
+    _check_numbers(chain((checkpoint.revision, checkpoint.now_ms), *checkpoint.starts))
 
 
 def _check_stage(command: Stage) -> None:

@@ -42,6 +42,9 @@ For format 2, see ``peer.link.OWN_LINES_FORMAT``."""
 OFFSET_FORMAT = 4
 """The format that added ``Restore.min_revision``, and with it the revision offset in snapshots."""
 
+CHECKPOINT_FORMAT = 4
+"""The format that added ``Expire.checkpoint``, and with it the clock of the ttls in snapshots."""
+
 NONCE_BYTES = 16
 """Size of a nonce. With 128 random bits, none repeats. Sent as 32 hex digits."""
 

@@ -1,17 +1,18 @@
 """The payloads of a snapshot: a header, the content in any number of parts, and a footer.
 
-There are three kinds of content:
+There are four kinds of content:
 
 - the keys of the store, in order;
 - the *outcomes* of requests with an ``Idempotency-Key``, which the store remembers for retries;
-- the *staged* keys: those that an unfinished ``cloudctl restore`` has uploaded so far.
+- the *staged* keys: those that an unfinished ``cloudctl restore`` has uploaded so far;
+- the *clock* of the ttls.
 
 Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
 Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. Ttls are stored separately,
 in the payload's ``ttls`` field.
 
-Older versions cannot read ttls, outcomes, staged keys or a revision offset.
+Older versions cannot read ttls, outcomes, staged keys, the clock or a revision offset.
 A cluster uses these features only after all its members support them.
 
 A snapshot can have millions of keys, so this module leaves per-key work to msgspec and to built-in functions where it can.
@@ -28,9 +29,10 @@ from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_KEY_BYTES, Record
 from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.wire.commands import check_key, check_value
+from minicloud.wire.commands import check_checkpoint, check_key, check_value
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, Count, Id, Positive, TaggedLine, decode_line, is_id
 from minicloud.wire.limits import MAX_LINE_BYTES
@@ -99,7 +101,9 @@ class SnapshotFooter:
     """See ``Store.revision_offset``."""
 
 
-SnapshotPayload: TypeAlias = SnapshotHeader | SnapshotItems | SnapshotOutcomes | SnapshotStaged | SnapshotFooter
+SnapshotPayload: TypeAlias = (
+    SnapshotHeader | SnapshotItems | SnapshotOutcomes | SnapshotStaged | Checkpoint | SnapshotFooter
+)
 
 
 class HeaderLine(TaggedLine, frozen=True, tag="header"):
@@ -130,6 +134,12 @@ class StagedPartLine(TaggedLine, frozen=True, tag="staged"):
     items: list[StagedLine]
 
 
+class ClockLine(TaggedLine, frozen=True, tag="clock"):
+    """A part of the clock of the ttls."""
+
+    part: Checkpoint
+
+
 class FooterLine(TaggedLine, frozen=True, tag="footer"):
     """Mirror of SnapshotFooter."""
 
@@ -139,7 +149,7 @@ class FooterLine(TaggedLine, frozen=True, tag="footer"):
     revision_offset: Count = 0
 
 
-_PayloadLine: TypeAlias = HeaderLine | ItemsLine | OutcomesLine | StagedPartLine | FooterLine
+_PayloadLine: TypeAlias = HeaderLine | ItemsLine | OutcomesLine | StagedPartLine | ClockLine | FooterLine
 
 _DECODER: msgspec.json.Decoder[_PayloadLine] = msgspec.json.Decoder(_PayloadLine)
 
@@ -184,6 +194,11 @@ def encode_staged(restore_id: str, records: Mapping[str, Record]) -> bytes:
     return encoded
 
 
+def encode_clock(part: Checkpoint) -> bytes:
+    """Return a part of the clock of the ttls as one JSON value without a newline."""
+    return ENCODER.encode(ClockLine(part))
+
+
 def encode_snapshot_footer(footer: SnapshotFooter) -> bytes:
     """Return the footer as one JSON value without a newline."""
     return ENCODER.encode(FooterLine(footer.items, footer.outcomes, footer.staged, footer.revision_offset))
@@ -202,6 +217,9 @@ def decode_snapshot_payload(data: bytes) -> SnapshotPayload:
         return SnapshotOutcomes(line.outcomes)
     if isinstance(line, FooterLine):
         return SnapshotFooter(line.items, line.outcomes, line.staged, line.revision_offset)
+    if isinstance(line, ClockLine):
+        check_checkpoint(line.part)
+        return line.part
     if isinstance(line, StagedPartLine):
         return _read_staged(line, len(data))
     return SnapshotHeader(line.cluster_id, read_meta(line.snapshot))

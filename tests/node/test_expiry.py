@@ -85,20 +85,20 @@ def test_a_counter_in_constant_use_still_expires():
     assert 1 in numbers
 
 
-def test_a_new_leader_gives_every_key_its_full_ttl_again():
+def test_a_new_leader_keeps_the_time_that_has_passed():
     world = world_of()
     old = elect(world)
     put(world)
     world.run(1.5)
     target = others(world, old.node_id)[0]
     result(world, old.node.transfer(target, 5.0))
-    world.run(1.9)
+    world.run(0.3)
     assert exists(world)
     world.until(lambda: is_gone(world), 0.5, "it expires")
 
 
 @pytest.mark.parametrize("snapshot_entries", [1, None])
-def test_a_restart_gives_every_key_its_full_ttl_again(snapshot_entries):
+def test_a_restart_keeps_the_time_up_to_the_last_checkpoint(snapshot_entries):
     world = world_of(1, snapshot_entries=snapshot_entries)
     elect(world)
     put(world)
@@ -106,9 +106,9 @@ def test_a_restart_gives_every_key_its_full_ttl_again(snapshot_entries):
     world.run(1.5)
     world.restart("n1")
     elect(world)
-    world.run(1.9)
+    world.run(0.3)
     assert exists(world)
-    world.until(lambda: is_gone(world), 0.5, "it expires")
+    world.until(lambda: is_gone(world), 0.9, "it expires")
 
 
 def test_many_keys_that_expire_at_once_are_removed_in_steps(monkeypatch):

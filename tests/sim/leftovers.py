@@ -53,7 +53,7 @@ def _times_without_a_key(process: Process) -> list[str]:
     expiry, store = process.node._expiry, process.node.store
     held = {key for key, record in store.items(KeyRange()) if record.ttl_ms}
     times = [key for key, _ in expiry._timers.items(KeyRange())] + [key for _, key in expiry._queue.items(KeyRange())]
-    return [*store.ttl_changes, *(key for key in times if key not in held)]
+    return [*store.ttl_changes, *(key for key in (*times, *expiry._estimated) if key not in held)]
 
 
 def _of_transfers(process: Process) -> dict[str, object]:

@@ -24,6 +24,7 @@ from minicloud.kv.commands import (
     Transaction,
 )
 from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.raft import messages as raft
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import Entry, EntryKind, SnapshotMeta
@@ -61,12 +62,13 @@ commands = st.one_of(
     repeatable,
     st.builds(PutMany, many_puts, fences),
     st.builds(Stage, ids, counts, many_puts),
-    st.builds(Restore, ids, counts),
+    st.builds(Restore, ids, counts, st.integers(0, 2**61)),
     st.builds(Abandon, ids),
     st.builds(
         Keyed, st.text(st.characters(codec="utf-8"), min_size=1, max_size=160), st.binary(max_size=32), repeatable
     ),
     st.builds(Expire, st.lists(st.tuples(keys, positions), max_size=3).map(tuple), counts),
+    st.builds(Expire, checkpoint=st.builds(Checkpoint, counts, counts, st.tuples(st.tuples(positions, counts)))),
 )
 
 

@@ -1,4 +1,4 @@
-"""Each store matches the model after each entry, and no key expires early."""
+"""Each store matches the model after each entry, and no key expires early or much too late."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from minicloud.kv.commands import Expire
 from minicloud.kv.ranges import KeyRange
 from minicloud.raft.entries import Entry
 from minicloud.raft.role import Role
+from minicloud.wire.handshake import CHECKPOINT_FORMAT
 from tests.sim.model import Model
 from tests.sim.violation import Violation
 
@@ -19,6 +20,15 @@ if TYPE_CHECKING:
 FASTEST_CLOCK = 1.03
 """The highest clock rate, see World.add_machine."""
 
+ELECTION_DELAY_S = 1.0
+"""How much later a key may expire for each election."""
+
+LATE_S = 0.5
+"""How late a key may expire without an election."""
+
+MAX_GAP_S = 0.25
+"""How much of the time between two entries counts as time with a leader. In a longer gap, the leader may have been stalled."""
+
 
 class ExpectedStore:
     """Applies to the model all entries that a node has applied, and compares each node with it."""
@@ -29,18 +39,21 @@ class ExpectedStore:
         self._entries = state_machine.applied
         self._began: dict[int, tuple[float, float]] = {}
         """When the TTL of a key began, by ttl_revision. Also how far the clocks had leaped by then. Both in seconds."""
-        self._elected: dict[int, tuple[float, float]] = {}
-        """The same for the election of each leader, by term. A new leader gives every key its full TTL again."""
+        self._led_s = 0.0
+        """For how long the cluster has had a working leader."""
+        self._led_at: dict[int, tuple[float, int]] = {}
+        """That time and the term of each entry, by revision."""
+        self._last: tuple[float, int] | None = None
+        """When the newest entry was applied, and its term. None if the leader could not have proposed an Expire then."""
 
     def after(self, process: Process) -> None:
         model, store = self.model, process.node.store
-        if process.raft.role is Role.LEADER:
-            self._elected.setdefault(process.raft.current_term, self._now)
         while (entry := self._entries.get(model.applied_index + 1)) is not None:
             if isinstance(entry.data, Expire):
-                self._check_time(process, entry, entry.data)
+                self._check_time(process, entry.data)
             model.apply(entry.data)
             self._began[model.revisions[-1]] = self._now
+            self._check_delay(process, entry)
         if store.applied_index == process.seen.get("compared", 0):
             return
         process.seen["compared"] = store.applied_index
@@ -57,15 +70,36 @@ class ExpectedStore:
     def _now(self) -> tuple[float, float]:
         return self._world.clock.rightNow, self._world.leaped_s
 
-    def _check_time(self, process: Process, entry: Entry, command: Expire) -> None:
+    def _check_time(self, process: Process, command: Expire) -> None:
         """Compare the age of each key with its TTL. The leader measures the age with its own clock, which may leap."""
         now_s = max(process.busy_until, self._world.clock.rightNow)
         for key, ttl_revision in command.keys:
             record = self.model.states[-1].get(key)
             if record is None or record.ttl_revision != ttl_revision:
                 continue
-            began_s, leaped_s = max(self._began[ttl_revision], self._elected[entry.term])
+            began_s, leaped_s = self._began[ttl_revision]
             passed_s = (now_s - began_s) * FASTEST_CLOCK + self._world.leaped_s - leaped_s
             if passed_s < record.ttl_ms / 1000:
                 detail = f"{key} of {record.ttl_ms} ms, written at {ttl_revision}, {passed_s:.3f} s later"
                 raise Violation("no key expires early", f"{process.name} expires {detail}")
+
+    def _check_delay(self, process: Process, entry: Entry) -> None:
+        """Check that no key outlives its TTL by more than a second for each election, counting only time with a working leader."""
+        raft, now_s = process.raft, self._world.clock.rightNow
+        is_working = (
+            raft.role is Role.LEADER
+            and raft.current_term == entry.term
+            and raft.configuration.format >= CHECKPOINT_FORMAT
+            and process.node._expiry._not_before_s <= process.clock.seconds()  # no Expire is under way
+        )
+        if is_working and self._last is not None and self._last[1] == entry.term:
+            self._led_s += min(now_s - self._last[0], MAX_GAP_S)
+        self._last = (now_s, entry.term) if is_working else None
+        self._led_at[self.model.revisions[-1]] = self._led_s, entry.term
+        for key, record in self.model.states[-1].items():
+            if record.ttl_ms:
+                began_s, term = self._led_at[record.ttl_revision]
+                age_s, elections = (self._led_s - began_s) / FASTEST_CLOCK, entry.term - term
+                if age_s > record.ttl_ms / 1000 + LATE_S + elections * ELECTION_DELAY_S:
+                    detail = f"{key} of {record.ttl_ms} ms is there after {age_s:.3f} s and {elections} elections"
+                    raise Violation("keys expire in time", f"{process.name}: {detail}")

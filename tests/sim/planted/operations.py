@@ -8,8 +8,10 @@ from msgspec.structs import replace
 
 from minicloud.kv import operations, store
 from minicloud.kv.builder import StoreBuilder
-from minicloud.kv.commands import DeletePrefixDone, Expire, FenceLost
+from minicloud.kv.commands import DeletePrefixDone, FenceLost
 from minicloud.kv.store import Store
+from minicloud.kv.ttl_clock import TtlClock
+from minicloud.kv.views import FrozenView
 from minicloud.node import expiry
 from minicloud.node.expiry import Expiry
 from tests.sim.planted import patcher as patchers
@@ -102,7 +104,7 @@ def renewed_keys_expire(patcher: Patcher) -> None:
 
     def expire(self, index, command):
         held = [(key, record.ttl_revision) for key, _ in command.keys if (record := self.get(key)) is not None]
-        return original(self, index, Expire(tuple(held), command.outcomes_through))
+        return original(self, index, replace(command, keys=tuple(held)))
 
     patcher.set(Store, "_expire", expire)
 
@@ -129,14 +131,45 @@ def snapshot_forgets_ttls(patcher: Patcher) -> None:
     patcher.set(StoreBuilder, "add", add)
 
 
-@bug("A new leader continues to measure the time from before its election.")
-def new_leaders_do_not_restart_ttls(patcher: Patcher) -> None:
-    patcher.set(Expiry, "_due_s", lambda expiry, record, began_s, now: began_s + record.ttl_ms / 1000)
+@bug("A checkpoint dates the newest TTLs back to the previous checkpoint.")
+def checkpoints_date_ttls_back(patcher: Patcher) -> None:
+    original = TtlClock.advance
+
+    def advance(clock, revision, checkpoint):
+        starts = tuple((covered, clock.now_ms) for covered, _ in checkpoint.starts)
+        original(clock, revision, replace(checkpoint, starts=starts))
+
+    patcher.set(TtlClock, "advance", advance)
+
+
+@bug("A new leader gives every key its full TTL again.")
+def new_leaders_restart_ttls(patcher: Patcher) -> None:
+    original_notice, original_left = Expiry._notice_leadership, Expiry._left_s
+
+    def notice_leadership(expiry):
+        term = expiry._term
+        original_notice(expiry)
+        if expiry._term != term:
+            expiry.elected_s = expiry.time.local_s()
+
+    def left_s(expiry, held, record, began_s):
+        since_s = expiry.time.local_s() - getattr(expiry, "elected_s", began_s)
+        return max(original_left(expiry, held, record, began_s), record.ttl_ms / 1000 - since_s)
+
+    patcher.set(Expiry, "_notice_leadership", notice_leadership)
+    patcher.set(Expiry, "_left_s", left_s)
+
+
+@bug("A snapshot does not bring back the clock of the TTLs.")
+def snapshot_forgets_the_clock(patcher: Patcher) -> None:
+    patcher.set(FrozenView, "clock_parts", lambda view: iter(()))
 
 
 @bug("Renewing a key does not restart its TTL.")
 def renewing_does_not_restart_the_ttl(patcher: Patcher) -> None:
-    patcher.set(Expiry, "_began_s", lambda expiry, record, timer, now: now if timer is None else timer.began_s)
+    patcher.set(
+        Expiry, "_began_s", lambda expiry, record, timer: expiry.time.local_s() if timer is None else timer.began_s
+    )
 
 
 @bug("Keys from a snapshot never expire.")
@@ -156,7 +189,7 @@ def expired_without_the_log(patcher: Patcher) -> None:
     original = Expiry.tick
 
     def tick(self, held):
-        for key in self._due(self._now()):
+        for key in self._due(held):
             record = held.get(key)
             if record is not None and record.ttl_ms:
                 held._replace("expire", key, record, None)

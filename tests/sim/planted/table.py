@@ -19,7 +19,7 @@ from tests.sim.planted import (
     watches,
 )
 from tests.sim.planted.patcher import PlantedBug
-from tests.sim.scenarios import test_reads_and_clients
+from tests.sim.scenarios import test_reads_and_clients, test_ttl_time
 
 BUGS: dict[str, PlantedBug] = {}
 """By name, in the order of the modules."""
@@ -152,7 +152,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "renewed_keys_expire": (53, "stores match the model"),
     "adding_renews": (2, "stores match the model"),
     "snapshot_forgets_ttls": (0, "state machine safety"),
-    "new_leaders_do_not_restart_ttls": (0, "no key expires early"),
+    "checkpoints_date_ttls_back": (0, "no key expires early"),
+    "snapshot_forgets_the_clock": (0, "state machine safety"),
     "renewing_does_not_restart_the_ttl": (2, "no key expires early"),
     "keys_of_a_snapshot_stay": (18, "liveness"),
     "expired_without_the_log": (0, "stores match the model"),
@@ -195,6 +196,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
 """
 
 RARE: dict[str, Callable[[], None]] = {
+    "new_leaders_restart_ttls": test_ttl_time.test_the_simulator_sees_a_key_expire_in_time_despite_elections,
     "reads_stay_valid_across_a_pause": (
         test_reads_and_clients.test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads
     ),

@@ -27,7 +27,7 @@ QUICK = (
     "snapshot_drops_its_tail",
     "no_elections",
     "renewing_loses_the_lock",
-    "new_leaders_do_not_restart_ttls",
+    "checkpoints_date_ttls_back",
     "busy_watchers_lose_changes",
     "watchers_never_resume",
     "watchers_miss_restores",

@@ -259,17 +259,17 @@ def lives(world, seconds):
 
 
 @pytest.mark.parametrize("event", [another_leader, restart_of_all])
-def test_56_a_key_has_its_full_ttl_again_after_a_change_of_leader_and_a_restart(event):
+def test_56_a_key_has_the_rest_of_its_ttl_after_a_change_of_leader_and_a_restart(event):
     world = cluster()
     propose(world, Put("k", b"1", ttl_ms=2000))
     assert lives(world, 1.5)
     event(world)
-    assert lives(world, 1.5)
+    assert lives(world, 0.2)
     world.until(lambda: not any(process.node.store.get("k") for process in world.up), 1.0, "it expires")
     check(world)
 
 
-def test_56_a_leader_that_is_elected_again_does_not_expire_keys_by_its_old_timers():
+def test_56_a_leader_that_is_elected_again_expires_the_keys_that_were_due():
     """A ttl runs out during a leadership transfer, so the Expire waits. The target loses its election, and the old leader wins the next."""
     world = cluster(election_timeout_ms=(250, 500), heartbeat_ms=50)
     traffic, leader = Traffic(world), world.process("n1")
@@ -282,8 +282,6 @@ def test_56_a_leader_that_is_elected_again_does_not_expire_keys_by_its_old_timer
     term = leader.raft.current_term
     traffic.deliver(timeout_now.held[0])
     world.until(lambda: leader.raft.current_term > term and leader.raft.lead, ELECTION_S, "n1 leads again")
-    world.run(0.09)
-    assert leader.node.store.get("k") is not None
     world.until(lambda: leader.node.store.get("k") is None, 2 * expiry.RETRY_S, "the key expires")
     check(world)
 

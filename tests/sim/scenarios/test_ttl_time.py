@@ -1,0 +1,189 @@
+"""The time that a key has used up outlasts elections, restarts and snapshots. The simulator checks that no key expires early."""
+
+from __future__ import annotations
+
+import pytest
+
+from minicloud.kv.commands import Expire, Put
+from minicloud.node import ttl_time
+from minicloud.wire.handshake import COMMANDS_FORMAT
+from tests.sim.stage import (
+    SMALL,
+    Traffic,
+    check,
+    elect,
+    fall_behind,
+    isolate,
+    leader_of,
+    others,
+    propose,
+    rejoin,
+    result,
+    settle,
+    world_of,
+)
+
+HOUR_S = 3600
+
+
+def cluster_with_key(ttl_s, **settings):
+    world = world_of(all_operations=True, **settings)
+    elect(world, "n1")
+    propose(world, Put("lock", b"1", ttl_ms=int(ttl_s * 1000)))
+    return world
+
+
+def exists(world):
+    return leader_of(world).node.store.get("lock") is not None
+
+
+def used_s(world, key="lock"):
+    """Return how much of its hour a key has used up, as each node reports it."""
+    return [HOUR_S - each.node.expires_in(key, each.node.store.get(key)) for each in world.up]
+
+
+def transfer(world):
+    leader = leader_of(world)
+    result(world, leader.node.transfer(others(world, leader.node_id)[0], 5.0))
+
+
+def kill_leader(world):
+    node_id = leader_of(world).node_id
+    world.kill(node_id)
+    elect(world)
+    world.start(node_id)
+
+
+def restart_all(world):
+    for node_id in others(world):
+        world.kill(node_id)
+    for node_id in others(world):
+        world.start(node_id)
+    elect(world)
+
+
+@pytest.mark.parametrize("change", [transfer, kill_leader, restart_all])
+def test_a_key_expires_although_the_leader_changes_more_often(change):
+    world = cluster_with_key(3)
+    world.run(2.0)
+    change(world)
+    assert exists(world)
+    world.run(2.0)
+    assert not exists(world)
+    check(world)
+
+
+def test_a_key_expires_although_no_leader_lasts_until_a_regular_checkpoint():
+    world = cluster_with_key(1)
+    for _ in range(12):
+        world.run(0.15)
+        transfer(world)
+    assert not exists(world)
+
+
+def test_the_simulator_sees_a_key_expire_in_time_despite_elections():
+    """The invariant judges this run. It counts time only while entries are committed."""
+    world = cluster_with_key(4)
+    for step in range(40):
+        world.run(0.2)
+        propose(world, Put("other", b"1"))
+        if step == 16:
+            transfer(world)
+    assert not exists(world)
+
+
+def test_time_without_a_leader_does_not_count():
+    world = cluster_with_key(2)
+    world.run(1.0)
+    for node_id in others(world):
+        isolate(world, node_id)
+    world.run(5.0)
+    for node_id in others(world):
+        rejoin(world, node_id)
+    elect(world)
+    world.run(0.7)
+    assert exists(world)
+    world.run(0.8)
+    assert not exists(world)
+    check(world)
+
+
+def test_a_rolling_restart_loses_no_time_and_all_nodes_agree():
+    world = cluster_with_key(HOUR_S)
+    world.run(4.0)
+    for node_id in ("n2", "n3", "n1"):
+        if node_id == "n1":
+            transfer(world)
+        world.restart(node_id)
+        world.run(0.6)
+        used = used_s(world)
+        assert min(used) > 4.0
+        assert max(used) - min(used) < 0.2
+    check(world)
+
+
+def pause(world):
+    world.process("n2").stop_acting()
+    world.run(2.0)
+    propose(world, Put("new", b"1", ttl_ms=HOUR_S * 1000))
+    world.run(2.0)
+    world.process("n2").act_again()
+
+
+def miss_a_snapshot(world):
+    propose(world, Put("new", b"1", ttl_ms=HOUR_S * 1000))
+    world.run(2.0)
+    fall_behind(world, Traffic(world), "n2")
+
+
+@pytest.mark.parametrize("absence", [pause, miss_a_snapshot])
+def test_a_node_that_catches_up_agrees_with_the_leader_and_expires_keys_in_time(absence):
+    world = cluster_with_key(7, **SMALL)
+    absence(world)
+    settle(world)
+    world.run(0.5)
+    used = used_s(world, "new")
+    assert min(used) > 2.0
+    assert max(used) - min(used) < 0.2
+    elect(world, "n2")
+    node = world.process("n2").node
+    world.run(node.expires_in("lock", node.store.get("lock")) + 0.3)
+    assert not exists(world)
+    check(world)
+
+
+@pytest.mark.parametrize("snapshot_entries", [1, None])
+def test_a_long_ttl_needs_few_entries_and_loses_little_when_all_nodes_restart(snapshot_entries):
+    world = cluster_with_key(HOUR_S, voters=1, snapshot_entries=snapshot_entries)
+    before = world.store("n1").applied_index
+    world.run(75.0)
+    assert world.store("n1").applied_index - before == 2
+    restart_all(world)
+    world.run(0.1)
+    assert 59.0 < used_s(world)[0] < 78.0
+
+
+def test_an_idle_cluster_without_ttls_writes_nothing():
+    world = cluster_with_key(0.1)
+    world.run(0.5)
+    before = world.store("n1").applied_index
+    world.restart("n2")
+    world.run(2.0)
+    assert world.store("n1").applied_index == before
+
+
+def test_no_checkpoint_is_written_until_every_member_is_upgraded(monkeypatch):
+    monkeypatch.setattr(ttl_time, "MAX_SAMPLES", 4)
+    world = world_of(all_operations=True, founding_format=COMMANDS_FORMAT, snapshot_entries=None)
+    world.machines["n3"].format = COMMANDS_FORMAT
+    world.restart("n3")
+    leader = elect(world, "n1")
+    propose(world, Put("lock", b"1", ttl_ms=1000))
+    for _ in range(13):
+        world.run(0.1)
+        propose(world, Put("renewed", b"1", ttl_ms=1000))
+    assert not exists(world)
+    assert len(leader.node._expiry.time._samples) <= 4
+    log = leader.raft.log
+    expires = [entry.data for entry in log.between(1, log.last_index) if isinstance(entry.data, Expire)]
+    assert [command.checkpoint for command in expires] == [None]
