@@ -10,6 +10,9 @@ from tests.harness.processes import CLOUDCTL, run
 from tests.process.cluster import nodes_in
 from tests.releases.sources import KEPT, RELEASES
 
+# ``kept/format-4`` is a folder in log format 4, with the keys that its node listed. Its snapshot and its log each have a restore
+# of another cluster's backup, and checkpoints of the TTLs.
+
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 
 
@@ -29,7 +32,7 @@ def assert_has_keys(node, release, *fields):
         assert left_s == pytest.approx(kept_s, rel=0.01), item["key"]
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [*RELEASES, "format-4"])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         nodes.data("node1").mkdir(mode=0o700, parents=True)

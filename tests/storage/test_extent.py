@@ -255,6 +255,7 @@ def test_the_record_of_an_earlier_instance_is_ignored():
     assert open_storage(files).recovered.entries == ()
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("work", [first_write, recover])
 def test_a_crash_at_any_step_causes_no_false_alarm(work):
     def run(files: MemoryFiles) -> None:

@@ -7,7 +7,7 @@ import pytest
 from minicloud.backups import MAX_BACKUP_REVISION
 from minicloud.kv.commands import Put
 from minicloud.kv.revisions import REVISION_GAP, REVISIONS_PER_S
-from minicloud.node.expiry import OUTCOME_S
+from minicloud.node import expiry
 from minicloud.web.cluster.restoring import REVISIONS_NOT_RAISED
 from minicloud.wire.handshake import COMMANDS_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, elect, settle, world_of
@@ -69,13 +69,15 @@ def test_a_read_that_waits_for_a_revision_ends_when_a_restore_passes_it(world):
     world.put("b")
     settle(world.cluster)
     assert later.called
+    assert node._driver.reads._heap == [], "nothing waits for the indexes that the revisions stood for before"
 
 
-def test_keys_and_outcomes_still_expire(world):
+def test_keys_and_outcomes_still_expire(world, monkeypatch):
+    monkeypatch.setattr(expiry, "OUTCOME_S", 0.5)
     restore(world, backup_of())
     world.put("b?ttl=1s", headers={"Idempotency-Key": "once"})
     assert len(world.node().store.outcomes) == 1
-    world.pass_time(OUTCOME_S + 3)
+    world.pass_time(2.5)
     assert (world.value("b"), len(world.node().store.outcomes)) == (None, 0)
 
 

@@ -62,6 +62,7 @@ def restart_all(world):
     elect(world)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("change", [transfer, kill_leader, restart_all])
 def test_a_key_expires_although_the_leader_changes_more_often(change):
     world = cluster_with_key(3)
@@ -81,6 +82,7 @@ def test_a_key_expires_although_no_leader_lasts_until_a_regular_checkpoint():
     assert not exists(world)
 
 
+@pytest.mark.thorough
 def test_the_simulator_sees_a_key_expire_in_time_despite_elections():
     """The invariant judges this run. It counts time only while entries are committed."""
     world = cluster_with_key(4)
@@ -136,6 +138,7 @@ def miss_a_snapshot(world):
     fall_behind(world, Traffic(world), "n2")
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("absence", [pause, miss_a_snapshot])
 def test_a_node_that_catches_up_agrees_with_the_leader_and_expires_keys_in_time(absence):
     world = cluster_with_key(7, **SMALL)
@@ -152,6 +155,7 @@ def test_a_node_that_catches_up_agrees_with_the_leader_and_expires_keys_in_time(
     check(world)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("snapshot_entries", [1, None])
 def test_a_long_ttl_needs_few_entries_and_loses_little_when_all_nodes_restart(snapshot_entries):
     world = cluster_with_key(HOUR_S, voters=1, snapshot_entries=snapshot_entries)
