@@ -152,9 +152,9 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "renewed_keys_expire": (53, "stores match the model"),
     "adding_renews": (2, "stores match the model"),
     "snapshot_forgets_ttls": (0, "state machine safety"),
-    "checkpoints_date_ttls_back": (0, "no key expires early"),
+    "checkpoints_date_ttls_back": (25, "no key expires early"),
     "snapshot_forgets_the_clock": (0, "state machine safety"),
-    "renewing_does_not_restart_the_ttl": (2, "no key expires early"),
+    "renewing_does_not_restart_the_ttl": (1, "no key expires early"),
     "keys_of_a_snapshot_stay": (18, "liveness"),
     "expired_without_the_log": (0, "stores match the model"),
     "outcomes_forgotten_too_early": (0, "applied at most once"),
@@ -185,11 +185,11 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "restore_forgets_outcomes": (2, "stores match the model"),
     "restored_keys_stay": (20, "liveness"),
     "unfinished_restores_stay": (0, "liveness"),
+    "foreign_restore_reuses_revisions": (1, "stores match the model"),
+    "snapshot_forgets_revision_offset": (15, "state machine safety"),
     "silence_ends_a_suspension": (0, "only an operator ends a suspension"),
     "suspension_not_saved": (0, "only an operator ends a suspension"),
     "claim_is_outvoted": (0, "a cluster never forks"),
-    "foreign_restore_reuses_revisions": (2, "stores match the model"),
-    "snapshot_forgets_revision_offset": (2, "state machine safety"),
 }
 """For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.

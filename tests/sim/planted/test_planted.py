@@ -27,7 +27,7 @@ QUICK = (
     "snapshot_drops_its_tail",
     "no_elections",
     "renewing_loses_the_lock",
-    "checkpoints_date_ttls_back",
+    "renewing_does_not_restart_the_ttl",
     "busy_watchers_lose_changes",
     "watchers_never_resume",
     "watchers_miss_restores",
