@@ -187,9 +187,9 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "unfinished_restores_stay": (0, "liveness"),
     "foreign_restore_reuses_revisions": (1, "stores match the model"),
     "snapshot_forgets_revision_offset": (15, "state machine safety"),
-    "silence_ends_a_suspension": (0, "only an operator ends a suspension"),
-    "suspension_not_saved": (0, "only an operator ends a suspension"),
-    "claim_is_outvoted": (0, "a cluster never forks"),
+    "silence_ends_a_suspension": (56, "only an operator ends a suspension"),
+    "suspension_not_saved": (94, "only an operator ends a suspension"),
+    "claim_is_outvoted": (64, "a cluster never forks"),
 }
 """For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.

@@ -12,9 +12,12 @@ import pytest
 import minicloud
 from minicloud.raft import replication
 from minicloud.raft.table import REACTIONS
+from tests.sim.plan import Fault, Plan
 from tests.sim.planted.hunt import hunt, violation_of
 from tests.sim.planted.patcher import PlantedBug
 from tests.sim.planted.table import BUGS, CAUGHT, RARE
+from tests.sim.run import run_plan
+from tests.sim.settings import SimSettings
 
 QUICK = (
     "votes_for_any_log",
@@ -116,3 +119,20 @@ def test_a_quick_bug_is_caught(name):
     assert catch is not None
     assert catch.invariant == invariant
     assert violation_of(catch.seed, all_operations=BUGS[name].needs_all_operations) == ("", "")
+
+
+@pytest.mark.thorough(but_first=1)
+@pytest.mark.parametrize(
+    ("name", "kinds"),
+    [
+        ("silence_ends_a_suspension", ["recovered_by_mistake"]),
+        ("suspension_not_saved", ["recovered_by_mistake", "kill_all"]),
+        ("claim_is_outvoted", ["wiped_minority"]),
+    ],
+)
+def test_a_fork_is_caught_after_the_mistake_that_leads_to_it(name, kinds):
+    faults = tuple(Fault(1.0 + 2 * place, kind, 0.5, 1.0, 0.1) for place, kind in enumerate(kinds))
+    plan = Plan(1, SimSettings(voters=5, has_join_url=True), faults, (), 5.0)
+    with BUGS[name].planted():
+        assert run_plan(plan).violation == CAUGHT[name][1]
+    assert run_plan(plan).violation == ""
