@@ -21,6 +21,9 @@ def test_the_shipped_nodes_with_bootstrap_expect_found_a_cluster_when_all_have_m
         cluster.start("node1", "node2")
         first = cluster.members["node1"].wait_for("/livez")
         wait_for(lambda: "has met 2: node1, node2" in (first.status()["problem"] or ""), "node1 says what it waits for")
+        assert run(tmp_path, CLOUDCTL, "-s", url(first), "members").returncode == 0, (
+            "the Docker guide runs it this early"
+        )
         cluster.start("node3")
         cluster.wait_voters(*NAMES)
         cluster.wait_ready()
