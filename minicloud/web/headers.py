@@ -10,7 +10,7 @@ from werkzeug.http import parse_accept_header
 
 from minicloud.http.messages import JSON_TYPE, Headers, Problem, bad_request
 from minicloud.web.bodies import has_body
-from minicloud.web.keys.conditions import bad_condition
+from minicloud.web.problems import bad_condition
 from minicloud.web.request import KvRequest
 from minicloud.web.routes import Declaration
 

@@ -38,6 +38,11 @@ def bad_parameter(detail: str) -> Problem:
     return bad_request(detail, "bad_parameter", "Bad query parameter")
 
 
+def bad_condition(detail: str) -> Problem:
+    """Return a 400 about a conditional header."""
+    return bad_request(detail, "bad_condition", "Bad condition")
+
+
 def unavailable(code: str, title: str, detail: str, leader: Member | None = None) -> Problem:
     """Return a 503: nothing was changed, and the request may succeed soon. ``leader`` tells the client where to retry."""
     extra = {} if leader is None else {"leader": leader.node_id, "leader_http": leader.http_addr}

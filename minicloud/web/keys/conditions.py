@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 
-from minicloud.http.messages import Headers, Problem, bad_request
+from minicloud.http.messages import Headers
 from minicloud.kv.commands import ALWAYS, Precondition
 from minicloud.web.limits import MAX_CONDITION_TAGS
+from minicloud.web.problems import bad_condition
 from minicloud.web.routes import Header
 from minicloud.wire.limits import MAX_INT
 
@@ -104,8 +105,3 @@ def _matches(text: bytes, revision: int, allow_weak: bool) -> bool:
         found = found or (element[2] == wanted and (allow_weak or not element[1]))
         position = element.end()
     return found
-
-
-def bad_condition(detail: str) -> Problem:
-    """Return a 400 about a conditional header."""
-    return bad_request(detail, "bad_condition", "Bad condition")
