@@ -16,6 +16,7 @@ from minicloud.http.shared import RequestsFinished
 from minicloud.web import pages
 from minicloud.web.access import MEMBER_PROOF, AccessControl
 from minicloud.web.cluster import backup, membership, restoring, status
+from minicloud.web.cluster.tolerance import LeaderTolerance
 from minicloud.web.events.changes import ChangeLog
 from minicloud.web.events.gathering import Gatherer
 from minicloud.web.events.overview import Overview
@@ -161,7 +162,8 @@ def make_server(
     rates = rates or Rates(reactor.seconds, wall_clock)
     sender = sender or Sender(reactor, authority=settings.tls_ca)
     forwarder = Forwarder(node, sender, settings, rates.forwarded)
-    site = Site(node, settings, forwarder, operations or Operations(), reactor, wall_clock)
+    tolerance = LeaderTolerance(sender, settings.scheme, reactor.seconds)
+    site = Site(node, settings, forwarder, tolerance, operations or Operations(), reactor, wall_clock)
     site.resources = resources
     gatherer = Gatherer(node.node_id, reactor, sender, settings.scheme, wall_clock)
     poller = MemberPoller(node, reactor, sender, settings.scheme, gatherer.gather)

@@ -81,6 +81,17 @@ MAX_FORWARD_RESPONSE_BYTES = 64 * 1024 * 1024
 """Longest response that a follower relays from the leader. A transaction may read 8 MiB of values, and JSON escapes can make them six
 times as long."""
 
+# The failure tolerance on a follower
+
+TOLERANCE_TIMEOUT_S = 0.5
+"""How long a follower waits for the leader's figure. It is short, because the rest of the response is ready."""
+
+TOLERANCE_FRESH_S = 0.1
+"""How long the leader's figure is reused. So a follower asks at most ten times a second, however many clients ask it."""
+
+TOLERANCE_RETRY_S = 2.0
+"""How long a leader that did not respond is not asked again, so that few clients wait for it."""
+
 # Events
 
 MAX_STREAMS = 64

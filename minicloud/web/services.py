@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from minicloud.kv.commands import Change
 from minicloud.node.errors import NodeStopping
 from minicloud.raft.configuration import Member
+from minicloud.web.cluster.tolerance import LeaderTolerance
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.settings import Operations, Resources, WebSettings
@@ -23,6 +24,7 @@ class Services:
         node: NodeInterface,
         settings: WebSettings,
         forwarder: Forwarder,
+        leader_tolerance: LeaderTolerance,
         operations: Operations,
         reactor: Any,
         wall_clock: Callable[[], float],
@@ -30,6 +32,7 @@ class Services:
         self.node = node
         self.settings = settings
         self.forwarder = forwarder
+        self.leader_tolerance = leader_tolerance
         self.operations = operations
         self.reactor = reactor
         self.now: Callable[[], float] = reactor.seconds

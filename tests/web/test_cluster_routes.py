@@ -156,7 +156,7 @@ def test_members_as_the_leader_knows_them(world):
 def test_members_as_a_follower_knows_them(world):
     document = world.ask("GET", "/cluster/members", node="follower").json
     members = {member["node_id"]: member for member in document["members"]}
-    assert (document["leader"], document["failure_tolerance"]) == (world.id_of("leader"), None)
+    assert (document["leader"], document["failure_tolerance"]) == (world.id_of("leader"), 1)
     assert members[world.id_of("leader")]["is_leader"] is True
     assert (members[world.id_of("other")]["healthy"], members[world.id_of("other")]["match_index"]) == (None, None)
 

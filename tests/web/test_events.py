@@ -42,7 +42,7 @@ def test_an_http_1_0_client_gets_no_chunks(stage):
     page = Page(connection, stage.clock)
     assert "Transfer-Encoding" not in page.head
     assert "Connection: close" in page.head
-    assert page.names() == ["cluster", "rates", "changes"]
+    assert page.names() == ["cluster", "rates", "changes", "news"]
     stage.servers["node1"].shut_down(1.0)
     assert connection.closing
     assert len(split_events(page.body)) == 3
@@ -106,7 +106,7 @@ def test_invalid_parameters_are_rejected(stage, query):
 
 
 def test_the_stream_begins_with_one_event_of_each_kind(stage):
-    assert stage.watch().names() == ["cluster", "rates", "changes"]
+    assert stage.watch().names() == ["cluster", "rates", "changes", "news"]
 
 
 def test_there_is_a_cluster_event_at_least_every_second(stage):
@@ -181,7 +181,7 @@ def test_format_json_returns_the_same_events_as_one_document(stage):
     assert response["Content-Type"] == "application/json"
     assert response["Cache-Control"] == "no-store"
     document = response.json
-    assert list(document) == ["cluster", "rates", "changes", "member_rates"]
+    assert list(document) == ["cluster", "rates", "changes", "member_rates", "news"]
     assert list(document["cluster"]) == list(page.events("cluster")[0])
     assert document["rates"] == page.events("rates")[0]
     assert document["changes"] == page.events("changes")[0]

@@ -1,4 +1,4 @@
-"""The status of a node and its cluster. These routes need no other node, so they respond at once."""
+"""The status of a node and its cluster. These routes respond even if no other node does."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 from attrs import asdict
 
 from minicloud import __version__
-from minicloud.http.messages import NO_STORE, RETRY_SOON, TEXT_TYPE, Problem, Response, json_response
+from minicloud.http.messages import NO_STORE, RETRY_SOON, TEXT_TYPE, Problem, Response, Result, json_response
 from minicloud.node.status import MemberStatus, NodeStatus, failure_tolerance
 from minicloud.raft.configuration import Member
 from minicloud.web.request import KvRequest
@@ -186,16 +186,18 @@ def raft_config(site: Services, request: KvRequest) -> Response:
 
 
 @route("GET", "/cluster/members", Access.OPEN, returns=MembersDocument, is_vital=True)
-def cluster_members(site: Services, request: KvRequest) -> Response:
+def cluster_members(site: Services, request: KvRequest) -> Result:
     """Return this node's view of each member."""
     leader, members = site.node.leader, site.node.members()
-    return json_response(
-        MembersDocument(
-            members=[member_document(member) for member in members],
-            leader=None if leader is None else leader.node_id,
-            failure_tolerance=failure_tolerance(members),
-        )
-    )
+    documents = [member_document(member) for member in members]
+
+    def respond(tolerance: int | None) -> Response:
+        return json_response(MembersDocument(documents, None if leader is None else leader.node_id, tolerance))
+
+    own, other_leader = failure_tolerance(members), site.forwarder.other_leader()
+    if own is not None or other_leader is None:
+        return respond(own)
+    return site.leader_tolerance.ask(other_leader).addCallback(respond)
 
 
 @route("GET", "/cluster/status", Access.OPEN, returns=ClusterStatusDocument, is_vital=True)

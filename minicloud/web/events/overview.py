@@ -90,6 +90,9 @@ def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
         "responds": polled.responds,
         "response_age_ms": polled.response_age_ms,
         "reported": polled.status,
+        # The names of version 0.1
+        "answers": polled.responds,
+        "answered_ms": polled.response_age_ms,
     }
 
 

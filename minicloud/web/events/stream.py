@@ -1,7 +1,7 @@
 """``GET /events``: live information about the cluster, as server-sent events (the HTML standard, section 9.2) or as a single JSON document.
 
 There are four kinds of event: ``cluster`` (an overview), ``rates`` (samples of the request rates), ``changes`` (such as elections) and
-``member_rates`` (the samples of the other members).
+``member_rates`` (the samples of the other members). The changes are sent once more as ``news``, their name in version 0.1.
 
 There is no queue per client. Each stream remembers the last sample and the last change that it sent. When a slow client reads again,
 its stream continues from there. The client gets only the newest ``cluster`` event, because older ones do not matter.
@@ -121,11 +121,13 @@ class Events:
         if not is_for_member:
             self._poller.watch()
             member_samples = self._gatherer.recent(_after(options.member_samples_after, self._gatherer.samples))
+        changes = {"items": _after(options.changes_after or options.news_after, self._changes.items)}
         return {
             "cluster": self._overview.document(),
             "rates": {"samples": _after(options.samples_after, self._rates.samples)},
-            "changes": {"items": _after(options.changes_after, self._changes.items)},
+            "changes": changes,
             "member_rates": {"samples": member_samples},
+            "news": changes,
         }
 
     def _begin(self, stream: Stream) -> None:
@@ -201,7 +203,8 @@ class Events:
 
     def _changes_event(self, watcher: _Watcher) -> bytes:
         sent, watcher.changes = watcher.changes, self._changes.items.count
-        return encode_event(b"changes", {"items": self._changes.items.after(sent)})
+        changes = {"items": self._changes.items.after(sent)}
+        return encode_event(b"changes", changes) + encode_event(b"news", changes)
 
     def _member_rates_event(self, watcher: _Watcher) -> bytes:
         """Return the event, or empty bytes if there are no new samples."""
@@ -226,13 +229,16 @@ class EventsOptions(QueryOptions):
     member_samples_after: int | None = option(
         _NUMBER, "With `format=json`: only samples of other members after this number.", None
     )
+    news_after: int | None = option(_NUMBER, "The name of `changes_after` in version 0.1.", None)
 
     def __attrs_post_init__(self) -> None:
-        if not self.as_json and {self.samples_after, self.changes_after, self.member_samples_after} != {None}:
-            raise bad_parameter(
-                "member_samples_after, samples_after and changes_after need format=json: "
-                "a stream always starts with all stored samples and changes"
-            )
+        if None not in (self.changes_after, self.news_after):
+            raise bad_parameter("changes_after and news_after are the same: send only one")
+        for name in ("samples_after", "changes_after", "member_samples_after", "news_after"):
+            if not self.as_json and getattr(self, name) is not None:
+                raise bad_parameter(
+                    f"{name} needs format=json: a stream always starts with all stored samples and changes"
+                )
 
 
 @route(
