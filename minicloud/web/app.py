@@ -9,10 +9,14 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from twisted.python.failure import Failure
+from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
+
 from minicloud.http.messages import Problem, Response, Result, bad_request
 from minicloud.http.sending.sender import Sender
 from minicloud.http.server import Server
 from minicloud.http.shared import RequestsFinished
+from minicloud.node.errors import NodeError
 from minicloud.web import pages
 from minicloud.web.access import MEMBER_PROOF, AccessControl
 from minicloud.web.cluster import backup, membership, restoring, status
@@ -56,6 +60,9 @@ _ROUTE_MODULES = (
 )
 """Importing these modules adds their routes to the Klein app."""
 
+_handles: Callable[[type[Exception]], Callable[[Any], object]] = app.handle_errors
+"""Declares one of Klein's error handlers. Klein's types allow only results that it renders itself."""
+
 
 class Site(Services):
     """The application of the HTTP server (implements Application). It is passed to each route's function."""
@@ -70,8 +77,9 @@ class Site(Services):
     def __init__(self, *services: Any) -> None:
         super().__init__(*services)
         self.access_control = AccessControl(self.settings)
-        self._routes = RouteTable(self.app)
-        self._execute: Callable[[str, Any], Any] = self.app.execute_endpoint
+        self._klein = self.app
+        self._routes = RouteTable(self._klein)
+        self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
 
     @cached_property
     def description(self) -> bytes:
@@ -90,21 +98,22 @@ class Site(Services):
             access_control.check_host(request)
         if (b"origin" in headers or b"sec-fetch-site" in headers) and not request.only_reads:
             access_control.check_origin(headers)
-        route, request.rest = self._routes.find(path)
-        request.route = route.template
-        request.endpoint, declared = route.endpoint(request.method)
+        try:
+            request.endpoint, declared, prefix_length = self._routes.find(request.method, path)
+        except HTTPException as error:
+            raise self._handle(error, request) or error from None
+        request.route, request.rest = declared.template, path[prefix_length:]
         request.is_vital = declared.is_vital
         if _MEMBER_PROOF in headers:
             request.is_from_member = access_control.is_member_proof(headers[_MEMBER_PROOF])
         access_control.check_access(declared.access, headers)
         if not CHECKED_HEADERS.isdisjoint(headers):
             check_headers(request, declared)
-        if route.template == KEY_TEMPLATE:
+        if declared.template == KEY_TEMPLATE:
             request.key = decode_key(request.rest)
-        if declared.options is not None:
-            request.options = declared.defaults
-            if request.query or request.options is None:
-                request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # classes are in fact hashable
+        request.options = declared.defaults
+        if declared.options is not None and (request.query or request.options is None):
+            request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # classes are in fact hashable
         return None if declared.begin is None else declared.begin(self, request)
 
     def respond(self, request: KvRequest) -> Result:
@@ -114,10 +123,38 @@ class Site(Services):
 
     def explain(self, error: BaseException) -> Problem | None:
         """Return the problem for an exception, or None if the exception is unexpected."""
-        problem = explain(error)
+        problem = error if isinstance(error, Problem) else self._handle(error, None)
         if problem is not None and problem.code == "no_leader" and self.node.status().state == "Removed":
             return removed()
         return problem
+
+    def _handle(self, error: BaseException, request: KvRequest | None) -> Problem | None:
+        """Return the result of Klein's first error handler for an exception. Klein runs its handlers only under ``twisted.web``."""
+        klein: Any = self._klein
+        for types, handler in klein._error_handlers:
+            if isinstance(error, tuple(types)):
+                problem: Problem | None = klein.execute_error_handler(handler, request, Failure(error))
+                return problem
+        return None
+
+    @_handles(NotFound)
+    def _not_found(self, request: KvRequest, failure: Failure) -> Problem:
+        return unknown_path()
+
+    @_handles(MethodNotAllowed)
+    def _method_not_allowed(self, request: KvRequest, failure: Failure) -> Problem:
+        assert isinstance(failure.value, MethodNotAllowed)
+        methods = sorted(failure.value.valid_methods or ())
+        _, declared, _ = self._routes.find(methods[0].encode("ascii"), request.target.partition(b"?")[0])
+        request.route = declared.template
+        allow = ", ".join(methods)
+        detail, line = f"{declared.template} supports {allow}.", f"Allow: {allow}\r\n".encode("ascii")
+        return Problem(405, "method_not_allowed", "Method not allowed", detail, header_lines=line)
+
+    @_handles(NodeError)
+    def _node_error(self, request: None, failure: Failure) -> Problem | None:
+        assert failure.value is not None
+        return explain(failure.value)
 
 
 def _use_origin_form(request: KvRequest) -> None:

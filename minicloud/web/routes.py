@@ -1,7 +1,6 @@
-"""Declares the routes on one Klein app, and finds the route of a request. Klein runs the routes' functions.
+"""Declares the routes on one Klein app. Klein's map finds the route of a request, and Klein runs the route's function.
 
-Klein's router decodes and normalises paths, but a key must arrive exactly as sent. So ``RouteTable`` copies the routes from Klein,
-and does its own path matching.
+A match takes about as long as all the rest of a GET. So ``RouteTable`` remembers the map's decisions.
 """
 
 from __future__ import annotations
@@ -12,6 +11,8 @@ from typing import Any, TypeVar
 
 from attrs import NOTHING, field, frozen
 from klein import Klein
+from werkzeug.exceptions import NotFound
+from werkzeug.routing import BaseConverter, Rule
 
 from minicloud.http.messages import Problem, Response, Result
 from minicloud.web.options import QueryOptions, options_of
@@ -32,8 +33,19 @@ class Access(enum.Enum):
 
 
 _declarations: dict[tuple[str, str], Declaration] = {}
-"""All declarations, keyed by method and path template."""
+"""All declarations, keyed by method and Klein's rule."""
+
+
+class _Raw(BaseConverter):
+    """Matches the rest of a path, and keeps it as it is. Unlike Werkzeug's ``path``, it may be empty or begin with a slash."""
+
+    regex = ".*"
+    part_isolating = False
+
+
 app = Klein()
+app.url_map.converters["raw"] = _Raw
+app.url_map.merge_slashes = False
 
 _Function = TypeVar("_Function", bound=Callable[[Any, Any], Result])
 
@@ -94,8 +106,9 @@ class Declaration:
 
     def __call__(self, function: _Function) -> _Function:
         """Register the function for this route, and return it unchanged."""
-        _declarations[self.method, self.template] = self
-        app.route(self.template, methods=[self.method])(function)  # type: ignore[type-var]  # Klein's types allow only results that it renders itself
+        rule = self.template.replace("{", "<raw:").replace("}", ">")
+        _declarations[self.method, rule] = self
+        app.route(rule, methods=[self.method])(function)  # type: ignore[type-var]  # Klein's types allow only results that it renders itself
         return function
 
 
@@ -108,56 +121,62 @@ class Route:
     """One path and its methods."""
 
     template: str
-    """The declared path, such as ``/kv/{key}``. Also the route's label in the metrics."""
+    """The declared path, such as ``/kv/{key}``."""
     endpoints: Mapping[bytes, tuple[str, Declaration]]
     """Function name and declaration for each method."""
-    allow: bytes
-    """Value of ``Allow``."""
 
-    def endpoint(self, method: bytes) -> tuple[str, Declaration]:
-        """Return the name and the declaration of the function that serves a method. Raises Problem (405)."""
-        endpoint = self.endpoints.get(method)
-        if endpoint is None:
-            raise Problem(
-                405,
-                "method_not_allowed",
-                "Method not allowed",
-                f"{self.template} supports {self.allow.decode('ascii')}.",
-                header_lines=b"Allow: %b\r\n" % self.allow,
-            )
-        return endpoint
+
+Decision = tuple[str, Declaration, int]
+"""The name of the function that serves a request, its declaration, and where the value of the path's placeholder begins."""
 
 
 class RouteTable:
     """All routes of a Klein app."""
 
     def __init__(self, klein: Klein) -> None:
+        self._map = klein.url_map.bind("")
+        self._rules = list(klein.url_map.iter_rules())
+        self._decisions: dict[tuple[bytes, bytes], Decision] = {}
+        """By method and path. Paths that differ only in a placeholder's value share the entry of their first segment, such as ``/kv/``.
+        So there is at most one entry for each method of a route."""
         endpoints: dict[str, dict[bytes, tuple[str, Declaration]]] = {}
-        for rule in klein.url_map.iter_rules():
+        for rule in self._rules:
             for method in rule.methods or ():
-                declared = _declarations.get(("GET" if method == "HEAD" else method, rule.rule))
-                endpoint = rule.endpoint, declared or Declaration(method, rule.rule)
-                endpoints.setdefault(rule.rule, {})[method.encode("ascii")] = endpoint
-        self.routes = [
-            Route(template, methods, b", ".join(sorted(methods))) for template, methods in sorted(endpoints.items())
-        ]
-        self._exact = {
-            route.template.encode("ascii"): route for route in self.routes if not route.template.endswith("}")
-        }
-        self._prefixes = tuple(
-            (route.template.partition("{")[0].encode("ascii"), route)
-            for route in self.routes
-            if route.template.endswith("}")
+                declared = _declaration(method, rule)
+                endpoints.setdefault(declared.template, {})[method.encode("ascii")] = rule.endpoint, declared
+        self.routes = [Route(template, methods) for template, methods in sorted(endpoints.items())]
+
+    def find(self, method: bytes, path: bytes) -> Decision:
+        """Return the map's decision for a request. The path is matched as it was sent. Raises Werkzeug's NotFound or MethodNotAllowed."""
+        decisions = self._decisions
+        return (
+            decisions.get((method, path[: path.find(b"/", 1) + 1]))
+            or decisions.get((method, path))
+            or self._match(method, path)
         )
 
-    def find(self, path: bytes) -> tuple[Route, bytes]:
-        """Return the route of a path, and the raw rest of the path if its template ends in ``/{name}``. Raises Problem (404)."""
-        for prefix, route in self._prefixes:
-            if path.startswith(prefix):
-                return route, path[len(prefix) :]
-        if path not in self._exact:
-            raise unknown_path()
-        return self._exact[path], b""
+    def _match(self, method: bytes, path: bytes) -> Decision:
+        if path.startswith(b"//"):
+            raise NotFound  # Werkzeug drops leading slashes, even if it does not merge others.
+        # Methods are case-sensitive (RFC 9110, section 9.1), but Werkzeug would take "get" for GET.
+        name = method.decode("latin-1") if method.isupper() else "UNKNOWN"
+        rule, values = self._map.match(path.decode("latin-1"), name, return_rule=True)
+        prefix = path[: len(path) - sum(map(len, values.values()))]
+        decision = rule.endpoint, _declaration(name, rule), len(prefix)
+        if self._is_alone(rule, prefix.decode("latin-1")):
+            self._decisions[method, prefix] = decision
+        return decision
+
+    def _is_alone(self, rule: Rule, prefix: str) -> bool:
+        """Whether a rule's decision holds for every path that ``find`` looks up under this prefix."""
+        if prefix.count("/") != 2 or not prefix.endswith("/"):
+            return not rule.arguments
+        is_rest = rule.rule.startswith(prefix + "<raw:")
+        return is_rest and all(other.rule == rule.rule for other in self._rules if other.rule.startswith(prefix))
+
+
+def _declaration(method: str, rule: Rule) -> Declaration:
+    return _declarations.get(("GET" if method == "HEAD" else method, rule.rule)) or Declaration(method, rule.rule)
 
 
 def unknown_path() -> Problem:

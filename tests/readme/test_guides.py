@@ -151,7 +151,7 @@ def test_every_metric_is_described() -> None:
 def test_every_route_is_described() -> None:
     described = set(re.findall(r"`([A-Z]+ /[^`?<]*)", document.read(HTTP)))
     for rule in Site.app.url_map.iter_rules():
-        path = rule.rule.partition("{")[0]
+        path = rule.rule.partition("<")[0]
         for method in rule.methods - {"HEAD", "OPTIONS"}:
             assert f"{method} {path}" in described, f"{method} {rule.rule} is missing in {HTTP}"
 

@@ -5,8 +5,8 @@ import re
 from functools import cache
 
 import msgspec
+from werkzeug.exceptions import HTTPException
 
-from minicloud.http.messages import Problem
 from minicloud.web.app import Site
 from minicloud.web.openapi import Description
 from minicloud.web.routes import Access, RouteTable
@@ -25,22 +25,21 @@ def check_documented(method, target, has_body, response):
     """Fail if the route does not declare this response, or that it takes a body."""
     target = target.encode() if isinstance(target, str) else target
     try:
-        route, _ = ROUTES.find(ORIGIN.sub(b"", target.partition(b"?")[0]) or b"/")
-        _, declared = route.endpoint(method.encode())
-    except Problem as problem:
-        assert response.code in (400, 403, 421, 431, problem.status)
+        _, declared, _ = ROUTES.find(method.encode(), ORIGIN.sub(b"", target.partition(b"?")[0]) or b"/")
+    except HTTPException as error:
+        assert response.code in (400, 403, 421, 431, error.code)
         return
-    operation = description()["paths"][route.template][declared.method.lower()]
+    operation = description()["paths"][declared.template][declared.method.lower()]
     documented = operation["responses"].get(str(response.code))
-    assert documented is not None, f"{method} {route.template} does not declare the status {response.code}"
+    assert documented is not None, f"{method} {declared.template} does not declare the status {response.code}"
     if not response.body:
         return
     if response.code >= 400:
-        assert f"`{response.problem}`" in documented["description"], f"{method} {route.template}: {response.problem}"
+        assert f"`{response.problem}`" in documented["description"], f"{method} {declared.template}: {response.problem}"
     elif response.code == 200:
         ignores_body = method not in ("POST", "PUT")
         assert not has_body or ignores_body or "requestBody" in operation, (
-            f"{method} {route.template} does not declare its body"
+            f"{method} {declared.template} does not declare its body"
         )
         assert is_declared(declared.returns, response["Content-Type"], response.body), response.body
 
