@@ -49,6 +49,6 @@ def served_today(tmp_path_factory):
         return served(cluster)
 
 
-@pytest.mark.parametrize("release", list(RELEASES)[1:])
+@pytest.mark.parametrize("release", RELEASES)
 def test_routes_fields_and_metrics_stay(release, served_today):
     assert sorted(promised(release, "served.txt") - served_today) == []
