@@ -21,6 +21,8 @@ _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
 _SCHEMAS, _PROBLEM = "#/components/schemas/", "#/components/responses/Problem"
 
 _TEXT = {"type": "string"}
+_EVENTS = {"description": "Server-sent events."}
+"""It names no type, because some tools apply it to the whole stream, and others to each event."""
 _BINARY = {"type": "string", "format": "binary"}
 """OpenAPI 3.1 needs no schema for raw bytes. But without this one, generators leave out the body or the whole operation."""
 
@@ -102,6 +104,13 @@ def _for_generators(part: Any) -> Any:
         if part.get("default") == "":
             del part["default"]  # it stands for a missing field, and need not match
     return part
+
+
+def _schema_of_type(content_type: bytes) -> dict[str, str]:
+    """Return the schema of a body that is not JSON."""
+    if content_type.startswith(b"text/event-stream"):
+        return _EVENTS
+    return _TEXT if content_type.startswith(b"text/") else _BINARY
 
 
 class Description:
@@ -193,9 +202,7 @@ class Description:
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
         """Return OpenAPI's ``content`` map, with one entry per content type."""
         content: dict[str, Any] = {
-            each.decode("ascii"): {"schema": _TEXT if each.startswith(b"text/") else _BINARY}
-            for each in returned
-            if isinstance(each, bytes)
+            each.decode("ascii"): {"schema": _schema_of_type(each)} for each in returned if isinstance(each, bytes)
         }
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
         if schemas:
