@@ -27,8 +27,8 @@ KEYS_HEIGHT_PX = 760
 MOST_BYTES = 150 * 1000
 """For one of the four pictures, so that the README loads quickly."""
 
-TRAFFIC_S = 150
-"""Half of the time that the plots show."""
+TRAFFIC_S = 300
+"""The time that the plots show."""
 SETTLE_S = 0.5
 """After a change of colours: transitions take 0.2 s, and the plots are drawn again."""
 
@@ -79,9 +79,12 @@ def pause(seconds: float) -> Deferred[None]:
 
 async def take_all(browser: Browser, cluster: Cluster) -> None:
     leader = cluster.leader()
-    page = await open_dashboard(browser, cluster, leader)
-    with traffic(cluster, leader, VALUES):
-        await pause(TRAFFIC_S)
+    successor, follower = cluster.others(leader)
+    page = await open_dashboard(browser, cluster, follower)
+    with traffic(cluster, successor, VALUES):
+        await pause(TRAFFIC_S * 0.6)
+        cluster.admin(leader, "/raft/transfer", node_id=successor)  # The plots mark the election.
+        await pause(TRAFFIC_S * 0.4)
         await take(page, "cluster", await page.evaluate(CLUSTER_END))
     keys = KeysPage(page)
     await keys.select(SHOWN_KEY)
