@@ -136,9 +136,10 @@ class RouteTable:
     def __init__(self, klein: Klein) -> None:
         self._map = klein.url_map.bind("")
         self._rules = list(klein.url_map.iter_rules())
-        self._decisions: dict[tuple[bytes, bytes], Decision] = {}
-        """By method and path. Paths that differ only in a placeholder's value share the entry of their first segment, such as ``/kv/``.
-        So there is at most one entry for each method of a route."""
+        self._by_path: dict[tuple[bytes, bytes], Decision] = {}
+        """Decisions by method and path, for rules without a placeholder."""
+        self._by_prefix: dict[bytes, dict[bytes, Decision]] = {}
+        """Decisions by prefix, such as ``/kv/``, and method. All keys share one, so the routes bound the size of both caches."""
         endpoints: dict[str, dict[bytes, tuple[str, Declaration]]] = {}
         for rule in self._rules:
             for method in rule.methods or ():
@@ -148,12 +149,11 @@ class RouteTable:
 
     def find(self, method: bytes, path: bytes) -> Decision:
         """Return the map's decision for a request. The path is matched as it was sent. Raises Werkzeug's NotFound or MethodNotAllowed."""
-        decisions = self._decisions
-        return (
-            decisions.get((method, path[: path.find(b"/", 1) + 1]))
-            or decisions.get((method, path))
-            or self._match(method, path)
-        )
+        by_prefix = self._by_prefix
+        for prefix in by_prefix:
+            if path.startswith(prefix) and method in by_prefix[prefix]:
+                return by_prefix[prefix][method]
+        return self._by_path.get((method, path)) or self._match(method, path)
 
     def _match(self, method: bytes, path: bytes) -> Decision:
         if path.startswith(b"//"):
@@ -163,14 +163,14 @@ class RouteTable:
         rule, values = self._map.match(path.decode("latin-1"), name, return_rule=True)
         prefix = path[: len(path) - sum(map(len, values.values()))]
         decision = rule.endpoint, _declaration(name, rule), len(prefix)
-        if self._is_alone(rule, prefix.decode("latin-1")):
-            self._decisions[method, prefix] = decision
+        if not values:
+            self._by_path[method, path] = decision
+        elif self._owns(rule, prefix.decode("latin-1")):
+            self._by_prefix.setdefault(prefix, {})[method] = decision
         return decision
 
-    def _is_alone(self, rule: Rule, prefix: str) -> bool:
-        """Whether a rule's decision holds for every path that ``find`` looks up under this prefix."""
-        if prefix.count("/") != 2 or not prefix.endswith("/"):
-            return not rule.arguments
+    def _owns(self, rule: Rule, prefix: str) -> bool:
+        """Whether a rule matches every path with this prefix, and no other rule has the prefix."""
         is_rest = rule.rule.startswith(prefix + "<raw:")
         return is_rest and all(other.rule == rule.rule for other in self._rules if other.rule.startswith(prefix))
 
