@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,11 +10,9 @@ from typing import Any
 
 import pytest
 import pytest_twisted
-from attrs import define, field
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, ensureDeferred
-from twisted.internet.error import ProcessDone
-from twisted.internet.protocol import ProcessProtocol
+from twisted.internet.threads import deferToThread
 from twisted.web.server import Site
 
 from tests.client.network import Network, Scripted, document, found, silence
@@ -23,33 +22,27 @@ from tests.service.test_names import SILENT_NAME_SERVER
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@define
-class Run(ProcessProtocol):
-    """One process, with its output and its exit status."""
+class Run:
+    """One process, with its output and its exit status. Twisted's ``spawnProcess`` would need an extra package on Windows."""
 
-    ended: Deferred[int] = field(factory=Deferred)
-    out: bytes = b""
-    err: bytes = b""
+    def __init__(self, process: subprocess.Popen[bytes], stdin: bytes) -> None:
+        self.process = process
+        self.out = self.err = b""
+        self.ended: Deferred[int] = deferToThread(self._wait, stdin)
 
-    def outReceived(self, data: bytes) -> None:
-        self.out += data
-
-    def errReceived(self, data: bytes) -> None:
-        self.err += data
-
-    def processEnded(self, reason: Any) -> None:
-        self.ended.callback(0 if reason.check(ProcessDone) else reason.value.exitCode)
+    def _wait(self, stdin: bytes) -> int:
+        try:
+            self.out, self.err = self.process.communicate(stdin, START_LIMIT_S)
+        finally:
+            self.process.kill()
+        return self.process.returncode
 
 
 def start(*arguments: str, stdin: bytes = b"") -> Run:
-    run = Run()
     environ = {name: value for name, value in os.environ.items() if name not in ("AUTH_TOKEN", "MINICLOUD_SERVER")}
     command = [sys.executable, "-m", "minicloud.cli", *arguments]
-    reactor.spawnProcess(run, sys.executable, command, env=environ | {"PYTHONUTF8": "0"}, path=str(ROOT))
-    run.transport.write(stdin)
-    run.transport.closeStdin()
-    run.ended.addTimeout(START_LIMIT_S, reactor)
-    return run
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    return Run(subprocess.Popen(command, env=environ | {"PYTHONUTF8": "0"}, cwd=ROOT, **pipes), stdin)
 
 
 @pytest.fixture
@@ -127,7 +120,7 @@ async def test_an_interrupted_write_exits_with_130_and_a_warning(network: Networ
     server.script[:] = [interrupt]
     run = start("-server", f"127.0.0.1:{server.port}", "put", "k", "v")
     await arrived.addTimeout(START_LIMIT_S, reactor)
-    run.transport.signalProcess(signal.Signals.SIGINT.name.removeprefix("SIG"))
+    run.process.send_signal(signal.SIGINT)
     assert await run.ended == 130
     assert b"may still take effect" in run.err
 
@@ -136,7 +129,7 @@ async def test_an_interrupted_write_exits_with_130_and_a_warning(network: Networ
 @pytest_twisted.ensureDeferred
 async def test_a_bench_that_is_interrupted_twice_exits_with_130(network: Network, server: Scripted) -> None:
     def interrupt(request: Any) -> int:
-        run.transport.signalProcess(signal.Signals.SIGINT.name.removeprefix("SIG"))
+        run.process.send_signal(signal.SIGINT)
         return silence(request)
 
     # The first write succeeds. The next one and the delete get no response.

@@ -85,6 +85,7 @@ def test_ctrl_c_at_the_prompt_drops_only_the_line(monkeypatch: pytest.MonkeyPatc
 
 
 def test_words_can_be_quoted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.platform", "linux")
     assert split("""put 'a b' "c d" e\\ f #g""") == ["put", "a b", "c d", "e f", "#g"]
     monkeypatch.setattr("sys.platform", "win32")
     assert split(r"put k @C:\new\file") == ["put", "k", r"@C:\new\file"]
