@@ -112,6 +112,10 @@ def test_a_node_in_the_background_also_logs_its_final_error(captured_log, stderr
     assert stderr.getvalue() == "minicloud: the port is taken\n"
 
 
+needs_pid_files = pytest.mark.skipif(sys.platform == "win32", reason="twistd has no pid files on Windows")
+
+
+@needs_pid_files
 @pytest.mark.parametrize("content", ["", "2147483646", "99999999999999999999", "{own}"])
 def test_a_stale_pid_file_is_removed_silently(tmp_path: Path, content: str, stderr: io.StringIO) -> None:
     pidfile = tmp_path / "node.pid"
@@ -122,6 +126,7 @@ def test_a_stale_pid_file_is_removed_silently(tmp_path: Path, content: str, stde
     assert stderr.getvalue() == ""
 
 
+@needs_pid_files
 def test_the_pid_file_of_a_running_process_prevents_the_start(tmp_path: Path, stderr: io.StringIO) -> None:
     pidfile = tmp_path / "node.pid"
     pidfile.write_text(str(os.getppid()))
