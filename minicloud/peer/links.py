@@ -82,6 +82,8 @@ class PeerLinks:
         """The newest established incoming link of each peer, by node id."""
         self._addresses: Collection[str] = ()
         """See Network.set_peers."""
+        self._kept_waiting: set[str] = set()
+        """Peers that we have rejected because of a link with their earlier process. We dial them as soon as that link is gone."""
         self._open: dict[Link, None] = {}
         self._in_handshake: dict[Link, None] = {}
         """Accepted connections in the handshake, the oldest first."""
@@ -139,6 +141,7 @@ class PeerLinks:
             return RejectionReason(
                 Cause.SECOND_PROCESS, f"{remote.node_id} already runs, and this is a copy of its data folder"
             )
+        self._kept_waiting.add(remote.node_id)
         return RejectionReason(Cause.STILL_LINKED, f"another process of {remote.node_id} still has a link")
 
     # Network
@@ -202,6 +205,9 @@ class PeerLinks:
                     node_id, address, partial(self._elsewhere, node_id)
                 )
                 dialler.start()
+            elif node_id in self._kept_waiting and self._dialled(node_id) is None:
+                self._kept_waiting.remove(node_id)
+                self._diallers[node_id].dial_now()
         for node_id, link in list(self._accepted.items()):
             self._review(node_id, link)
         for link in self._open:
@@ -413,6 +419,8 @@ class PeerLinks:
         node_id = link.remote.node_id
         if not link.dialled_id:
             del self._accepted[node_id]
+        if node_id in self._kept_waiting:
+            self._reconcile_soon()
         if link.is_member:
             self._log.info("lost the link with node {peer}, {direction}", peer=node_id, direction=link.direction)
             self._events.link_lost(node_id)
