@@ -21,6 +21,8 @@ def copied_folder(run: Run, fault: Fault) -> Undo:
     process = target_of(run, fault)
     if process is None or run.world.copies.is_copy(process) or not process.node.presence.has_been_member:
         return not_injected
+    if not process.node.has_stored:
+        return not_injected  # the clone might leave its empty cluster for another one, and then be no copy any more
     raft = process.raft
     if any(each.quorum < 2 for each in raft.log.configurations_from(raft.commit_index)):
         return not_injected  # the clone of a sole voter needs nobody, so nobody can refuse it
