@@ -46,7 +46,8 @@ def old_copy(run: Run, fault: Fault) -> Undo:
         process = machine.process
         if process is None or process.instance_id != instance_id or not run.may_lose_data(process):
             return
-        if witnesses := [other for other in world.up if knows_more(other)]:
+        members = [other for other in world.up if world.configuration.get(other.node_id) is not None]
+        if process in members and (witnesses := [other for other in members if knows_more(other)]):
             world.kill(machine.node_id)
             machine.disk.restored(files)
             world.counts["went back to a copy"] += 1
