@@ -33,6 +33,8 @@ GUIDES = (
 _FENCE = re.compile(r"^ *```(?P<language>\w*) ?(?P<mark>[^\n]*)\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _CODE = re.compile(r"`(?P<text>[^`\n]+)`")
 _COMMAND = re.compile(r"(?:\w+=\S+ )*(?:\.|cloudctl|curl|docker|kill|pip|python|systemctl|twistd?) .+")
+_MENTION = re.compile(r"cloudctl \w+|.*(?<!-X) [A-Z_]{2,}(?: .*)?")
+"""Only the name of a command, or a command with a placeholder such as ``FILE``. Nobody types these as they stand."""
 _HEADING = re.compile(r"^#+ (?P<title>.+)$", re.MULTILINE)
 _LINK = re.compile(r"\]\((?P<target>[^)\s]+)\)|<(?:img|source)\b[^>]*\b(?:src|srcset)=\"(?P<source>[^\"]+)\"")
 _LOCAL_PAGE = re.compile(r"<(?P<url>http://127\.0\.0\.1:900\d/[^>]*)>")
@@ -88,10 +90,11 @@ def examples(guide: str) -> list[Example]:
 
 
 def _commands_within_text(guide: str) -> Iterator[Example]:
-    """Yield the commands in sentences and tables, except those that are also in a block of any guide."""
+    """Yield the commands in sentences and tables, except mere mentions and those that are also in a block of any guide."""
     text = _FENCE.sub(lambda block: "\n" * block[0].count("\n"), read(guide))
     for found in _CODE.finditer(text):
-        if _COMMAND.fullmatch(found["text"]) and found["text"] not in _commands_in_blocks():
+        is_complete = _COMMAND.fullmatch(found["text"]) and not _MENTION.fullmatch(found["text"])
+        if is_complete and found["text"] not in _commands_in_blocks():
             block = Block("sh", "", found["text"], text.count("\n", 0, found.start()) + 1)
             yield Example(guide, block, powershell=None, output=None)
 

@@ -15,6 +15,9 @@ _PROGRESS_BAR = re.compile(r"[^\n]*\n(?:\x1b\[\?25h)?\r\x1b\[1A\x1b\[2K")
 _HEARTBEAT = re.compile(r"^: heartbeat\nid: .*\n\n", re.MULTILINE)
 """In the stream of a watch, every 2 s."""
 
+_SLOW_START = re.compile(r"^Still waiting for node.*\n", re.MULTILINE)
+"""Of ``cloudctl dev``, on a busy machine."""
+
 _UPTIME = re.compile(r"\d+[dhms](?: \d+[hms])?")
 """Such as 5s and 1m 5s."""
 
@@ -76,7 +79,7 @@ def beginning(expected: str, output: str) -> str | None:
 def plain(output: str) -> str:
     """Return an output without colours, finished progress bars and heartbeats."""
     text = re.sub(r"\r+\n", "\n", _TERMINAL_CODES.sub("", _PROGRESS_BAR.sub("", output)))
-    text = _HEARTBEAT.sub("", text)
+    text = _SLOW_START.sub("", _HEARTBEAT.sub("", text))
     lines = (
         line.rpartition("\r")[2].rstrip() for line in text.strip().split("\n")
     )  # \r: a progress bar is overwritten
