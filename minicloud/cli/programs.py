@@ -22,7 +22,8 @@ _Started = TypeVar("_Started")
 
 def run(program: Sequence[str], variables: Mapping[str, str], stdin: bytes) -> int:
     """Run a program to its end, and return its exit status."""
-    with _start(subprocess.Popen[bytes], program, variables, stdin=subprocess.PIPE) as process:
+    process: subprocess.Popen[Any] = _start(subprocess.Popen, program, variables, stdin=subprocess.PIPE)
+    with process:
         process.communicate(stdin)
     return _exit_status(process.returncode)
 
