@@ -182,7 +182,7 @@ class DiallerHandshake:
         is_other_instance = self._instance_id not in ("", challenge.instance_id)
         if self._is_foreign(remote) and not self._instance_id:
             return _reject(Cause.WRONG_CLUSTER, f"it belongs to cluster {challenge.cluster_id}", remote)
-        if problem := _format_problem(self._local, challenge.format):
+        if not self._is_foreign(remote) and (problem := _format_problem(self._local, challenge.format)):
             return _reject(Cause.VERSION, problem, remote)
         if is_other_instance and not self._is_foreign(remote):
             return _reject(Cause.WRONG_INSTANCE, _instance_problem(self._instance_id, challenge.instance_id), remote)
@@ -252,10 +252,11 @@ class AcceptorHandshake:
             return _reject(Cause.WRONG_CERTIFICATE, problem)
         problem = cluster_problem(cluster_id, hello.cluster_id)
         # A dialler that sends to_instance_id claims us as a member. If it is from another cluster, we reject it only after its
-        # proof, because we must authenticate the claim before we act on it (see PeerEvents.claimed).
+        # proof, because we must authenticate the claim before we act on it (see PeerEvents.claimed). Its format does not
+        # matter then, because there will be no link.
         if problem and not hello.to_instance_id:
             return _reject(Cause.WRONG_CLUSTER, problem)
-        if problem := _format_problem(local, hello.format):
+        if not problem and (problem := _format_problem(local, hello.format)):
             return _reject(Cause.VERSION, problem)
         unproved = Challenge(
             cluster_id,

@@ -103,6 +103,23 @@ def test_both_sides_learn_the_others_format():
     assert (ours.remote.format, theirs.remote.format) == (2, 3)
 
 
+@pytest.mark.parametrize("is_dialler_old", [True, False])
+def test_a_claim_arrives_although_one_side_lacks_the_format_of_the_others_cluster(is_dialler_old):
+    old, new = {"format": FORMAT - 1}, {"cluster_format": lambda: FORMAT}
+    claimants = []
+
+    def admit(peer):
+        claimants.append(peer.cluster_id)
+        return RejectionReason(Cause.WRONG_CLUSTER, "another cluster")
+
+    ours, _, _ = shake(
+        dialler(instance_id="lost-disk", **(old if is_dialler_old else new)),
+        acceptor(cluster_id="c2", admit=admit, **(new if is_dialler_old else old)),
+    )
+    assert claimants == ["c1"]
+    assert ours.remote.cluster_id == "c2"
+
+
 def test_both_sides_learn_the_others_store_limit():
     ours, theirs, _ = shake(dialler(max_store_bytes=5000), acceptor(max_store_bytes=7000))
     assert (ours.remote.max_store_bytes, theirs.remote.max_store_bytes) == (7000, 5000)

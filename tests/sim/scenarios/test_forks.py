@@ -9,6 +9,7 @@ import pytest
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeStarting, NotLeader
 from minicloud.service.participation import FORGET_S, LISTEN_S, PATIENCE_S
+from minicloud.wire.handshake import FORMAT
 from tests.sim.forks import acknowledging, dismiss, recover_on, write_to
 from tests.sim.process import CLUSTER_ID
 from tests.sim.scenarios.test_lost_disks import wait_until_rejoined
@@ -162,6 +163,23 @@ def test_a_wiped_founder_without_join_url_acknowledges_nothing_and_rejoins(down_
     put = ask(new, lambda: new.node.propose(Put("lost", b"v"), 5.0))
     assert wait_until_rejoined(world, old).storage.identity.cluster_id == CLUSTER_ID
     assert isinstance(put.error, NotLeader)
+
+
+@pytest.mark.thorough
+def test_a_wiped_founder_gives_way_to_members_that_are_not_upgraded_yet() -> None:
+    """Its new cluster uses a format that they do not support."""
+    world = world_of(founding_format=FORMAT - 1)
+    for name in ("n2", "n3"):
+        world.machines[name].format = FORMAT - 1
+        world.restart(name)
+    elect(world)
+    write(world)
+    world.kill("n1")
+    world.machines["n1"].disk.wiped()
+    world.machines["n1"].has_bootstrap = True
+    start(world, "n1")
+    world.run(LISTEN_S + 1.0)
+    assert [each.is_foreign for each in acknowledging(world)] == [False]
 
 
 # Founders that do not find each other at first
