@@ -101,7 +101,7 @@ class Node:
         peer's node id, its cluster id, and what it says about that cluster."""
         self.unreachable_leader: tuple[Member, str] | None = None
         """A leader that this node's writes cannot reach, and the explanation for the operator."""
-        self.presence = NodePresence(process_id or secrets.token_hex(16))
+        self.presence = NodePresence(process_id or secrets.token_hex(16), self.rivals)
         self.load()
 
     # Starting and stopping

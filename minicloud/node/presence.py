@@ -15,6 +15,7 @@ from twisted.logger import Logger
 
 from minicloud.node.driver import Driver
 from minicloud.node.membership import Membership
+from minicloud.node.rivals import Rivals
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.progress import Acknowledged
 from minicloud.storage.errors import DiskFull, StorageError
@@ -42,8 +43,9 @@ class Exclusion(Struct):
 class NodePresence:
     """Implements the links' Presence. ``process_id`` must differ between all starts of a node."""
 
-    def __init__(self, process_id: str) -> None:
+    def __init__(self, process_id: str, rivals: Rivals) -> None:
         self._process_id = process_id
+        self._rivals = rivals
         self._addresses: tuple[str, str] | None = None
         self.on_excluded: Callable[[], object] = lambda: None
 
@@ -98,7 +100,9 @@ class NodePresence:
             Acknowledged() if remote.introduction is None else Acknowledged(*remote.introduction.acknowledged)
         )
         term, last_index = self._position
-        if acknowledged.is_missing_from(term, last_index):
+        known = self._rivals.known
+        has_left = not known.cluster_id and remote.cluster_id == known.left  # it has emptied its log on purpose
+        if acknowledged.is_missing_from(term, last_index) and not has_left:
             self._exclude(
                 f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
                 f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."

@@ -282,6 +282,26 @@ def test_all_members_of_an_empty_second_cluster_join_the_first() -> None:
 
 
 @pytest.mark.thorough
+def test_a_node_that_has_left_an_empty_cluster_is_no_old_copy_to_its_former_leader() -> None:
+    world = second_cluster(has_data=False)
+    assert leads(world.process("n1"))
+
+    def cut_off(name: str) -> None:
+        for other in ("n3", "n4", "n5"):
+            world.network.cut(name, other)
+            world.network.cut(other, name)
+
+    cut_off("n1")
+    start(world, "n3", "n4", "n5")
+    world.until(lambda: not world.machines["n2"].cluster_id, MERGE_S, "n2 has left")
+    cut_off("n2")
+    world.run(3.0)
+    assert not world.process("n2").node.presence.is_excluded
+    world.network.mend_all()
+    assert wait_for_voters(world, *others(world)) == CLUSTER_ID
+
+
+@pytest.mark.thorough
 def test_one_retired_machine_does_not_stop_a_cluster_even_while_that_restarts() -> None:
     world = second_cluster(has_data=True)
     start(world, "n5")
