@@ -76,13 +76,14 @@ class Session:
         self._powershell = powershell
         self._unread: str | None = None
         """Output of the endless command that no example has shown yet. None if no such command runs."""
-        self._has_token = False
+        self._needs_restart = False
+        """Whether nodes have a token, or may be about to stop."""
 
     def prepare(self) -> None:
         """Start the cluster that the guides assume: three nodes without a token, of which node1 leads."""
-        if self._has_token:
+        if self._needs_restart:
             self._stop_or_start("stop=all")
-            self._has_token = False
+            self._needs_restart = False
         self._start(_commands([node for node in SHIPPED if not self._responds(f"configs/{node}.yaml")]))
         self._terminal.paste(
             "curl -s -X POST http://127.0.0.1:9001/raft/transfer -H 'Content-Type: application/json' "
@@ -128,6 +129,7 @@ class Session:
         return example.block.text
 
     def _run(self, example: Example) -> str:
+        self._needs_restart |= example.block.text.startswith("kill ")
         commands = self._script(example)
         output = self._terminal.paste(commands)
         assert example.output or self._terminal.status == 0, f"{example.place}: {commands}\n{output}"
@@ -199,7 +201,7 @@ class Session:
         for line in lines:
             found = FOREGROUND.match(line)
             assert found is not None, line
-            self._has_token |= "AUTH_TOKEN=" in line
+            self._needs_restart |= "AUTH_TOKEN=" in line
             nodes.append(found["node"])
             configs.append(found["config"])
             # In a subshell: this shell would report the end of its own job in the middle of another output.

@@ -47,6 +47,7 @@ def test_every_command_has_the_output_in_the_guide(guide: str, session: Session)
             changed.append((example.output, plain(real)))
     update(guide, changed)
     for page in document.local_pages(guide):
+        session.prepare()  # the guide may end by stopping its nodes
         assert session.page_status(page) == "200", page
 
 
