@@ -185,6 +185,20 @@ def _accept_in_parts(port: Any, factory: LateFactory) -> None:
     port.doRead = accept_some
 
 
+class _WindowsListener(socket.socket):
+    """Skips a client that has reset its connection while it waited. Windows reports that as an error, and Twisted would log it as a bug."""
+
+    __slots__ = ()
+
+    def accept(self) -> tuple[socket.socket, Any]:
+        while True:
+            try:
+                return super().accept()
+            except OSError as error:
+                if error.errno not in (errno.ECONNRESET, errno.ENOTCONN):
+                    raise
+
+
 def bind(addr: Address, listen: Callable[[str], IListeningPort]) -> Iterator[IListeningPort]:
     """Listen on one IP address of ``addr`` after another, and yield the ports. Raises CannotBind if none works.
 
@@ -199,6 +213,9 @@ def bind(addr: Address, listen: Callable[[str], IListeningPort]) -> Iterator[ILi
             error = failure.socketError
         else:
             has_port = True
+            listener = getattr(port, "socket", None)
+            if sys.platform == "win32" and type(listener) is socket.socket:
+                listener.__class__ = _WindowsListener
             yield port
     if not has_port:
         raise CannotBind(_explained(addr, error))

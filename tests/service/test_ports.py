@@ -245,7 +245,9 @@ async def test_a_burst_of_connections_is_accepted_in_parts() -> None:
     port.serve(Counted())
     clients = [socket.create_connection(("127.0.0.1", number)) for _ in range(3 * ports.ACCEPTED_PER_TURN)]
     await until(lambda: sum(accepted_per_turn) == len(clients), "all connections are accepted")
-    assert max(accepted_per_turn) == ports.ACCEPTED_PER_TURN
+    assert max(accepted_per_turn) == (
+        1 if sys.platform == "win32" else ports.ACCEPTED_PER_TURN
+    )  # as Twisted does there
     await port.close()
     for client in clients:
         client.close()
