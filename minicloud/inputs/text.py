@@ -36,6 +36,12 @@ _CODE_PAGES = (*_WESTERN_CODE_PAGES, "cp852", "cp866", "cp857", "cp737", "cp775"
 _SAMPLE_RUNS = 20
 """How many runs of characters outside ASCII are examined in a line. A few are enough to tell garbled text from real text."""
 
+_WORD = re.compile(rb"(?<![A-Za-z])[A-Za-z]*+[\x80-\xff][A-Za-z\x80-\xff]*")
+"""A word with characters outside ASCII."""
+_WORD_ENDS = "®™©°²³…\u2019“”«»\u2013—\xa0"
+_FOREIGN_TO_LATIN = re.compile(r"[A-Za-z\u0240-\u02ff\u0340-\u037f\u04c0-\u07ff]+")
+"""ASCII letters with characters that hardly occur among them, such as phonetic signs, Hebrew and Arabic."""
+
 GARBLED = "PowerShell's > or | has changed the text, by reading UTF-8 in the console's code page"
 
 
@@ -212,8 +218,20 @@ class GarbledText(BadInput):
 
 def reject_garbled(line: bytes, number: int = 0) -> None:
     """Raise GarbledText if a line looks garbled."""
-    if code_pages := garbling_code_pages(line):
-        raise GarbledText(f"{GARBLED} (such as {code_pages[0]})", number)
+    for code_page in garbling_code_pages(line):
+        if not all(_is_real_word(word[0], code_page) for word in islice(_WORD.finditer(line), _SAMPLE_RUNS)):
+            raise GarbledText(f"{GARBLED} (such as {code_page})", number)
+
+
+def _is_real_word(word: bytes, code_page: str) -> bool:
+    """Return whether a word is valid UTF-8 in a code page only by chance, as ``Íñigo`` and ``NESCAFÉ®`` are."""
+    stem = word.decode("utf-8", "replace").rstrip(_WORD_ENDS).replace("\u2019", "")
+    return (
+        stem.isalpha()
+        and stem in (stem.lower(), stem.upper(), stem.title())
+        and len(stem.encode("ascii", "ignore")) > 1
+        and _FOREIGN_TO_LATIN.fullmatch(_undo(word, code_page).decode("utf-8")) is not None
+    )
 
 
 def garbling_code_pages(line: bytes) -> list[str]:

@@ -55,7 +55,7 @@ def test_clean_text_passes_without_a_copy():
 
 
 @pytest.mark.parametrize("code_page", ["cp437", "cp850", "cp1252", "cp866", "cp852"])
-@pytest.mark.parametrize("words", ["Größe café", "5 €", "日本語", "привет"])
+@pytest.mark.parametrize("words", ["Größe café", "5 €", "日本語", "привет", "CAFÉ", "ORAȘ", "Bəli", "10Ω", "שלום"])
 def test_text_that_a_console_has_garbled_is_noticed(code_page, words):
     garbled = "".join(bytes([byte]).decode(code_page, "ignore") or chr(byte) for byte in words.encode())
     with pytest.raises(GarbledText, match="line 2: PowerShell"):
@@ -69,6 +69,11 @@ def test_text_that_a_console_has_garbled_is_noticed(code_page, words):
 )
 def test_real_text_is_not_taken_for_garbled(words):
     assert TextFile(BytesIO(powershell(words))).text() == words + "\n"
+
+
+@pytest.mark.parametrize("words", ["Íñigo", "Úžas", "NESCAFÉ® Gold", "JOSÉ\u2019S", "so groß…", "CAFÉ\xa0: 2"])
+def test_real_words_that_are_valid_utf8_in_a_code_page_are_accepted(words):
+    assert TextFile(BytesIO(f"{words}\r\n".encode())).text() == words + "\n"
 
 
 def test_an_entry_has_the_same_meaning_for_the_fast_and_the_slow_parser_and_for_the_store():
