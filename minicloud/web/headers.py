@@ -17,6 +17,9 @@ from minicloud.web.routes import Declaration
 _OVERRIDES = (b"x-http-method-override", b"x-http-method", b"x-method-override")
 """With these headers, some clients ask for another method than the one that they send."""
 
+_NO_CODING = frozenset((b"identity", b"utf-8", b"utf8"))
+"""Values of ``Content-Encoding`` for a body that is sent as it is. Many programs name their character set there by mistake."""
+
 CHECKED_HEADERS = frozenset(
     (
         b"content-encoding",
@@ -61,7 +64,7 @@ def _check_write(request: KvRequest, declared: Declaration) -> None:
     headers = request.headers
     if b"content-range" in headers:  # RFC 9110, section 14.5
         raise bad_request("Content-Range is not supported: send the whole body in one request.")
-    if _items(headers, b"content-encoding") - {b"identity"} and has_body(request):  # RFC 9110, section 12.5.3
+    if _items(headers, b"content-encoding") - _NO_CODING and has_body(request):  # RFC 9110, section 12.5.3
         raise Problem(
             415,
             "unsupported_encoding",

@@ -44,6 +44,11 @@ def test_a_compressed_value_is_stored_only_without_content_encoding(world):
     assert world.value("k") == value
 
 
+def test_a_character_set_in_content_encoding_is_no_compression(world):
+    assert world.ask("PUT", "/kv/k", {"Content-Encoding": "UTF-8"}, b"text").code == 200
+    assert world.value("k") == b"text"
+
+
 @pytest.mark.parametrize("path", ["/raft/join", "/raft/remove", "/raft/transfer"])
 @pytest.mark.parametrize(
     ("name", "code"),
