@@ -56,7 +56,7 @@ class KeyFile:
             return "backup"
         if not text or (others and _is_entry(found)):
             return "ndjson"
-        if self._name.endswith((".yaml", ".yml")):
+        if self._name.endswith((".yaml", ".yml")) and not _is_entry(found):
             return "yaml"
         if text.startswith(("{", "[", "/*")) and not _SECTION.fullmatch(text):
             return "json"
@@ -153,7 +153,9 @@ class KeyFile:
         return key, entries.from_base64("value", found.get("value", "")), 0
 
     def _yaml(self) -> _Entries:
-        document, root = yaml_text.parse(self._file.text())
+        text = self._file.text()
+        document, root = yaml_text.parse(text)
+        yaml_text.reject_dropped_values(text, root)
         if root is not None and isinstance(document, list):
             return self._list((node.start_mark.line + 1, item) for node, item in zip(root.value, document, strict=True))
         if not isinstance(document, dict | None):

@@ -138,7 +138,9 @@ def as_text(value: Any) -> str | None:
 
 
 def dump(value: Any) -> str:
-    """Return a parsed value as compact JSON."""
+    """Return a parsed value as compact JSON. Raises BadInput."""
+    if isinstance(value, bytes):
+        raise BadInput("expected text, not !!binary, which JSON cannot hold")
     if isinstance(value, dict):
         return "{" + ",".join(f"{dump(str(name))}:{dump(item)}" for name, item in value.items()) + "}"
     if isinstance(value, list):

@@ -16,6 +16,9 @@ from minicloud.inputs.text import BadInput
 
 _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 
+_DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
+"""What follows a key if YAML takes the text of its value for a comment, an anchor or a tag."""
+
 _QUOTE_IT = "put the value in single quotes"
 _REASONS = {
     "undefined alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
@@ -100,6 +103,24 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
         raise BadInput(f"expected valid YAML: {_REASONS['escape']}") from None
     except RecursionError:
         raise BadInput("expected valid YAML: it is nested too deeply") from None
+
+
+def reject_dropped_values(text: str, root: yaml.Node | None) -> None:
+    """Raise BadInput if a value is empty although text follows its key, as in ``color: #ff0000``."""
+    waiting, seen = [root], set()
+    while waiting:
+        node = waiting.pop()
+        if node in seen:
+            continue
+        seen.add(node)
+        if isinstance(node, yaml.SequenceNode):
+            waiting += node.value
+        elif isinstance(node, yaml.MappingNode):
+            for key, value in node.value:
+                is_empty = isinstance(value, yaml.ScalarNode) and not value.value and not value.style
+                if is_empty and _DROPPED.match(text, key.end_mark.index):
+                    raise BadInput(f"YAML drops text that begins with # & or !; {_QUOTE_IT}", key.end_mark.line + 1)
+                waiting.append(value)
 
 
 def _reason(error: yaml.MarkedYAMLError) -> str:

@@ -100,6 +100,15 @@ def test_settings_are_stored_as_they_are_written() -> None:
     assert list(read(text))[-3:] == ["g/on", "h/on", "i"]
 
 
+def test_comments_and_anchors_of_yaml_are_no_dropped_values() -> None:
+    assert read("a: # none\nb: #section\n  c: &c ''\n  d: *c\n") == {"a": b"", "b/c": b"", "b/d": b""}
+
+
+def test_an_export_of_one_key_is_no_settings_whatever_its_name() -> None:
+    file = KeyFile(TextFile(BytesIO(b'{"key":"a","value":"1"}\n')), "keys.yaml")
+    assert list(file.entries()) == [(1, ("a", b"1", 0))]
+
+
 def test_the_format_decides_what_is_ambiguous() -> None:
     array, settings = '[{"key": "a", "value": "eA=="}]', '{"key": "a", "region": "eu"}'
     assert (read(array), read(array, "consul")) == ({"a": b"eA=="}, {"a": b"x"})
@@ -131,6 +140,9 @@ def test_empty_values_of_consul_and_etcd() -> None:
         ('[{"key":"a","flags":0,"value":"not base64!"}]', "line 1: value: expected base64"),
         ('{"header": {}, "kvs": [{"key": "YQ=="}]}', "as with --keys-only"),
         ("a: 1\na: 2\n", "line 2, column 1: expected valid YAML: the key 'a' occurs twice"),
+        ("ui:\n  color: #ff0000\n", "line 2: YAML drops text that begins with #"),
+        ("a: 1\npassword: &abc\n", "line 2: YAML drops text that begins with #"),
+        ("a: [!!binary /w==]\n", '"a": expected text, not !!binary'),
         ("A=1\nB\n", "line 2: expected NAME=value"),
         ('A=1\nB="C:\\temp"\n', "line 2: in double quotes, a backslash begins an escape"),
         ("key,value\na,1\n", "line 1: expected JSON, YAML or NAME=value"),
