@@ -366,6 +366,8 @@ class Membership:
             return FORMAT
         if member.instance_id not in ("", self._instances.get(member.node_id)):
             return FIRST_FORMAT  # we have not heard from the configured instance, so assume the oldest format
+        if self._driver.process_of(member) is None:
+            return FIRST_FORMAT  # it may have been stopped to go back to an older version
         return self._formats.get(member.node_id, FIRST_FORMAT)
 
     # Leadership transfers

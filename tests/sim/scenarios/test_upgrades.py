@@ -39,6 +39,23 @@ def test_the_format_does_not_rise_while_a_member_is_down():
     check(world)
 
 
+def test_the_format_does_not_rise_while_an_upgraded_member_is_down_to_go_back():
+    world = world_of(5, founding_format=COMMANDS_FORMAT)
+    world.machines["n5"].format = COMMANDS_FORMAT
+    world.restart("n5")
+    elect(world, "n1")
+    settle(world)
+    world.kill("n4")
+    world.machines["n4"].format = COMMANDS_FORMAT
+    world.machines["n5"].format = FORMAT
+    world.restart("n5")
+    world.run(2.0)
+    assert formats(world) == {COMMANDS_FORMAT}
+    world.restart("n4")
+    write(world)
+    check(world)
+
+
 def test_a_new_command_is_rejected_until_all_members_support_it():
     """A member with an older version would stop at the new entry."""
     world = world_of(founding_format=FIRST_FORMAT)
