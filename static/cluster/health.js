@@ -22,8 +22,9 @@ export function isUp(member, servingNode) {
 export function quorumSummary(status, cluster) {
   const voters = cluster.members.filter((member) => member.suffrage === "Voter");
   const summary = (level, title, text, missing = []) => ({ level, title, text, missing });
+  if (status.state === "Removed") return summary("bad", "Not a member", status.problem || `${status.node_id} has been removed from its cluster.`);
+  if (status.problem && status.problem === cluster.leader_problem) return summary("warn", "Cannot forward writes", status.problem);
   if (status.problem) return summary("bad", "Suspended", status.problem);
-  if (status.state === "Removed") return summary("bad", "Not a member", `${status.node_id} has been removed from its cluster.`);
   if (voters.length === 0) return summary("unknown", "No cluster yet", `${status.node_id} waits to be added to a cluster.`);
   const down = voters.filter((voter) => isUp(voter, status.node_id) === false);
   const needed = Math.floor(voters.length / 2) + 1;
@@ -59,9 +60,15 @@ function withLeader(status, cluster, voters, down) {
   const tolerance = cluster.failure_tolerance;
   const isDegraded = down.length > 0;
   const state = isDegraded ? "Degraded" : tolerance === null ? "Working" : "Healthy";
-  const full = fullText(status);
-  const level = isDegraded || tolerance === 0 || full ? "warn" : tolerance === null ? "unknown" : "ok";
-  return [level, `${state} · ${survives(tolerance, isDegraded)}`, votersText(status, voters, down) + full];
+  const warnings = fullText(status) + strangersText(status);
+  const level = isDegraded || tolerance === 0 || warnings ? "warn" : tolerance === null ? "unknown" : "ok";
+  return [level, `${state} · ${survives(tolerance, isDegraded)}`, votersText(status, voters, down) + warnings];
+}
+
+/** Returns the warnings about other clusters and about machines that use a member's id, or an empty string. */
+function strangersText({ other_clusters: clusters = {}, refused_ids: ids = [] }) {
+  const twins = ids.map((nodeId) => `Another machine tries to use the id ${nodeId}: stop it, or give it another node_id.`);
+  return [...Object.values(clusters), ...twins].map((text) => ` ${text}`).join("");
 }
 
 /** Returns a warning if the store is nearly full, else an empty string. */

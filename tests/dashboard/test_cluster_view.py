@@ -322,3 +322,19 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
     change_status(nodes, "node1", store_bytes=91 * 2**20)
     await page.until_text("banner-text", "The store uses 91.0 MiB of 100.0 MiB")
     assert await page.evaluate("document.getElementById('banner').dataset.level") == "warn"
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_banner_tells_the_problems_of_the_serving_node_apart(browser: Browser, nodes: FakeNodes) -> None:
+    change_status(nodes, "node1", rival_warnings={"c": "There is another cluster."}, refused_ids=("node2",))
+    page = await open_live(browser, nodes)
+    assert "There is another cluster. Another machine tries to use the id node2" in await page.text("banner-text")
+    for changes, title in (
+        ({"leader_problem": "No route."}, "Cannot forward writes"),
+        ({"problem": f"Delete /{'long' * 60}."}, "Suspended"),
+        ({"problem": "Another machine has this id.", "state": "Removed"}, "Not a member"),
+    ):
+        change_status(nodes, "node1", **changes)
+        await page.until_text("banner-title", title)
+        assert await page.text("banner-text") == next(iter(changes.values()))
+        assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")

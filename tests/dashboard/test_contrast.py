@@ -130,7 +130,7 @@ async def test_the_cluster_and_its_dialogs_are_readable(
     )
     degraded.down.add("node2")
     await page.until("document.getElementById('banner-title').textContent === 'Quorum lost'")
-    await assert_readable(page, "Quorum lost", "twistd -n minicloud --config …")
+    await assert_readable(page, "Quorum lost", "cloudctl recover")
     await page.evaluate("document.querySelector('[aria-label=\"Remove node3 from the cluster\"]').click()")
     await assert_readable(page, "Remove node3 from the cluster?", "Remove node3", "Cancel")
     await page.click("confirm-cancel")

@@ -92,6 +92,7 @@ def test_the_event_has_the_documents_of_other_routes(stage):
         "keys",
         "key_bytes",
         "pending_proposals",
+        "leader_problem",
         "at",
     ]
     assert list(document["status"]) == list(status)

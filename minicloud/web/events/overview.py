@@ -58,6 +58,7 @@ class Overview:
             "keys": len(self._node.store),
             "key_bytes": self._node.store.bytes_used,
             "pending_proposals": status.pending_proposals,
+            "leader_problem": status.leader_problem or None,
             "at": round(self._wall_clock(), 3),
         }
 
