@@ -38,7 +38,7 @@ _REFERENCE_OF_A_SHELL = re.compile(r"\$(?:env:)?(\w+)|%(\w+)%")
 _SWALLOWED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!|>])")
 """What follows a key if YAML takes the text of its value for a comment, an anchor, a tag or the header of a block."""
 
-_POSSIBLE_SECRET = re.compile(r"(?is)((?:auth.?token|cluster.?secret)[:= ]).+|(//)[^/]*(?=@)")
+_POSSIBLE_SECRET = re.compile(r"(?is)((?:auth.?token|cluster.?secret)[:= ]).+|(//|:(?!//))[^/]*(?=@)")
 """A secret that a typing error has made part of another key or value, as in ``auth_token:abc``, or a password in a URL."""
 
 

@@ -54,7 +54,7 @@ SPARED_RESULTS = 1000
 """Beyond BULKY_SHARE, a transaction must leave room for this many results of its own size. So smaller ones still fit."""
 
 VITAL_OUTCOMES = 1.1
-"""Deletes and locks may exceed the limit on the number of remembered outcomes by this factor."""
+"""Deletes, renewals and locks may exceed the limit on the number of remembered outcomes by this factor."""
 
 MAX_TRIED_KEYS = 5000
 """Limit on the keys that one drain tries out. That takes about 20 ms. Further commands wait for the next drain."""
@@ -169,7 +169,7 @@ class Quota:
             return False
         if self._raft.lead is None:
             return False
-        is_vital = isinstance(command.command, Delete | DeletePrefix) or _is_conditional_lease(command.command)
+        is_vital = _frees_or_renews(store, command.command) or _is_conditional_lease(command.command)
         return count >= MAX_REMEMBERED_OUTCOMES * self._scale() * (VITAL_OUTCOMES if is_vital else 1)
 
     def _scale(self) -> float:
@@ -263,6 +263,16 @@ def _inner(command: Command) -> Command:
 
 def _reserve(limit: int) -> int:
     return max(MIN_RESERVE_BYTES, limit // RESERVE_SHARE)
+
+
+def _frees_or_renews(store: Store, write: Command) -> bool:
+    """Return whether a write only deletes keys, or gives a new ttl to keys that have one."""
+    if isinstance(write, Transaction):
+        writes = [each for each in (*write.then, *write.otherwise) if not isinstance(each, Get)]
+        return bool(writes) and all(_frees_or_renews(store, each) for each in writes)
+    if isinstance(write, Put):
+        return bool(write.ttl_ms and (old := store.get(write.key)) is not None and old.ttl_ms)
+    return isinstance(write, Delete | DeletePrefix)
 
 
 def _is_conditional_lease(write: Command) -> bool:

@@ -20,7 +20,6 @@ from minicloud.node.errors import NodeError
 from minicloud.web import pages
 from minicloud.web.access import MEMBER_PROOF, AccessControl
 from minicloud.web.cluster import backup, membership, restoring, status
-from minicloud.web.cluster.tolerance import LeaderTolerance
 from minicloud.web.events.changes import ChangeLog
 from minicloud.web.events.gathering import Gatherer
 from minicloud.web.events.overview import Overview
@@ -40,6 +39,7 @@ from minicloud.web.routes import RouteTable, app, unknown_path
 from minicloud.web.services import Services
 from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings, both, no_metrics
 from minicloud.web.targets import decode_key
+from minicloud.web.tolerance import LeaderTolerance
 
 _MEMBER_PROOF = MEMBER_PROOF.encode("ascii")
 _SLASH, _HASH = b"/#"

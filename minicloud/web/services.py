@@ -10,10 +10,10 @@ from twisted.internet.defer import Deferred
 from minicloud.kv.commands import Change
 from minicloud.node.errors import NodeStopping
 from minicloud.raft.configuration import Member
-from minicloud.web.cluster.tolerance import LeaderTolerance
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.node_interface import NodeInterface
 from minicloud.web.settings import Operations, Resources, WebSettings
+from minicloud.web.tolerance import LeaderTolerance
 
 
 class Services:

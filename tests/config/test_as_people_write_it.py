@@ -113,6 +113,7 @@ def test_false_is_not_taken_for_a_token(complaint) -> None:
         "node_id: a\n  auth_token:Kq7xPw2",
         "node_id: a\nlisten_addr: a:1\nauth_token: x${Kq7xPw2}",
         "node_id: a\nlisten_addr: a:1\njoin_url: http://me:Kq7xPw2@a:1",
+        "node_id: a\nlisten_addr: a:1\njoin_url: me:Kq7xPw2@a:1",
     ],
 )
 def test_a_misplaced_secret_is_not_shown(complaint, text: str) -> None:

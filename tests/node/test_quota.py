@@ -316,6 +316,16 @@ def test_only_the_bulky_transaction_is_rejected(few_results):
     assert accepted(world, once("bulky", BULKY), *keyed, BULKY, once(0, BULKY)) == [False] + [True] * 6
 
 
+def test_renewals_and_deleting_transactions_go_on_when_there_are_too_many_outcomes(monkeypatch):
+    monkeypatch.setattr(quota, "MAX_REMEMBERED_OUTCOMES", 20)
+    world = limited()
+    run(world, Put("session", b"", ttl_ms=60_000))
+    run(world, *[once(number, Put("a", b"")) for number in range(20)])
+    assert accepted(world, once("new", Put("another session", b"", ttl_ms=60_000))) == [False]
+    assert accepted(world, once("renew", Put("session", b"", ttl_ms=60_000))) == [True]
+    assert accepted(world, once("delete", Transaction(then=(Get("a"), Delete("a"))))) == [True]
+
+
 def test_deletes_and_locks_go_on_when_there_are_too_many_outcomes(monkeypatch):
     monkeypatch.setattr(quota, "MAX_REMEMBERED_OUTCOMES", 20)
     world = limited()
