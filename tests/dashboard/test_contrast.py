@@ -139,7 +139,7 @@ async def test_the_cluster_and_its_dialogs_are_readable(
     await page.click("add-cancel")
     proxy.mute(True)
     await page.until(STALE)
-    await assert_readable(page, "Quorum lost", "node1", "1,200")
+    await assert_readable(page, "State unknown", "node1", "Does not respond")
 
 
 @pytest_twisted.ensureDeferred
