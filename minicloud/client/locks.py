@@ -116,6 +116,7 @@ class LockState:
     async def _take(self) -> bool:
         """Try to create the key, and return whether the lock is held."""
         request = put_request(self.name, self._value, self._ttl, condition(None, if_absent=True), None)
+        request = evolve(request, silence_s=self._silence_s)
         sent_at = self._transport.now()
         try:
             done = responses.put_result(self.name, await self._keys._send(request))

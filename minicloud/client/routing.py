@@ -108,6 +108,13 @@ class _Call:
             self.deadline = min(self.deadline, self.started_at + REPEAT_S)
         elif attempt.problem is not None and _rejects_idempotency_key(attempt.problem) and self.unknown is None:
             self.request = self.request.without_idempotency_key()
+        if attempt.problem is not None and attempt.problem.code == "outcome_unknown":
+            self.allow_more_time()
+
+    def allow_more_time(self) -> None:
+        """Double a shortened ``silence_s``. Otherwise, no attempt could succeed on a cluster that is slow, but works."""
+        if self.request.silence_s is not None:
+            self.request = evolve(self.request, silence_s=min(2 * self.request.silence_s, SILENCE_S))
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""
@@ -194,6 +201,8 @@ class Router:
                 raise call.error()
             await self._transport.pause(pause_s * (0.5 + self._random() / 2))
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+            if all(attempt.problem is None for attempt in call.attempts.values()):  # No server has responded in time.
+                call.allow_more_time()
 
     async def send_once(self, server: str, request: ClientRequest, timeout_s: float) -> NodeResponse | FailedAttempt:
         """Send a read to this server only."""

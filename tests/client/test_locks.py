@@ -5,6 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
+from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import Factory, Protocol
 from twisted.web.client import Agent
@@ -129,10 +130,10 @@ def freeze(world: LockWorld, role: str) -> None:
     next(process for process in world.cluster.up if process.node_id == world.id_of(role)).stop_acting()
 
 
-def lock_on_all_servers(world: LockWorld, *roles: str) -> LockState:
+def lock_on_all_servers(world: LockWorld, *roles: str, ttl_s: float = TTL_S) -> LockState:
     agent = Agent.usingEndpointFactory(world.clock, world.network)
     servers = [world.member(role).http_addr for role in roles]
-    return TwistedClient(servers, reactor=world.clock, agent=agent, random=lambda: 1.0).lock("lock", TTL_S)
+    return TwistedClient(servers, reactor=world.clock, agent=agent, random=lambda: 1.0).lock("lock", ttl_s)
 
 
 def new_world() -> LockWorld:
@@ -163,6 +164,28 @@ def test_a_holder_keeps_its_lock_when_the_leader_freezes() -> None:
     world.pass_time(TTL_S)
     assert not keeping.called
     keeping.addErrback(lambda _: None).cancel()
+
+
+def test_a_lock_is_taken_and_kept_if_a_commit_takes_longer_than_the_first_attempt_may() -> None:
+    world = new_world()
+    lock = lock_on_all_servers(world, "leader", "follower", "other", ttl_s=2)
+    network = world.cluster.network
+    network.conditions = evolve(network.conditions, delay_s=(0.1, 0.1))
+    world.result(lock.acquire())
+    keeping = world.start(lock.keep())
+    world.pass_time(4)
+    assert not keeping.called
+    keeping.addErrback(lambda _: None).cancel()
+
+
+def test_a_lock_with_a_short_ttl_is_taken_although_the_first_server_is_frozen() -> None:
+    world = new_world()
+    lock = lock_on_all_servers(world, "follower", "other", ttl_s=1.5)
+    freeze(world, "follower")
+    acquiring = world.start(lock.acquire())
+    world.pass_time(1)
+    assert acquiring.called
+    world.result(acquiring)
 
 
 def test_a_waiter_without_a_timeout_waits_through_an_outage(world: LockWorld) -> None:

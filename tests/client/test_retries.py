@@ -420,3 +420,16 @@ def test_a_transaction_that_only_reads_is_retried_without_an_idempotency_key(
     network.serve(A, problem(504, "outcome_unknown"), document({"succeeded": True, "revision": 3, "results": [None]}))
     assert network.result(network.client(A).txn(then=[{"get": {"key": "a"}}], otherwise=[otherwise])).revision == 3
     assert ["idempotency-key" in seen.headers for seen in network.seen] == [has_key] * 2
+
+
+def test_a_lock_is_taken_if_all_servers_are_further_away_than_its_ttl_suggests(network: Network) -> None:
+    def late(request: Any) -> int:
+        timer = network.clock.callLater(0.6, lambda: (request.write(DONE(request)), request.finish()))
+        request.notifyFinish().addErrback(lambda _: timer.cancel())
+        return silence(request)
+
+    network.serve(A, always=late)
+    network.serve(B, always=late)
+    lock = network.client(A, B).lock("k", ttl=3)
+    network.result(lock.acquire(), within_s=2)
+    assert lock.fence == "k:12"
