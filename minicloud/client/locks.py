@@ -120,7 +120,11 @@ class LockState:
         sent_at = self._transport.now()
         try:
             done = responses.put_result(self.name, await self._keys._send(request))
-        except PreconditionFailed:
+            if self._transport.now() - sent_at > self._ttl * (1 - RENEW_AFTER):
+                # The request has waited, in a queue or for a leader. Only a renewal tells that the lock lasts a while longer.
+                sent_at = self._transport.now()
+                responses.put_result(self.name, await self._urgent._send(self._renewal(f"{self.name}:{done.revision}")))
+        except (PreconditionFailed, LockLost):
             return False
         except (ClientError, GeneratorExit):
             raise
@@ -166,7 +170,7 @@ class LockState:
         Other errors are ignored; :meth:`renewal_in_s` says when to retry.
         """
         fence, sent_at = self.fence, self._transport.now()
-        request = evolve(put_request(self.name, self._value, self._ttl, (), fence), silence_s=self._silence_s)
+        request = self._renewal(fence)
         try:
             keys = self._urgent.with_timeout(min(self._left_s(), DEFAULT_TIMEOUT_S))
             responses.put_result(self.name, await keys._send(request))
@@ -179,6 +183,9 @@ class LockState:
                 raise LockLost(self._not_held) from error
         else:
             self._renewed_at = sent_at
+
+    def _renewal(self, fence: str) -> ClientRequest:
+        return evolve(put_request(self.name, self._value, self._ttl, (), fence), silence_s=self._silence_s)
 
     def renewal_in_s(self) -> float:
         """Return the time until the next renewal, in seconds."""

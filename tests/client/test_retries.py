@@ -433,3 +433,17 @@ def test_a_lock_is_taken_if_all_servers_are_further_away_than_its_ttl_suggests(n
     lock = network.client(A, B).lock("k", ttl=3)
     network.result(lock.acquire(), within_s=2)
     assert lock.fence == "k:12"
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_lock_whose_response_came_late_is_held_only_if_a_renewal_confirms_it(network: Network, is_lost: bool) -> None:
+    def late(request: Any) -> int:
+        network.clock.callLater(4, lambda: (request.write(DONE(request)), request.finish()))
+        return silence(request)
+
+    network.serve(A, late, problem(412, "fence_lost") if is_lost else DONE, always=silence)
+    acquiring = network.start(network.client(A).lock("k", ttl=3).acquire())
+    for _ in range(round(4.1 / STEP_S)):
+        network.advance(STEP_S)
+    assert "fence=k%3A12" in network.seen[1].uri
+    assert acquiring.called != is_lost
