@@ -175,3 +175,12 @@ def test_open_routes_show_no_keys(guarded, route, node):
     assert response.code != 401
     assert KEY.encode() not in response.body
     assert VALUE not in response.body
+
+
+def test_no_two_functions_of_routes_have_the_same_name():
+    """Klein finds a function by its name. It would run the later one for both routes, each with its own access."""
+    templates = {}
+    for route in ROUTES.routes:
+        for name, declared in route.endpoints.values():
+            templates.setdefault(name, set()).add(f"{declared.method} {declared.template}")
+    assert {name: each for name, each in templates.items() if len(each) > 1} == {"alive": {"GET /health", "GET /livez"}}
