@@ -36,6 +36,7 @@ _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.
 _FAILURES = (httpx.HTTPError, httpx.InvalidURL)
 
 _Result = TypeVar("_Result")
+_Stream = TypeVar("_Stream", bound="_HttpxStream")
 
 
 @define(eq=False)
@@ -151,13 +152,20 @@ class _HttpxTransport:
 
     def __init__(self) -> None:
         self._open_streams: set[_HttpxStream] = set()
+        self._is_closed = False
 
     def now(self) -> float:
         """Return a monotonic time in seconds."""
         return monotonic()
 
+    def _opened(self, stream: _Stream) -> _Stream:
+        if self._is_closed:  # The client was closed while the stream began.
+            stream.interrupt()
+        return stream
+
     def interrupt_streams(self) -> None:
-        """End the open streams."""
+        """End the open streams, and those that are beginning."""
+        self._is_closed = True
         for stream in self._open_streams.copy():
             stream.interrupt()
 
@@ -189,7 +197,7 @@ class BlockingTransport(_HttpxTransport):
             built.extensions["trace"] = _Deadline(until).check
             response = self._http.send(built, stream=True)
             if request.streams and response.status_code == 200:
-                return _BlockingStream(server, response, self._open_streams)
+                return self._opened(_BlockingStream(server, response, self._open_streams))
             read = _HttpxResponse(server, response, until)
             with contextlib.closing(response):
                 for piece in response.iter_bytes():
@@ -249,7 +257,7 @@ class AsyncTransport(_HttpxTransport):
             built.extensions["trace"] = deadline.check_async
             response = await self._http.send(built, stream=True)
             if request.streams and response.status_code == 200:
-                return _AsyncStream(server, response, self._open_streams)
+                return self._opened(_AsyncStream(server, response, self._open_streams))
             read = _HttpxResponse(server, response, until)
             async with contextlib.aclosing(response):
                 async for piece in response.aiter_bytes():

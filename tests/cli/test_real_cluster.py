@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -223,7 +224,11 @@ def test_without_a_quorum_only_stale_reads_succeed(cluster: Cluster) -> None:
 
 
 def test_members_with_unreachable_addresses_are_found_through_the_configured_servers(tmp_path: Path) -> None:
-    with cluster_in(tmp_path, Cluster, advertise_addr=lambda name: f"{name}.invalid:9001") as cluster:
+    with closing(Cluster(tmp_path)) as cluster:
+        cluster.copy_shipped_configs(advertise_addr=lambda name: f"{name}.invalid:9001")
+        cluster.start(*NAMES)
+        cluster.wait_voters(*NAMES)
+        cluster.wait_caught_up()
         followers = [cluster.server(node_id) for node_id in cluster.followers()]
         everyone = ",".join([*followers, cluster.server(cluster.leader())])
         rows = {line.split("\t")[0]: line for line in cluster.cloudctl("status", server=everyone).stdout.splitlines()}
@@ -235,3 +240,6 @@ def test_members_with_unreachable_addresses_are_found_through_the_configured_ser
         assert (alone.count("Follower"), alone.count("unreachable"), alone.count("no such host")) == (1, 2, 2)
         stuck = cluster.cloudctl("put", "k", "v", "--timeout", "1", server=followers[0])
         assert (stuck.returncode, "The leader could not be reached; nothing was sent" in stuck.stderr) == (5, True)
+        follower = cluster.members[cluster.followers()[0]]
+        follower.wait_until(lambda: follower.ask("GET", "/readyz").status == 503, "it is not ready")
+        cluster.check_logs()
