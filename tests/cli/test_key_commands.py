@@ -123,7 +123,7 @@ def test_a_stale_get_warns_if_the_key_may_exist(network: Network, cloudctl: Clou
     network.serve(SERVER, problem(404, "key_not_found", "The key may exist.", retryable=True))
     done = cloudctl("get", "foo", "--stale")
     assert (done.status, done.out) == (3, b"")
-    assert done.err.startswith("cloudctl: The key may exist.\nHint: ask a node that was not restarted")
+    assert done.err.startswith("cloudctl: 'foo': The key may exist.\nHint: ask a node that was not restarted")
 
 
 def test_delete_shows_whether_the_key_existed(network: Network, cloudctl: Cloudctl) -> None:

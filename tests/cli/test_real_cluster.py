@@ -229,6 +229,8 @@ def test_members_with_unreachable_addresses_are_found_through_the_configured_ser
         cluster.start(*NAMES)
         cluster.wait_voters(*NAMES)
         cluster.wait_caught_up()
+        for name in cluster.followers():
+            wait_for(lambda name=name: b"cannot reach" in cluster.members[name].ask("GET", "/readyz").body, "not ready")
         followers = [cluster.server(node_id) for node_id in cluster.followers()]
         everyone = ",".join([*followers, cluster.server(cluster.leader())])
         rows = {line.split("\t")[0]: line for line in cluster.cloudctl("status", server=everyone).stdout.splitlines()}
@@ -237,9 +239,8 @@ def test_members_with_unreachable_addresses_are_found_through_the_configured_ser
         assert (len(lags), "-" in lags) == (3, False), "the leader knows every lag"
         assert "created, revision" in cluster.cloudctl("put", "k", "v", server=everyone).stdout
         alone = cluster.cloudctl("status", server=followers[0]).stdout
-        assert (alone.count("Follower"), alone.count("unreachable"), alone.count("no such host")) == (1, 2, 2)
+        assert (alone.count("Follower"), alone.count("unreachable"), alone.count("no such host")) == (1, 2, 3)
+        assert "Writes cannot reach the leader" in alone
         stuck = cluster.cloudctl("put", "k", "v", "--timeout", "1", server=followers[0])
         assert (stuck.returncode, "The leader could not be reached; nothing was sent" in stuck.stderr) == (5, True)
-        follower = cluster.members[cluster.followers()[0]]
-        follower.wait_until(lambda: follower.ask("GET", "/readyz").status == 503, "it is not ready")
         cluster.check_logs()
