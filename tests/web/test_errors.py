@@ -34,6 +34,7 @@ def test_every_error_of_the_node_has_an_explanation():
     for kind in kinds:
         arguments = {"leader": None, "pending": 1, "detail": "d", "node_id": "n", "has_begun": True, "revision": 7}
         arguments |= {"result_bytes": 9, "store_bytes": 9, "max_store_bytes": 9, "voter": "n", "is_restore": False}
+        arguments |= {"cluster_id": "c"}
         names = [attribute.name for attribute in kind.__attrs_attrs__]
         problem = explain(kind(**{name: arguments[name] for name in names}))
         assert problem is not None, kind

@@ -45,7 +45,7 @@ def test_an_http_1_0_client_gets_no_chunks(stage):
     assert page.names() == ["cluster", "rates", "changes", "news"]
     stage.servers["node1"].shut_down(1.0)
     assert connection.closing
-    assert len(split_events(page.body)) == 3
+    assert len(split_events(page.body)) == 4
 
 
 def test_head_returns_the_headers_and_keeps_the_connection(stage):
