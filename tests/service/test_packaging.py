@@ -97,14 +97,16 @@ NEW_MACHINE = f"""\
 ip address add 10.0.0.1/24 dev lo
 export PATH=/mnt/python/bin:$PATH LD_LIBRARY_PATH=/mnt/python/lib PYTHONPATH=/mnt/packages
 export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
-systemctl import-environment LD_LIBRARY_PATH PYTHONPATH
+export MINICLOUD_BOOTSTRAP_EXPECT=1
+systemctl import-environment LD_LIBRARY_PATH PYTHONPATH MINICLOUD_BOOTSTRAP_EXPECT
 mkdir --parents /opt/minicloud/bin
 printf '#!/opt/minicloud/bin/python\\n{RUN_TWISTD}\\n' > /opt/minicloud/bin/twistd
 chmod +x /opt/minicloud/bin/twistd
 cp --recursive /mnt/source /srv
 cd /srv/source
 """
-"""Prepares the machine of the guide. It has no network, so it borrows Python and the dependencies of minicloud."""
+"""Prepares the machine of the guide. It has no network, so it borrows Python and the dependencies of minicloud.
+For the same reason, its node must not wait for two others."""
 
 READY = "curl -sS --fail-with-body --retry 60 --retry-all-errors --retry-delay 1 http://10.0.0.1:9001/readyz ||"
 READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
