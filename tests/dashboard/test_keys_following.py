@@ -5,6 +5,8 @@ from collections.abc import Callable
 
 import pytest
 import pytest_twisted
+from twisted.internet import reactor
+from twisted.internet.task import deferLater
 
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.cluster_page import LIVE, hide
@@ -31,6 +33,15 @@ def change(nodes: FakeNodes, key: str, value: bytes) -> None:
 
 
 @pytest.mark.quick
+async def until_nobody_watches(nodes: FakeNodes) -> None:
+    """A closed connection looks like a half-closed one, until the node has written to it."""
+    for _ in range(200):
+        if not len(nodes.cluster.watches):
+            return
+        await deferLater(reactor, 0.05)
+    raise AssertionError("the page still watches")
+
+
 @pytest_twisted.ensureDeferred
 async def test_changes_of_others_appear_by_themselves(browser: Browser, nodes: FakeNodes) -> None:
     nodes.put_all("a", "f/1")
@@ -104,8 +115,7 @@ async def test_a_hidden_tab_does_not_watch_and_continues_where_it_stopped(browse
     change(nodes, "b", b"v")
     await keys.page.until(f"{COUNT} === '2 keys'")
     await hide(keys.page, True)
-    await keys.page.evaluate("fetch('/health').then((response) => response.text())")
-    assert len(nodes.cluster.watches) == 0
+    await until_nobody_watches(nodes)
     change(nodes, "c", b"v")
     await hide(keys.page, False)
     await keys.page.until(f"{COUNT} === '3 keys'")
@@ -198,7 +208,7 @@ async def test_a_flood_of_changes_ends_the_stream(browser: Browser, nodes: FakeN
     for _change in range(3):
         change(nodes, "flood", b"v" * 1_000_000)
     await keys.page.until(f"!({FOLLOWING}) && {COUNT} === '2 keys'")
-    assert len(nodes.cluster.watches) == 0
+    await until_nobody_watches(nodes)
 
 
 TIME_LEFT = "document.getElementById('expires-in').textContent"

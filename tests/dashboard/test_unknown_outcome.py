@@ -48,6 +48,7 @@ WITHOUT_EFFECT = [
     errors.HistoryCompacted(3),
     errors.ChangeInProgress(),
     errors.UnknownMember("n"),
+    errors.UnknownCluster("c"),
     errors.QuorumAtRisk("few"),
     errors.ChangeRejected("no"),
     errors.TransferFailed("slow", has_begun=True),
