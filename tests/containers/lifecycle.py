@@ -82,6 +82,8 @@ def check_health(engine: Engine, found: Mapping[str, str]) -> None:
     finally:
         engine.run("kill", "--signal", "CONT", container)
     wait_healthy(engine, {node: container})
+    # After a pause of more than 5 s, a node forwards no write for 2 s: it may be too old.
+    wait_for(f"{node}: it forwards writes again", lambda: ask(node, "DELETE", "/kv/missing").status == 200)
 
 
 def check_failover(engine: Engine, found: Mapping[str, str], cloudctl: Cloudctl | None) -> None:
