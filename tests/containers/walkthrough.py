@@ -73,6 +73,9 @@ def check_membership(engine: Engine, found: Mapping[str, str]) -> None:
     say("joining and leaving")
     with fourth_node(engine, found["node1"]) as container:
         wait_for("node4 runs", lambda: engine.execute(container, *HEALTH).returncode == 0)
+        # The engine's name server reloads when a container starts. A query that is lost then holds up that name for 5 s.
+        for node in PORTS:
+            wait_for(f"{node} reaches the leader", lambda node=node: ask(node, "DELETE", "/kv/missing").status == 200)
         response = admin("node2", "/raft/join", node_id="node4", raft_addr="node4:9011", http_addr="node4:9001")
         check("POST /raft/join adds node4", response.status == 204, response)
         wait_for("node4 is a voter", lambda: member("node4").get("suffrage") == "Voter" and member("node4")["healthy"])
