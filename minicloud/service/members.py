@@ -12,6 +12,7 @@ from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.client.requests import ClientRequest
+from minicloud.client.servers import member_server
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.sending.failures import found_no_server
 from minicloud.http.sending.sender import NoResponse, NotSent
@@ -52,7 +53,8 @@ class MemberClient:
     """Sends requests to members on behalf of a node.
 
     ``bases`` are the members' base URLs. ``http_addr`` is this node's advertised address. ``token`` is the cluster's bearer token, or
-    empty. Only join requests carry the token, and they go only to ``bases`` and to the member given to :meth:`prefer`.
+    empty. Only join requests carry the token, and they go only to ``bases``, to the member given to :meth:`prefer`, and
+    to the members that it lists.
     """
 
     def __init__(self, bases: Sequence[str], http_addr: str, token: str, exchange: Exchange) -> None:
@@ -116,7 +118,19 @@ class MemberClient:
                 self._log_result(base, "has added this node to the cluster")
                 return True
             self._log_result(base, f"did not add this node to the cluster: {rejection}; trying again")
+        if len(self._preferred) == 1 and self._preferred[0] not in self._bases:
+            self._preferred += await self._peers_of(self._preferred[0])
         return False
+
+    async def _peers_of(self, base: str) -> tuple[str, ...]:
+        """Return the base URLs of the other members that a node lists. It may itself be unable to add us: it may have been removed."""
+        try:
+            response = await self._exchange.send(base, _STATUS, "", STATUS_TIMEOUT_S)
+            peers = msgspec.json.decode(response.body, type=_Status).peers
+        except (NotSent, NoResponse, ValueError, RecursionError):
+            return ()
+        found = (member_server(peer, base) for peer in peers if peer != self._http_addr)
+        return tuple(each for each in found if each is not None and each != base)
 
     async def _ask_to_join(self, base: str, join: JoinRequest) -> tuple[int, str]:
         """Return the status of the member's response (0 without one), and a description of it."""
