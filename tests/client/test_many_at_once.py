@@ -118,6 +118,7 @@ def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(no
 # Watches
 
 
+@pytest.mark.thorough
 def test_open_watches_hold_up_no_call_and_end_with_their_client(node, server):
     with Client(server, timeout_s=TIMEOUT_S) as kv:
         watches = [kv.watch("many/") for _ in range(WATCHES)]

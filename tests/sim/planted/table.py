@@ -43,7 +43,7 @@ for _each in (
             assert BUGS.setdefault(_item.name, _item) is _item, f"two bugs have the name {_item.name}"
 
 CAUGHT: dict[str, tuple[int, str]] = {
-    "votes_for_any_log": (33, "leader completeness"),
+    "votes_for_any_log": (61, "leader completeness"),
     "votes_twice": (0, "one vote a term"),
     "vote_not_saved": (0, "saved before sent"),
     "hard_state_not_saved": (0, "saved before sent"),
