@@ -193,14 +193,15 @@ class Clients:
 
     def _begin(self, call: Call, process: Process) -> None:
         node = process.node
+        read = self._read if process.storage.identity.cluster_id else self._read_after_join
         if call.command is not None:
             self._await(node.propose(call.command, NODE_TIMEOUT_S), self._written, call, process)
         elif call.stale:
             self._read(None, call, process)
         elif call.min_revision:
-            self._await(node.wait_applied(call.min_revision, NODE_TIMEOUT_S), self._read, call, process)
+            self._await(node.wait_applied(call.min_revision, NODE_TIMEOUT_S), read, call, process)
         else:
-            self._await(read_barrier(node, NODE_TIMEOUT_S), self._read, call, process)
+            self._await(read_barrier(node, NODE_TIMEOUT_S), read, call, process)
 
     def _await(self, asked: Deferred[Any], on_success: Any, call: Call, process: Process) -> None:
         self.world.expect_response(process, asked)
@@ -214,6 +215,13 @@ class Clients:
         record = process.node.store.get(call.key)
         self.world.check(process, self.world.invariants.reading, call, record)
         self._travel(process, self._learn_read, call, record)
+
+    def _read_after_join(self, _: object, call: Call, process: Process) -> None:
+        """End a read that reached a node without a cluster. If the node has joined another one, refuse it as ``_arrive`` does."""
+        if process.is_foreign:
+            self._travel(process, self._refused, call, "joined another cluster")
+        else:
+            self._read(None, call, process)
 
     def _failed(self, failure: Failure, call: Call, process: Process) -> None:
         failure.trap(NodeError)

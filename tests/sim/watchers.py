@@ -102,6 +102,8 @@ class _Connection:
     """A request of a watcher to a node."""
 
     process: Process
+    had_cluster: bool
+    """Whether the node was in a cluster when the request arrived. If not, it may join another one while the request waits."""
     watch: Watch | None = None
     """Set once the node has applied everything that the watcher has seen."""
     is_busy: bool = False
@@ -138,7 +140,7 @@ class Watcher:
         if process is None or process.is_foreign:
             self._world.clock.call_in(RETRY_S, self._connect)
             return
-        self._connection = _Connection(process)
+        self._connection = _Connection(process, bool(process.storage.identity.cluster_id))
         process.run("watcher", self._ask, self._connection)
 
     def _ask(self, connection: _Connection) -> None:
@@ -154,6 +156,9 @@ class Watcher:
 
     def _begin(self, _: None, connection: _Connection) -> None:
         if connection is not self._connection:
+            return
+        if connection.process.is_foreign and not connection.had_cluster:
+            self._disconnect()
             return
         node = connection.process.node
         after = None
