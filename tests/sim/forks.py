@@ -108,8 +108,9 @@ def end_second_clusters(run: Run) -> None:
             world.run(0.25)
             run.start_all()
     if run.has_other_cluster:
+        is_asked = _needs_operator(world)  # the next check takes time, in which a suspended leader may step down
         check_no_fork(world)
-        if not _needs_operator(world):
+        if not is_asked:
             left = [name for name, machine in sorted(world.machines.items()) if _is_foreign(machine)]
             raise Violation("liveness", f"{left} are still in another cluster, and no node asks the operator")
         for node_id, machine in sorted(world.machines.items()):
