@@ -155,6 +155,9 @@ def other_cluster(run: Run, fault: Fault) -> Undo:
     world = run.world
     if process is None or run.lost_data or not all(machine.cluster_id for machine in world.machines.values()):
         return not_injected  # a node without a cluster would rightly join the other one
+    applied = world.invariants.state_machine_safety.applied.values()
+    if run.has_other_cluster and not any(entry.kind is EntryKind.COMMAND for entry in applied):
+        return not_injected  # two such folders can form a quorum, which a cluster that never stored a key rightly joins
     machine = process.machine
     world.kill(machine.node_id)
     own, machine.disk = machine.disk, foreign_disk(machine)
