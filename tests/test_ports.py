@@ -2,7 +2,7 @@
 
 import socket
 
-from tests.harness.ports import PER_PROCESS, free_ports
+from tests.support.ports import PER_PROCESS, free_ports
 
 
 def test_no_port_is_given_out_twice_even_before_anything_listens_on_it() -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from attrs import define, field
 
-from tests.process.cluster import Cluster, Node, wait_for
-from tests.process.plain_http import Connection, NoResponse, NotSent, Request, Response
+from tests.support.cluster import Cluster, Node, wait_for
+from tests.support.plain_http import Connection, NoResponse, NotSent, Request, Response
 
 LIVEZ_TIMEOUT_S = 1.0
 """The default timeout of a health check in Kubernetes, which restarts a container after several failures."""

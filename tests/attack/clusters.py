@@ -12,10 +12,10 @@ from attrs import frozen
 
 from tests.attack.checks import FloodedCluster, memory_mb
 from tests.attack.floods import FLOODS, flood
-from tests.harness.certificates import Authority
-from tests.harness.processes import TWISTD
-from tests.process.cluster import Cluster, cluster_in
-from tests.process.plain_http import Connection, Request
+from tests.support.certificates import Authority
+from tests.support.cluster import Cluster, cluster_in
+from tests.support.plain_http import Connection, Request
+from tests.support.processes import TWISTD
 
 ITEMS = 1000
 ITEM_BYTES = 1000

@@ -18,8 +18,8 @@ from tests.bench.growth import measure_growth
 from tests.bench.load import Wrk, load_driver, measure_load
 from tests.bench.streams import measure_transfers, measure_watches
 from tests.bench.systems import Minicloud, other_systems
-from tests.harness.processes import TWISTD
-from tests.process.cluster import cluster_in
+from tests.support.cluster import cluster_in
+from tests.support.processes import TWISTD
 
 CONNECTIONS = (1, 16, 64, 256)
 SILENCES = 5

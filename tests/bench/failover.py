@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from attrs import define, field
 
-from tests.process.cluster import NAMES, Cluster
+from tests.support.cluster import NAMES, Cluster
 
 WRITES_BEFORE = 20
 """The number of writes right before the loss, so that the cluster is busy."""

@@ -13,9 +13,9 @@ from attrs import define, field
 from tests.bench.load import HEADER, KEYS, ROUNDS, Load, Wrk, compare
 from tests.bench.systems import READY_TIMEOUT_S, Minicloud, System, wait_ready
 from tests.bench.timed_node import RECORDED_MS, long_turns_ms
-from tests.harness.processes import TOP
-from tests.process.cluster import Cluster, Node, cluster_in
-from tests.process.plain_http import ask_once
+from tests.support.cluster import Cluster, Node, cluster_in
+from tests.support.plain_http import ask_once
+from tests.support.processes import TOP
 
 CONNECTIONS = 64
 TURN_S = 10

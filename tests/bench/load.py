@@ -16,7 +16,7 @@ import msgspec
 from attrs import frozen
 
 from tests.bench.systems import System
-from tests.harness.processes import TOP, environment
+from tests.support.processes import TOP, environment
 
 SCRIPT = Path(__file__).with_name("load.lua")
 KEYS = 1000

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from tests.harness.ports import free_ports
-from tests.process.cluster import Cluster, wait_for
-from tests.process.plain_http import ask_once
+from tests.support.cluster import Cluster, wait_for
+from tests.support.plain_http import ask_once
+from tests.support.ports import free_ports
 
 READY_TIMEOUT_S = 300
 """How long the restart of a full node may take."""

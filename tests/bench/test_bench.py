@@ -9,7 +9,7 @@ import pytest
 from tests.bench.load import VALUE_BYTES, Wrk
 from tests.bench.streams import measure_transfers, measure_watches
 from tests.bench.systems import Minicloud
-from tests.process.cluster import Cluster, cluster_in
+from tests.support.cluster import Cluster, cluster_in
 
 
 @pytest.fixture(scope="module")

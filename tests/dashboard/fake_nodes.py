@@ -16,8 +16,8 @@ from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
 from minicloud.web import app
 from minicloud.web.settings import Resources, WebSettings
-from tests.harness.ports import KEPT, own_ports
-from tests.web.stand_in import StandInCluster
+from tests.support.ports import KEPT, own_ports
+from tests.support.stand_in import StandInCluster
 
 STATIC = Path(__file__).resolve().parents[2] / "static"
 read_once = cache(app.read_folder)

@@ -13,7 +13,7 @@ from attrs import define, field
 
 from tests.dashboard.browser import Browser, Page
 from tests.dashboard.cluster_page import LIVE
-from tests.process.cluster import Cluster
+from tests.support.cluster import Cluster
 
 RESPONSE_TIMEOUT_S = 10.0
 

@@ -16,8 +16,8 @@ from tests.dashboard.browser import Browser, Page, find_browser
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.png import repacked
 from tests.dashboard.real_cluster import open_dashboard, traffic
-from tests.harness.processes import TOP
-from tests.process.cluster import NAMES, SHIPPED_PORTS, Cluster, nodes_in
+from tests.support.cluster import NAMES, SHIPPED_PORTS, Cluster, nodes_in
+from tests.support.processes import TOP
 
 PICTURES = TOP / "docs" / "images"
 WIDTH_PX = 1280

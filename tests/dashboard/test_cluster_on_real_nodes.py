@@ -16,7 +16,7 @@ from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.cluster_page import LIVE, STALE
 from tests.dashboard.real_cluster import open_dashboard, traffic
 from tests.dashboard.stopwatch import Stopwatch, assert_shown_in_time
-from tests.process.cluster import NAMES, Cluster, cluster_in, wait_for
+from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
 
 BANNER = "document.getElementById('banner-title').textContent"
 

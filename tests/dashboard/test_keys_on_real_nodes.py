@@ -11,7 +11,7 @@ from tests.dashboard.browser import Browser
 from tests.dashboard.injections import MARKER, TEXTS
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.real_cluster import dashboard_url
-from tests.process.cluster import Cluster, cluster_in
+from tests.support.cluster import Cluster, cluster_in
 
 
 @pytest.fixture

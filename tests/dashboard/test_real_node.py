@@ -7,7 +7,7 @@ import pytest_twisted
 
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.keys_page import KeysPage
-from tests.process.cluster import nodes_in
+from tests.support.cluster import nodes_in
 
 
 @pytest.mark.quick

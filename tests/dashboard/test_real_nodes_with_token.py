@@ -18,7 +18,7 @@ from tests.dashboard.injections import MARKER, VALUES
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.proxy import Proxy
 from tests.dashboard.real_cluster import dashboard_url
-from tests.process.cluster import Cluster, cluster_in
+from tests.support.cluster import Cluster, cluster_in
 
 TOKEN = "a-secret-of-this-test"
 UNAUTHORIZED = "status of 401"

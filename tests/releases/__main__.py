@@ -17,11 +17,11 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-from tests.harness.processes import environment
-from tests.process.cluster import Node, nodes_in, wait_for
 from tests.releases import declared
 from tests.releases.served import cluster_of, served
 from tests.releases.sources import KEPT, unpack
+from tests.support.cluster import Node, nodes_in, wait_for
+from tests.support.processes import environment
 
 JSON = {"Content_Type": "application/json"}
 

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.harness.processes import CLOUDCTL, run
-from tests.process.cluster import NAMES, Cluster, Node, wait_for
+from tests.support.cluster import NAMES, Cluster, Node, wait_for
+from tests.support.processes import CLOUDCTL, run
 
 REQUESTS = (
     "PUT /kv/a/b?forward&timeout=5s",

@@ -7,7 +7,7 @@ import subprocess
 import zipfile
 from pathlib import Path
 
-from tests.harness.processes import TOP
+from tests.support.processes import TOP
 
 RELEASES = {"0.1": "1f4f612", "0.2": "7b0e3ec"}
 """The commit of each release."""

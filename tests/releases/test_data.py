@@ -6,9 +6,9 @@ import zipfile
 import pytest
 
 from minicloud.durations import parse_seconds
-from tests.harness.processes import CLOUDCTL, run
-from tests.process.cluster import nodes_in
 from tests.releases.sources import KEPT, RELEASES
+from tests.support.cluster import nodes_in
+from tests.support.processes import CLOUDCTL, run
 
 # ``kept/format-4`` is a folder in log format 4, with the keys that its node listed. Its snapshot and its log each have a restore
 # of another cluster's backup, and checkpoints of the TTLs.

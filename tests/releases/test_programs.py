@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from tests.harness.processes import CLOUDCTL, run
-from tests.process.cluster import NAMES, cluster_in, nodes_in
 from tests.releases.sources import RELEASES
+from tests.support.cluster import NAMES, cluster_in, nodes_in
+from tests.support.processes import CLOUDCTL, run
 
 pytestmark = pytest.mark.thorough
 

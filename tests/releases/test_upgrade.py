@@ -4,10 +4,10 @@ import sys
 
 import pytest
 
-from tests.process.cluster import NAMES
-from tests.process.writers import assert_nothing_lost, load_on
 from tests.releases.served import cluster_of
 from tests.releases.sources import RELEASES
+from tests.support.cluster import NAMES
+from tests.support.writers import assert_nothing_lost, load_on
 
 pytestmark = pytest.mark.thorough
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from tests.harness.memory_files import MachineStopped, MemoryFiles
+from tests.support.memory_files import MachineStopped, MemoryFiles
 
 
 class Disk:

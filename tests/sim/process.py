@@ -32,11 +32,11 @@ from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.identity import IDENTITY_FILE, decode_identity
 from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
-from tests.harness.memory_files import MachineStopped
 from tests.sim.clock import TICK, ProcessClock
 from tests.sim.disk import Disk
 from tests.sim.http import SimExchange
 from tests.sim.network import SimEndpoints, SimTransport
+from tests.support.memory_files import MachineStopped
 
 if TYPE_CHECKING:
     from tests.sim.world import World

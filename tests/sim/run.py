@@ -16,7 +16,6 @@ from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
 from minicloud.raft.terms import MAX_TERM_JUMP
 from minicloud.service import participation
-from tests.harness.memory_files import MachineStopped
 from tests.sim.fault_kinds.targets import Undo, not_injected
 from tests.sim.faults import FAULTS
 from tests.sim.forks import end_second_clusters
@@ -30,6 +29,7 @@ from tests.sim.restores import SILENCE_S, RestoreClient
 from tests.sim.violation import Violation
 from tests.sim.watchers import MAX_CHANGES, MAX_PART_CHANGES, Watcher, begin_watching, check_streams
 from tests.sim.world import World
+from tests.support.memory_files import MachineStopped
 
 LIVENESS_TIMEOUTS = 10
 """Time after the end of all faults until a write must succeed, in election timeouts (the longest)."""

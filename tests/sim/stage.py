@@ -14,12 +14,12 @@ from minicloud.node.errors import NodeError
 from minicloud.node.status import JoinRequest
 from minicloud.raft.messages import AppendEntries, Message, PreVoteRequest
 from minicloud.raft.role import Role
-from tests.harness.stores import state_of
 from tests.sim.clients import Call
 from tests.sim.process import Process
 from tests.sim.run import CONVERGENCE_S, LIVENESS_TIMEOUTS, check_clients
 from tests.sim.settings import SimSettings
 from tests.sim.world import World
+from tests.support.stores import state_of
 
 ELECTION_S = 5.0
 """Ten of the longest election timeouts. By then, there must be a leader."""

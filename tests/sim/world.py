@@ -23,7 +23,6 @@ from minicloud.raft.role import Role
 from minicloud.service.members import STATUS_TIMEOUT_S
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.storage import Storage
-from tests.harness.memory_files import MachineStopped
 from tests.sim.clients import Clients
 from tests.sim.clock import WorldClock
 from tests.sim.copies import Copies
@@ -34,6 +33,7 @@ from tests.sim.network import SimNetwork
 from tests.sim.process import CLUSTER_ID, Machine, Process, Rebuilding
 from tests.sim.settings import SimSettings
 from tests.sim.violation import Violation
+from tests.support.memory_files import MachineStopped
 
 ADMIN_RETRY_S = 0.25
 """Pause before a membership change is requested again."""

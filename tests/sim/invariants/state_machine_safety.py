@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from msgspec.structs import astuple
 
 from minicloud.raft.entries import Entry
-from tests.harness.stores import state_of
 from tests.sim.violation import Violation
+from tests.support.stores import state_of
 
 if TYPE_CHECKING:
     from tests.sim.process import Process

@@ -1,7 +1,7 @@
 import pytest
 from twisted.logger import formatEvent, globalLogPublisher
 
-from tests.harness.memory_files import MachineStopped
+from tests.support.memory_files import MachineStopped
 
 
 @pytest.fixture

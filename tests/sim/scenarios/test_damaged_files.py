@@ -10,7 +10,6 @@ from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
 from minicloud.storage.segment import read_header
 from minicloud.storage.snapshots import snapshot_path
-from tests.harness.memory_files import MemoryFiles
 from tests.sim.process import Process
 from tests.sim.stage import (
     ELECTION_S,
@@ -27,6 +26,7 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
+from tests.support.memory_files import MemoryFiles
 
 SEVERAL_SEGMENTS = {"snapshot_entries": 12, "snapshot_trailing_entries": 6, "segment_bytes": 400}
 

@@ -33,7 +33,7 @@ from tests.sim.stage import (
     world_of,
     write,
 )
-from tests.web.world import RealWorld
+from tests.support.world import RealWorld
 
 # 1
 

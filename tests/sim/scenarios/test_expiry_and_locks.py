@@ -25,7 +25,6 @@ from minicloud.kv.commands import (
 )
 from minicloud.node import expiry, pauses
 from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
-from tests.http.memory import encode_request
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -43,8 +42,9 @@ from tests.sim.stage import (
     succeeded,
     world_of,
 )
-from tests.web.test_export import Download
-from tests.web.world import RealWorld
+from tests.support.memory_http import encode_request
+from tests.support.world import RealWorld
+from tests.unit.web.test_export import Download
 
 
 def cluster(**settings):

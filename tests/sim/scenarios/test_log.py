@@ -8,7 +8,6 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat, InstallSnapshot
-from tests.harness.stores import state_of
 from tests.sim.stage import (
     ELECTION_S,
     SentMessage,
@@ -25,6 +24,7 @@ from tests.sim.stage import (
     world_of,
     write,
 )
+from tests.support.stores import state_of
 
 # 18
 

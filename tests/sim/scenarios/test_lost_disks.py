@@ -10,7 +10,6 @@ from minicloud.raft.messages import AppendEntries
 from minicloud.service.recover import open_survivor, read_survivor, recover
 from minicloud.storage.hard_state import HARD_STATE_FILE
 from minicloud.storage.identity import IDENTITY_FILE
-from tests.harness.stores import state_of
 from tests.sim.clients import Call
 from tests.sim.forks import dismiss
 from tests.sim.process import CLUSTER_ID, Process
@@ -36,6 +35,7 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
+from tests.support.stores import state_of
 
 
 def wait_until_rejoined(world: World, old: Process) -> Process:

@@ -36,7 +36,7 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
-from tests.web.world import RealWorld
+from tests.support.world import RealWorld
 
 ELECTION_TIMEOUT_S = 0.25
 """The shortest election timeout of the simulation."""

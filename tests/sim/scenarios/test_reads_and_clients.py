@@ -29,7 +29,7 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
-from tests.web.world import RealWorld
+from tests.support.world import RealWorld
 
 # 11
 

@@ -14,8 +14,6 @@ from minicloud.raft.entries import SnapshotMeta
 from minicloud.storage.snapshots import snapshot_path
 from minicloud.storage.storage import Storage
 from minicloud.storage.whole_files import TEMPORARY_SUFFIX
-from tests.harness.memory_files import MemoryFiles
-from tests.harness.stores import state_of
 from tests.sim.process import Process
 from tests.sim.stage import (
     SMALL,
@@ -30,7 +28,9 @@ from tests.sim.stage import (
     write_large_values,
 )
 from tests.sim.world import World
-from tests.storage.helpers import KeepAll, KeepNothing, oldest_index
+from tests.support.memory_files import MemoryFiles
+from tests.support.storage import KeepAll, KeepNothing, oldest_index
+from tests.support.stores import state_of
 
 QUIET_ROUNDS = 3
 """The test ends after this many rounds without a crash. Rounds differ a little in their number of operations."""

@@ -11,7 +11,6 @@ from twisted.logger import globalLogPublisher
 from minicloud.storage.errors import StorageError
 from minicloud.storage.segment import read_header, read_newest_segment
 from minicloud.storage.storage import Storage
-from tests.harness.memory_files import MemoryFiles
 from tests.sim.stage import (
     ELECTION_S,
     check,
@@ -23,6 +22,7 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
+from tests.support.memory_files import MemoryFiles
 
 EVERY_NTH_BYTE = 7
 """Sizes of the torn tail to try with whole nodes. Another test tries every size, but only opens the storage."""

@@ -1,0 +1,235 @@
+"""Follows the guides like a reader, who has one terminal for commands and another for each node.
+
+All guides share one session, and so one cluster. The mark after the language of a block stands for an instruction in the text:
+
+=================  ==========================================================================
+``stop=node1``     first stop node1 with Ctrl+C (``all``: the three nodes)
+``start=node1``    first start node1 again
+``leader=node1``   first make node1 the leader
+``dev``            ``cloudctl dev`` runs during this example, instead of the three nodes
+``token``          the three nodes have the token ``my-secret-token`` during this example
+``endless``        runs until Ctrl+C; the output is what it prints first
+``meanwhile``      run this in a second terminal; the output is what the endless command prints next
+``yaml NAME``      save the block as this file
+``install`` …      another file tests the block: see ``ELSEWHERE``
+=================  ==========================================================================
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from collections.abc import Iterable
+from typing import Any
+
+import yaml
+
+from tests.shipped.guides.output import beginning
+from tests.support.document import Example
+from tests.support.terminal import Terminal
+
+ELSEWHERE = {
+    "install": "tests/shipped/guides/test_installing.py",
+    "wheel": "tests/shipped/guides/test_installing.py",
+    "git": "tests/shipped/guides/test_installing.py",
+    "docker": "tests/shipped/containers/walkthrough.py",
+    "monitoring": "tests/shipped/containers/monitoring.py",
+    "systemd": "tests/shipped/test_packaging.py",
+    "systemd-recover": "tests/shipped/test_packaging.py",
+    "nginx": "tests/shipped/guides/test_config_examples.py",
+    "feature-flag": "tests/shipped/guides/test_python_programs.py",
+    "cron-job": "tests/shipped/guides/test_python_programs.py",
+    "work-queue": "tests/shipped/guides/test_python_programs.py",
+    "check": ".ci/run",
+    "containers": ".ci/run",
+    "slow": ".ci/run",
+}
+"""Marks of commands that need root, a network, a container engine or much time, or never end, and the file that runs them."""
+
+RUN = ("sh", "python", "yaml")
+"""Languages of blocks that a reader runs or saves, rather than only reads."""
+
+FOREGROUND = re.compile(r"^(?:\w+=\S+ )*twistd -n minicloud --config (?P<config>(?:\S+/)?(?P<node>[\w-]+)\.yaml)$")
+"""A command that runs until Ctrl+C."""
+
+SHIPPED = ("node1", "node2", "node3")
+TOKEN = "my-secret-token"
+WINDOWS_ONLY = """\
+function Get-NetTCPConnection($State, $LocalPort) {
+  $LocalPort | ForEach-Object { [pscustomobject]@{ OwningProcess = lsof -t -s tcp:listen -i "tcp:$_" } }
+}
+Set-Alias curl.exe curl
+"""
+"""Defines for PowerShell on Linux the commands in the guides that only Windows has."""
+
+SETTLE_LIMIT_S = 60
+"""Until a started node is a healthy voter, or an endless command has printed its output, on a busy machine."""
+
+
+class Session:
+    """Runs examples one after the other, in bash or in PowerShell."""
+
+    def __init__(self, terminal: Terminal, powershell: str = "") -> None:
+        """``powershell``: the program; empty for bash."""
+        self._terminal = terminal
+        self._powershell = powershell
+        self._unread: str | None = None
+        """Output of the endless command that no example has shown yet. None if no such command runs."""
+        self._needs_restart = False
+        """Whether nodes have a token, or may be about to stop."""
+
+    def prepare(self) -> None:
+        """Start the cluster that the guides assume: three nodes without a token, of which node1 leads."""
+        if self._needs_restart:
+            self._stop_or_start("stop=all")
+            self._needs_restart = False
+        self._start(_commands([node for node in SHIPPED if not self._responds(f"configs/{node}.yaml")]))
+        self._terminal.paste(
+            "curl -s -X POST http://127.0.0.1:9001/raft/transfer -H 'Content-Type: application/json' "
+            """-d '{"node_id":"node1"}'"""
+        )
+        assert self._members_of_leader()["leader"] == "node1"
+
+    def follow(self, example: Example) -> str:
+        """Do what an example says, and return its output."""
+        block = example.block
+        if block.mark == "meanwhile":
+            printed = self._terminal.paste(f"{{ {self._script(example)}\n}} > meanwhile.log 2>&1")
+            assert self._terminal.status == 0, (self._terminal.folder / "meanwhile.log").read_text(encoding="utf-8")
+            return self._wait_for(example, printed)
+        self.stop_endless_command()
+        if block.language == "yaml":
+            (self._terminal.folder / block.mark).write_text(block.text, encoding="utf-8")
+            return ""
+        if block.mark == "endless":
+            return self._start_endless_command(example)
+        if block.mark == "dev":
+            return self._run_with_dev(example)
+        if block.mark == "token":
+            return self._run_with_token(example)
+        if block.mark == "leader=node1":
+            self.prepare()
+        else:
+            self._stop_or_start(block.mark)
+        lines = block.text.splitlines()
+        if all(FOREGROUND.match(line) for line in lines):
+            return self._start(lines)
+        return self._run(example)
+
+    def _script(self, example: Example) -> str:
+        """Return the commands for bash that run an example."""
+        if example.block.language == "python":
+            (self._terminal.folder / "example.py").write_text(example.block.text, encoding="utf-8")
+            return "python example.py"
+        if self._powershell:
+            commands = (example.powershell or example.block).text
+            (self._terminal.folder / "example.ps1").write_text(WINDOWS_ONLY + commands, encoding="utf-8")
+            return f"{self._powershell} -NoProfile -File example.ps1"
+        return example.block.text
+
+    def _run(self, example: Example) -> str:
+        self._needs_restart |= example.block.text.startswith("kill ")
+        commands = self._script(example)
+        output = self._terminal.paste(commands)
+        assert example.output or self._terminal.status == 0, f"{example.place}: {commands}\n{output}"
+        return output
+
+    def _run_with_token(self, example: Example) -> str:
+        self._stop_or_start("stop=all")
+        self._start([f"AUTH_TOKEN={TOKEN} {command}" for command in _commands(SHIPPED)])
+        output = self._run(example)
+        self.prepare()
+        return output
+
+    def _run_with_dev(self, example: Example) -> str:
+        self._stop_or_start("stop=all")
+        self._terminal.paste(": > dev.log; (cloudctl dev >> dev.log 2>&1 & echo $! > dev.pid)")
+        self._terminal.paste("while kill -0 $(cat dev.pid) && ! grep -q 'is ready' dev.log; do sleep 0.1; done")
+        output = self._run(example)
+        self._terminal.paste("kill $(cat dev.pid); while kill -0 $(cat dev.pid) 2> /dev/null; do sleep 0.05; done")
+        return output
+
+    def _start_endless_command(self, example: Example) -> str:
+        self._unread = ""
+        # set -m gives it a process group, so that all its processes can be stopped together.
+        job = f"(set -m; ({self._script(example)}\n) < /dev/null & echo $! > endless.pid)"
+        return self._wait_for(example, self._terminal.paste(job))
+
+    def _wait_for(self, example: Example, printed: str) -> str:
+        """Wait until the endless command has printed the output of an example. After a timeout, return what it has printed."""
+        assert example.output is not None, f"{example.place}: the output is missing"
+        assert self._unread is not None, f"{example.place}: no endless command runs"
+        printed = self._unread + printed
+        deadline = time.monotonic() + SETTLE_LIMIT_S
+        while (shown := beginning(example.output.text, printed)) is None:
+            if time.monotonic() > deadline:
+                return printed
+            printed += self._terminal.paste("sleep 0.1")
+        self._unread = printed.removeprefix(shown)
+        return shown
+
+    def stop_endless_command(self) -> None:
+        """Stop the endless command if one runs, and discard the rest of its output."""
+        if self._unread is not None:
+            self._terminal.paste("while kill -KILL -- -$(cat endless.pid) 2> /dev/null; do sleep 0.05; done")
+            self._terminal.paste("")
+            self._unread = None
+
+    def _stop_or_start(self, mark: str) -> None:
+        action, _, name = mark.partition("=")
+        nodes = SHIPPED if name == "all" else (name,)
+        if action == "stop":
+            self._terminal.paste("".join(f"kill -INT $(cat {node}.pid) 2> /dev/null\n" for node in nodes))
+        if mark:
+            self._terminal.paste(
+                "".join(f"while kill -0 $(cat {node}.pid) 2> /dev/null; do sleep 0.05; done\n" for node in nodes)
+            )
+        if action == "start":
+            self._start(_commands(nodes))
+
+    def page_status(self, url: str) -> str:
+        """Return the HTTP status of a page."""
+        return self._terminal.paste(f"curl -s -o page.html -w '%{{http_code}}' {url}")
+
+    def _responds(self, config: str) -> bool:
+        return self._terminal.paste(f"curl -s {self._address(config)}/livez") == "OK"
+
+    def _start(self, lines: list[str]) -> str:
+        """Run each line in the background, wait until the nodes are healthy voters, and return their logs."""
+        nodes, configs = [], []
+        for line in lines:
+            found = FOREGROUND.match(line)
+            assert found is not None, line
+            self._needs_restart |= "AUTH_TOKEN=" in line
+            nodes.append(found["node"])
+            configs.append(found["config"])
+            # In a subshell: this shell would report the end of its own job in the middle of another output.
+            self._terminal.paste(f"({line} > {found['node']}.log 2>&1 & echo $! > {found['node']}.pid)")
+        deadline = time.monotonic() + SETTLE_LIMIT_S
+        # The leader does not notice at once that a node was stopped, so the nodes themselves must respond, too.
+        while not (all(map(self._responds, configs)) and set(nodes) <= self._healthy_voters()):
+            assert time.monotonic() < deadline, [self._terminal.paste(f"cat {node}.log") for node in nodes]
+            time.sleep(0.1)
+        return "".join(self._terminal.paste(f"cat {node}.log") for node in nodes)
+
+    def _address(self, config: str) -> str:
+        settings = yaml.safe_load((self._terminal.folder / config).read_text(encoding="utf-8"))
+        return f"http://{settings['listen_addr']}"
+
+    def _healthy_voters(self) -> set[str]:
+        members = self._members_of_leader()["members"]
+        return {member["node_id"] for member in members if member["healthy"] and member["suffrage"] == "Voter"}
+
+    def _members_of_leader(self) -> dict[str, Any]:
+        """Return /cluster/members of the leader, or no members without one."""
+        responses = self._terminal.paste("for n in 1 2 3; do curl -s http://127.0.0.1:900$n/cluster/members; done")
+        for line in responses.splitlines():
+            view: dict[str, Any] = json.loads(line)
+            if any(member["is_leader"] and member["last_contact_ms"] == 0 for member in view["members"]):
+                return view
+        return {"members": []}
+
+
+def _commands(nodes: Iterable[str]) -> list[str]:
+    return [f"twistd -n minicloud --config configs/{node}.yaml" for node in nodes]

@@ -1,0 +1,194 @@
+"""The guides are complete, their links work, and their examples are valid."""
+
+import ast
+import re
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from minicloud.cli import command, exits
+from minicloud.cli.completion import SHELLS
+from minicloud.client import errors
+from minicloud.config import load_settings, settings
+from minicloud.metrics import Metrics
+from minicloud.web.app import Site
+from tests.shipped.guides.session import ELSEWHERE
+from tests.support import document
+from tests.support.processes import TOP
+
+FIRST_SCREEN_LINES = 25
+
+POWERSHELL_LIMIT_S = 60
+FIND_ERRORS = """
+$errors = $null
+[void][System.Management.Automation.Language.Parser]::ParseInput([Console]::In.ReadToEnd(), [ref]$null, [ref]$errors)
+$errors | ForEach-Object { "$($_.Extent.StartLineNumber): $($_.Message)" }
+"""
+
+HTTP, CLI, CLIENT, CONFIGS, METRICS = (
+    f"docs/{page}.md" for page in ("http", "cloudctl", "python", "configuration", "monitoring")
+)
+EXAMPLES = [example for guide in document.GUIDES for example in document.examples(guide)]
+CONFIG_FILES = [example for example in EXAMPLES if example.block.language == "yaml"]
+SECRETS = {"AUTH_TOKEN": "a-token", "MINICLOUD_CLUSTER_SECRET": "a-secret"}
+
+
+def place(example: document.Example) -> str:
+    return example.place
+
+
+def test_the_readme_begins_with_the_lines_that_start_a_cluster_and_the_tests() -> None:
+    readme = document.read("README.md")
+    first_screen = "\n".join(readme.splitlines()[:FIRST_SCREEN_LINES])
+    assert first_screen.count("cloudctl dev") == first_screen.count("python -m pytest") == 2, "for sh and PowerShell"
+    assert readme.index("curl -L -X PUT") < readme.index("twistd -n minicloud") < readme.index("<picture>")
+
+
+@pytest.mark.parametrize("guide", document.GUIDES)
+def test_every_link_works(guide: str) -> None:
+    for link in document.links(guide):
+        path, _, anchor = link.partition("#")
+        if re.match(r"https?://", link):
+            continue
+        target = ((TOP / guide).parent / path).resolve() if path else TOP / guide
+        assert target.exists(), link
+        if anchor:
+            assert anchor in document.anchors(target.relative_to(TOP).as_posix()), link
+
+
+@pytest.mark.parametrize("guide", [guide for guide in document.GUIDES if guide != "README.md"])
+def test_every_guide_has_a_table_of_contents(guide: str) -> None:
+    contents, *sections = re.split(r"^## ", document.read(guide), flags=re.MULTILINE)
+    anchors = {link.removeprefix("#") for link in document.links(guide) if link.startswith("#") and link in contents}
+    assert len(sections) == len(anchors)
+
+
+def test_every_guide_is_one_click_from_the_readme() -> None:
+    assert {f"docs/{path.name}" for path in (TOP / "docs").glob("*.md")} == set(document.GUIDES[1:])
+    assert set(document.GUIDES[1:]) <= {link.partition("#")[0] for link in document.links("README.md")}
+
+
+_PROGRAM = re.compile(r"\b(?:curl|cloudctl|twistd) [^;|)]*")
+_KILL = re.compile(r"kill|Stop-Process")
+_QUOTE = re.compile(r'[\\`]?"')
+"""With the escape character of either shell."""
+_JSON_ARGUMENT = re.compile(r"-d (?:'\{.*\}'|\"@-\")")
+
+
+def commands(text: str) -> list[str]:
+    """Return our programs with their arguments, and kills, in order. JSON is left out: PowerShell needs it in a pipe."""
+    found = []
+    for line in text.replace("curl.exe", "curl").splitlines():
+        found += [_QUOTE.sub("", _JSON_ARGUMENT.sub("-d JSON", command)).strip() for command in _PROGRAM.findall(line)]
+        found += ["kill"] * (_KILL.search(line) is not None)
+    return found
+
+
+@pytest.mark.parametrize("example", [example for example in EXAMPLES if example.powershell], ids=place)
+def test_both_shells_have_the_same_commands(example: document.Example) -> None:
+    assert example.powershell is not None
+    assert commands(example.powershell.text) == commands(example.block.text)
+
+
+def test_powershell_gets_the_real_curl() -> None:
+    """In Windows PowerShell, ``curl`` is an alias for another command."""
+    assert [found.place for found in EXAMPLES if found.powershell and "curl " in found.powershell.text] == []
+
+
+@pytest.mark.parametrize("example", CONFIG_FILES, ids=place)
+def test_every_config_is_valid(example: document.Example, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in re.findall(r"\S+\.pem", example.block.text):
+        Path(name).touch()
+    Path("node.yaml").write_text(example.block.text, encoding="utf-8")
+    assert load_settings(Path("node.yaml"), SECRETS).node_id.startswith("node")
+
+
+@pytest.mark.parametrize("example", [example for example in EXAMPLES if example.block.mark in ELSEWHERE], ids=place)
+def test_commands_that_do_not_run_here_are_tested_elsewhere(example: document.Example) -> None:
+    mark = example.block.mark
+    assert re.search(rf'["\s/]{mark}["\s/]', (TOP / ELSEWHERE[mark]).read_text(encoding="utf-8"))
+
+
+def test_the_powershell_commands_have_valid_syntax() -> None:
+    program = shutil.which("pwsh") or shutil.which("powershell")
+    if program is None:
+        pytest.skip("PowerShell is not installed")
+    checked = subprocess.run(
+        [program, "-NoProfile", "-NonInteractive", "-Command", FIND_ERRORS],
+        input="".join(example.powershell.text for example in EXAMPLES if example.powershell),
+        capture_output=True,
+        text=True,
+        timeout=POWERSHELL_LIMIT_S,
+        check=True,
+    )
+    assert checked.stdout.strip() == ""
+
+
+def test_every_setting_is_described() -> None:
+    for field in settings.Settings.__attrs_attrs__:
+        assert f"\n| `{field.name}` |" in document.read(CONFIGS), f"{field.name} is missing in {CONFIGS}"
+
+
+def test_every_metric_is_described() -> None:
+    described = set(re.findall(r"`(\w+)", document.read(METRICS)))
+    sources = "".join(path.read_text(encoding="utf-8") for path in (TOP / "minicloud/metrics").glob("*.py"))
+    read_at_scrapes = set(re.findall(r'(?:_gauge|MetricFamily)\(\s*"(\w+)"', sources))
+    own = {sample.name for family in Metrics().registry.collect() for sample in family.samples}
+    for name in {re.sub(r"_(bucket|sum|count)$", "", name) for name in own} | read_at_scrapes:
+        is_described = not described.isdisjoint((name, f"{name}_total", f"{name}_count"))
+        assert name.startswith(("process_", "python_gc_")) or is_described, f"{name} is missing in {METRICS}"
+
+
+def test_every_route_is_described() -> None:
+    described = set(re.findall(r"`([A-Z]+ /[^`?<]*)", document.read(HTTP)))
+    for rule in Site.app.url_map.iter_rules():
+        path = rule.rule.partition("<")[0]
+        for method in rule.methods - {"HEAD", "OPTIONS"}:
+            assert f"{method} {path}" in described, f"{method} {rule.rule} is missing in {HTTP}"
+
+
+def error_codes(source: str) -> Iterator[str]:
+    """Yield the codes of all errors in a module: the second argument of each call."""
+    for node in ast.walk(ast.parse(source)):
+        match node:
+            case ast.Call(func=ast.Name("Problem" | "bad_request"), args=[_, ast.Constant(str(code)), *_]):
+                yield code
+
+
+def test_every_error_code_is_described() -> None:
+    sources = [path for package in ("http", "web") for path in (TOP / "minicloud" / package).rglob("*.py")]
+    codes = {code for path in sources for code in error_codes(path.read_text(encoding="utf-8"))}
+    assert {"outcome_unknown", "invalid_key"} <= codes
+    assert {code for code in codes if f"`{code}`" not in document.read(HTTP)} == set()
+
+
+def test_every_command_and_exit_status_of_cloudctl_is_described() -> None:
+    guide = document.read(CLI)
+    options = set(re.findall(r"`(-[\w-]+)", guide))
+    for name in command.cli.commands:
+        assert f"\n| `{name}" in guide, name
+        for option in command.cli.commands[name].params:
+            assert option.param_type_name == "argument" or option.opts[0] in options, (name, option.opts)
+    for status in (value for name, value in vars(exits).items() if name.isupper() and isinstance(value, int)):
+        assert f"\n| {status} |" in guide, status
+    for shell in SHELLS:
+        assert f"cloudctl completion {shell}" in guide
+
+
+@pytest.mark.parametrize("guide", document.GUIDES)
+def test_every_cloudctl_command_in_the_text_is_valid(guide: str, capsys: pytest.CaptureFixture[str]) -> None:
+    for text in re.findall(r"`(?:\w+=\S+ )?cloudctl ([^`]+)`", document.prose(guide)):
+        words = shlex.split(text.replace("COMMAND", "put"))
+        options = words[: words.index("--")] if "--" in words else words
+        assert command.run([*options, "--help"]) == 0, text
+
+
+def test_every_error_of_the_client_is_described() -> None:
+    for name, value in vars(errors).items():
+        if isinstance(value, type) and issubclass(value, errors.ClientError) and not name.startswith("_"):
+            assert f"`{name}`" in document.read(CLIENT), name

@@ -1,0 +1,125 @@
+"""The README's ways to install minicloud, in a fresh clone. pip gets the dependencies from this environment, not from the network."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+
+import pytest
+
+from tests.support.dev_process import READY_LIMIT_S, dev_in
+from tests.support.document import examples
+from tests.support.plain_http import ask_once
+from tests.support.ports import free_range
+from tests.support.processes import TOP, environment
+
+pytestmark = pytest.mark.thorough
+
+EXAMPLES = {example.block.mark: example for example in examples("README.md")}
+
+LIKE_WINDOWS = "function py { python3 @args; ln -s bin .venv/Scripts }\n"
+"""The Python launcher, and the folder with scripts where Windows has it."""
+
+SOME_TESTS = "-n 0 tests/unit/config/test_shipped.py tests/shipped/guides/test_output.py"
+"""The README's line runs only these tests. All of them would include this one."""
+
+
+def offline(scripts: Path = Path(sys.executable).parent, **more: str) -> dict[str, str]:
+    """Return variables with which Python finds the dependencies of minicloud, but not this checkout."""
+    variables = environment(
+        PATH=os.pathsep.join([str(scripts), os.environ["PATH"]]),
+        PYTHONPATH=sysconfig.get_path("purelib"),
+        PIP_NO_INDEX="1",
+        PIP_NO_BUILD_ISOLATION="0",  # pip reads this as "no isolation"
+        PIP_DISABLE_PIP_VERSION_CHECK="1",
+    )
+    return {name: value for name, value in variables.items() if not name.startswith(("PYTEST_", "COV"))} | more
+
+
+def run(command: list[str], folder: Path, variables: dict[str, str]) -> str:
+    done = subprocess.run(
+        command, cwd=folder, env=variables, capture_output=True, text=True, timeout=READY_LIMIT_S, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def git(*arguments: str | Path) -> None:
+    """Run git without the user's settings, and outside the repository of a hook that may have started the tests."""
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    author = ("-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "safe.directory=*")
+    run(["git", *author, *map(str, arguments)], TOP, variables | {"GIT_CONFIG_GLOBAL": os.devnull})
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a new repository with the files of this checkout, including changes that are not committed yet."""
+    if shutil.which("git") is None:
+        pytest.skip("git is not installed")
+    folder = tmp_path_factory.mktemp("repository")
+    git("init", "--bare", folder)
+    for command in (("add", "--all"), ("commit", "--message", "All files")):
+        git("--git-dir", folder, "--work-tree", TOP, *command)
+    return folder
+
+
+@pytest.fixture
+def clone(repository: Path, tmp_path: Path) -> Path:
+    git("clone", repository, tmp_path / "clone")
+    return tmp_path / "clone"
+
+
+def in_shell(shell: str, mark: str, more: str = "") -> list[str]:
+    """Return the command that runs a block of the README, with more arguments at its end."""
+    example = EXAMPLES[mark]
+    if shell == "sh":
+        if sys.platform == "win32":
+            pytest.skip("the commands are for a POSIX shell")
+        return ["sh", "-ec", f"{example.block.text.rstrip()} {more}"]
+    powershell = shutil.which("pwsh") or shutil.which("powershell")
+    if powershell is None:
+        pytest.skip("PowerShell is not installed")
+    assert example.powershell is not None
+    prelude = "" if sys.platform == "win32" else LIKE_WINDOWS
+    return [powershell, "-NoProfile", "-Command", f"{prelude}{example.powershell.text.rstrip()} {more}"]
+
+
+def check_cluster(folder: Path, command: list[str], port: int, variables: dict[str, str]) -> None:
+    with dev_in(folder, command, variables) as dev:
+        assert len(dev.wait_ready()) == 3
+        assert ask_once(port, "PUT", "/kv/color?forward", b"blue").status == 200
+        assert ask_once(port + 2, "GET", "/kv/color").body == b"blue"
+        assert b"<html" in ask_once(port, "GET", "/dashboard").body
+
+
+@pytest.mark.parametrize("shell", ["sh", "PowerShell"])
+def test_one_line_installs_and_starts_a_cluster(shell: str, clone: Path) -> None:
+    port = free_range()  # another cluster of this machine may run on the default ports
+    check_cluster(clone, in_shell(shell, "install", f"--port {port}"), port, offline())
+    assert list(clone.glob(".venv/*/cloudctl*"))
+
+
+@pytest.mark.parametrize("shell", ["sh", "PowerShell"])
+def test_one_line_installs_and_runs_tests(shell: str, clone: Path) -> None:
+    output = run(in_shell(shell, "check"), clone, offline(PYTEST_ADDOPTS=SOME_TESTS))
+    assert list(clone.glob(".venv/*/cloudctl*"))
+    assert re.search(r"^\d+ passed in", output, re.MULTILINE)
+
+
+@pytest.mark.parametrize("mark", ["wheel", "git"])
+def test_a_cluster_runs_without_a_checkout(mark: str, repository: Path, clone: Path, tmp_path: Path) -> None:
+    command = in_shell("sh", mark)
+    scripts, elsewhere = tmp_path / "environment" / "bin", tmp_path / "elsewhere"
+    venv.create(scripts.parent, with_pip=True, symlinks=True)
+    elsewhere.mkdir()
+    run(command, clone if mark == "wheel" else elsewhere, offline(scripts, REPOSITORY=repository.as_uri()))
+    shutil.rmtree(clone)
+    (elsewhere / "twisted.py").write_text("raise SystemExit('a file of the user was imported')")
+    port = free_range()
+    check_cluster(elsewhere, [str(scripts / "cloudctl"), "dev", "--port", str(port)], port, offline(scripts))

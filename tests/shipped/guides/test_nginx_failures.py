@@ -1,0 +1,148 @@
+"""The shipped ``nginx.conf`` in front of nodes that fail. The nodes are scripted, so that a test sees every request that they get."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from tests.shipped.guides.test_config_examples import Proxy, nginx_for
+from tests.support.cluster import wait_for
+from tests.support.ports import free_ports
+
+WRITES = ("PUT", "DELETE", "POST")
+
+
+class ScriptedNode:
+    """Responds with ``status``. If that is None, it closes the connection instead. If it is frozen, it waits first."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+        self.status: int | None = 200
+        self.requests: list[tuple[str, str, bytes]] = []
+        self.is_awake = threading.Event()
+        self.is_awake.set()
+        self._server: ThreadingHTTPServer | None = None
+
+    def start(self) -> None:
+        node = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def respond(self) -> None:
+                node.requests.append(
+                    (self.command, self.path, self.rfile.read(int(self.headers["Content-Length"] or 0)))
+                )
+                node.is_awake.wait()
+                if node.status is not None:
+                    with contextlib.suppress(OSError):  # nginx has given up
+                        self.send_response(node.status)
+                        self.end_headers()
+                        self.wfile.write(b"from a node")
+
+            do_GET = do_PUT = do_DELETE = do_POST = respond  # noqa: N815
+
+            def log_message(self, *_) -> None:
+                pass
+
+        self._server = ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
+        threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
+
+    def stop(self) -> None:
+        self.is_awake.set()
+        if self._server is not None:
+            self._server.shutdown()
+            self._server.server_close()
+            self._server = None
+
+
+@pytest.fixture
+def nodes() -> Iterator[list[ScriptedNode]]:
+    nodes = [ScriptedNode(port) for port in free_ports(3)]
+    with contextlib.ExitStack() as stack:
+        for node in nodes:
+            node.start()
+            stack.callback(node.stop)
+        yield nodes
+
+
+@pytest.fixture
+def proxy(tmp_path: Path, nodes: list[ScriptedNode]) -> Iterator[Proxy]:
+    with nginx_for(tmp_path, [node.port for node in nodes]) as proxy:
+        yield proxy
+
+
+def received(nodes: list[ScriptedNode]) -> list[tuple[str, str, bytes]]:
+    return sorted(request for node in nodes for request in node.requests)
+
+
+@pytest.mark.parametrize("method", ["GET", *WRITES])
+def test_no_request_fails_during_a_rolling_restart(proxy: Proxy, nodes: list[ScriptedNode], method: str) -> None:
+    body = b"" if method == "GET" else bytes(100_000)
+    for node in nodes * 2:
+        node.stop()
+        assert [proxy.ask(method, "/kv/k", body)[0] for _each_node in nodes] == [200] * 3
+        node.start()
+    assert received(nodes) == [(method, "/kv/k", body)] * 18
+
+
+@pytest.mark.parametrize("status", [None, 503])
+@pytest.mark.parametrize("query", ["", "?wait=1m"])
+def test_a_read_is_repeated_on_another_node(proxy: Proxy, nodes: list[ScriptedNode], status: int, query: str) -> None:
+    nodes[0].status = status
+    assert [proxy.ask("GET", f"/kv/k{query}")[0] for _each_node in nodes] == [200] * 3
+    assert nodes[0].requests
+
+
+@pytest.mark.parametrize(("status", "expected"), [(None, 502), (503, 503), (504, 504)])
+def test_a_write_that_was_sent_is_never_repeated(
+    proxy: Proxy, nodes: list[ScriptedNode], status: int, expected: int
+) -> None:
+    for node in nodes:
+        node.status = status
+    sent = sorted((method, f"/kv/k{query}", b"v") for method in WRITES for query in ("", "?timeout=1m"))
+    assert [proxy.ask(*request)[0] for request in sent] == [expected] * len(sent)
+    assert received(nodes) == sent
+
+
+def test_an_election_leaves_no_outage_behind(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
+    for node in nodes:
+        node.status = 503
+    assert [proxy.ask("GET", "/kv/k") for _each_node in nodes] == [(503, b"from a node")] * 3
+    for node in nodes:
+        node.status = 200
+    assert [proxy.ask(method, "/kv/k")[0] for method in ("GET", *WRITES)] == [200] * 4
+
+
+def test_without_any_node_every_request_gets_502(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
+    for node in nodes:
+        node.stop()
+    assert [proxy.ask(method, "/kv/k")[0] for method in ("GET", *WRITES)] == [502] * 4
+
+
+@pytest.mark.thorough
+def test_only_a_request_that_asks_for_it_waits_long_for_a_frozen_node(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
+    frozen = nodes[0]
+    frozen.is_awake.clear()
+    with ThreadPoolExecutor(12) as pool:
+
+        def ask_each_node(method: str, path: str) -> list:
+            """Send three requests. nginx passes one to each node."""
+            goal = len(received(nodes)) + 3
+            asked = [pool.submit(proxy.ask, method, path) for _each_node in nodes]
+            wait_for(lambda: len(received(nodes)) >= goal, "each node has a request")
+            return asked
+
+        patient = ask_each_node("GET", "/kv/k?wait=1m") + ask_each_node("PUT", "/kv/k?timeout=1m")
+        reads, writes = ask_each_node("GET", "/kv/k?timeout=9500ms"), ask_each_node("PUT", "/kv/k")
+        assert [each.result()[0] for each in reads] == [200] * 3
+        assert sorted(each.result()[0] for each in writes) == [200, 200, 502]
+        assert sum(not each.done() for each in patient) == 2
+        assert [proxy.ask("PUT", "/kv/later")[0] for _each_node in nodes] == [200] * 3, "nginx avoids the frozen node"
+        frozen.is_awake.set()
+        assert [each.result()[0] for each in patient] == [200] * 6
+    assert received(nodes).count(("PUT", "/kv/k", b"")) == 3

@@ -1,0 +1,114 @@
+"""The programs of the client's guide that run until they are stopped, each as several processes, with real nodes."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TextIO
+
+import pytest
+
+from minicloud import Client
+from tests.support.cloudctl_cluster import Cluster
+from tests.support.cluster import TIMEOUT_S, cluster_in
+from tests.support.document import examples
+from tests.support.processes import environment
+
+PROGRAMS = {
+    found.block.mark or found.place: found.block.text
+    for found in examples("docs/python.md")
+    if found.block.language == "python"
+}
+"""The Python programs of the guide, by their mark, such as ``cron-job``, or their place."""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    with cluster_in(tmp_path, Cluster) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def kv(cluster: Cluster) -> Iterator[Client]:
+    with Client(cluster.servers, timeout_s=TIMEOUT_S) as kv:
+        yield kv
+
+
+@contextmanager
+def running(cluster: Cluster, program: str, count: int) -> Iterator[TextIO]:
+    """Start a program several times, and yield all that the processes print."""
+    command = [sys.executable, "-c", cluster.with_ports(PROGRAMS[program])]
+    readable, writable = os.pipe()
+    processes = [subprocess.Popen(command, env=environment(), stdout=writable) for _ in range(count)]
+    os.close(writable)
+    with os.fdopen(readable, encoding="utf-8") as printed:
+        try:
+            yield printed
+        finally:
+            for process in processes:
+                process.kill()
+                process.wait()
+
+
+def lines(printed: TextIO, count: int) -> list[str]:
+    return [printed.readline().rstrip("\n") for _ in range(count)]
+
+
+@pytest.mark.thorough
+def test_ten_processes_follow_a_feature_flag_although_the_leader_dies(cluster: Cluster, kv: Client) -> None:
+    kv["flags/dark-mode"] = b"on"
+    with running(cluster, "feature-flag", 10) as printed:
+        assert lines(printed, 10) == ["dark mode: on"] * 10
+        del kv["flags/dark-mode"]
+        assert lines(printed, 10) == ["dark mode: off"] * 10
+        cluster.kill(cluster.leader())
+        kv["flags/dark-mode"] = b"dim"
+        assert lines(printed, 10) == ["dark mode: dim"] * 10
+
+
+@pytest.mark.thorough
+def test_another_process_continues_the_job_if_the_first_one_dies(cluster: Cluster, kv: Client) -> None:
+    def leader() -> int:
+        """The value of the lock is the name of the machine and the ID of the process that holds it."""
+        return int(kv["report/leader"].split()[-1])
+
+    with running(cluster, "cron-job", 3) as printed:
+        assert lines(printed, 2) == ["report 1", "report 2"]
+        first = leader()
+        os.kill(first, 9)
+        numbers = [int(line.removeprefix("report ")) for line in lines(printed, 3)]
+        assert numbers == sorted(set(numbers)), "no report is written twice"
+        assert numbers[0] > 2
+        assert leader() != first
+
+
+def test_a_job_that_changes_while_a_worker_is_busy_is_done_again(cluster: Cluster, kv: Client) -> None:
+    done: list[str] = []
+
+    def work(_: str, job: str, **options: bool) -> None:
+        done.append(job)
+        if len(done) == 2:
+            raise KeyboardInterrupt
+        kv["queue/cat"] = b"large"
+        kv["queue/dog"] = b"dog"
+
+    kv["queue/cat"] = b"small"
+    with pytest.raises(KeyboardInterrupt):
+        exec(cluster.with_ports(PROGRAMS["work-queue"]), {"print": work})
+    assert done == ["small", "large"]
+
+
+@pytest.mark.thorough
+def test_each_job_of_the_queue_is_done_once_even_if_a_worker_has_died(cluster: Cluster, kv: Client) -> None:
+    kv.put("queue/old/claim", b"", ttl=1)  # by a worker that died
+    kv["queue/old"] = b"old"
+    with running(cluster, "work-queue", 3) as printed:
+        for number in range(20):
+            kv[f"queue/{number}"] = str(number).encode()
+        done = {line.removeprefix("working on ") for line in lines(printed, 21)}
+        assert done == {"old", *map(str, range(20))}
+        events = kv.watch("queue/", initial=True)
+        while any(key.startswith("queue/") for key in kv):
+            next(events)

@@ -1,0 +1,175 @@
+# promtool test rules tests/shipped/monitoring/alerts_test.yml
+rule_files: [../../configs/monitoring/alerts.yml]
+evaluation_interval: 5s
+
+tests:
+  - name: three nodes that are well
+    interval: 5s
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x200'}
+      - {series: 'up{job="minicloud", instance="node2:9001"}', values: '1x200'}
+      - {series: 'up{job="minicloud", instance="node3:9001"}', values: '1x200'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x200'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node2:9001"}', values: '0x200'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node3:9001"}', values: '0x200'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node1:9001"}', values: '1x200'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node2:9001"}', values: '1x200'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node3:9001"}', values: '1x200'}
+      - {series: 'raft_peer_up{job="minicloud", instance="node1:9001", peer="node2"}', values: '1x200'}
+      - {series: 'raft_peer_up{job="minicloud", instance="node1:9001", peer="node3"}', values: '1x200'}
+      - {series: 'raft_failure_tolerance{job="minicloud", instance="node1:9001"}', values: '1x200'}
+      - {series: 'raft_commit_index{job="minicloud", instance="node1:9001"}', values: '100+50x200'}
+      - {series: 'raft_peer_match_index{job="minicloud", instance="node1:9001", peer="node2"}', values: '100+50x200'}
+      - {series: 'raft_leader_changes_total{job="minicloud", instance="node1:9001"}', values: '1x200'}
+      - {series: 'raft_log_entries{job="minicloud", instance="node1:9001"}', values: '250000x200'}
+      - {series: 'kv_keys{job="minicloud", instance="node1:9001"}', values: '1000000x200'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 15m, exp_samples: []}
+
+  - name: a node of three goes down, and comes back
+    interval: 5s
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'up{job="minicloud", instance="node3:9001"}', values: '1x5 0x12 1x20'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node2:9001"}', values: '0x60'}
+      - {series: 'raft_peer_up{job="minicloud", instance="node1:9001", peer="node2"}', values: '1x60'}
+      - {series: 'raft_peer_up{job="minicloud", instance="node1:9001", peer="node3"}', values: '1x5 0x12 1x20'}
+      - {series: 'raft_failure_tolerance{job="minicloud", instance="node1:9001"}', values: '1x5 0x12 1x20'}
+      - {series: 'raft_failure_tolerance{job="minicloud", instance="node2:9001"}', values: '0x60'}   # node2 does not lead, so this does not count
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25s, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 50s
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudNodeDown", alertstate="firing", severity="warning", job="minicloud", instance="node3:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudQuorumAtRisk", alertstate="firing", severity="critical", job="minicloud", instance="node1:9001"}', value: 1}
+      - expr: ALERTS{alertstate="firing", alertname="MinicloudPeerUnreachable"}
+        eval_time: 1m10s
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudPeerUnreachable", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", peer="node3"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 2m, exp_samples: []}
+
+  - name: a cluster of one
+    interval: 5s
+    input_series:
+      - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'raft_failure_tolerance{job="minicloud", instance="node1:9001"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 2m, exp_samples: []}
+
+  - name: the majority is lost, then everything
+    interval: 5s
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x24 0x40'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node1:9001"}', values: '1x4 0x19 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="MinicloudNoLeader", alertstate="firing"}', eval_time: 30s, exp_samples: []}
+      - expr: ALERTS{alertname="MinicloudNoLeader", alertstate="firing"}
+        eval_time: 45s
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudNoLeader", alertstate="firing", severity="critical", job="minicloud"}', value: 1}
+      - expr: ALERTS{alertname="MinicloudNoLeader", alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudNoLeader", alertstate="firing", severity="critical", job="minicloud"}', value: 1}
+
+  - name: a node is cut off, and another one claims to lead, too
+    interval: 5s
+    input_series:
+      - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node2:9001"}', values: '1x60'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node3:9001"}', values: '0x60'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node3:9001"}', values: '0x60'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudNodeWithoutLeader", alertstate="firing", severity="warning", job="minicloud", instance="node3:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudTwoLeaders", alertstate="firing", severity="critical", job="minicloud"}', value: 1}
+
+  - name: a slow disk, a busy machine and what follows from it
+    interval: 15s
+    input_series:
+      - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="0.125"}', values: '0+10x60'}
+      - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="0.25"}', values: '0+100x60'}
+      - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="+Inf"}', values: '0+100x60'}
+      - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node2:9001", le="0.064"}', values: '0+100x60'}
+      - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node2:9001", le="+Inf"}', values: '0+100x60'}
+      - {series: 'raft_commit_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="0.25"}', values: '0+90x60'}
+      - {series: 'raft_commit_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="0.5"}', values: '0+100x60'}
+      - {series: 'raft_commit_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="+Inf"}', values: '0+100x60'}
+      - {series: 'reactor_lag_seconds_bucket{job="minicloud", instance="node1:9001", le="0.1"}', values: '0+90x60'}
+      - {series: 'reactor_lag_seconds_bucket{job="minicloud", instance="node1:9001", le="0.25"}', values: '0+100x60'}
+      - {series: 'reactor_lag_seconds_bucket{job="minicloud", instance="node1:9001", le="+Inf"}', values: '0+100x60'}
+      - {series: 'raft_leader_changes_total{job="minicloud", instance="node1:9001"}', values: '0+1x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing", alertname=~".*Slow"}', eval_time: 4m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudFsyncSlow", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudCommitSlow", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudReactorLag", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudFrequentElections", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
+
+  - name: no snapshots, a late replica, errors, restarts, refused connections
+    interval: 15s
+    input_series:
+      - {series: 'raft_log_entries{job="minicloud", instance="node1:9001"}', values: '200000+1000x80'}
+      - {series: 'kv_keys{job="minicloud", instance="node1:9001"}', values: '1000x80'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x80'}
+      - {series: 'raft_commit_index{job="minicloud", instance="node1:9001"}', values: '20000+1000x80'}
+      - {series: 'raft_peer_match_index{job="minicloud", instance="node1:9001", peer="node2"}', values: '20000+1000x80'}
+      - {series: 'raft_peer_match_index{job="minicloud", instance="node1:9001", peer="node3"}', values: '20000x80'}
+      - {series: 'http_requests_total{job="minicloud", instance="node1:9001", method="PUT", route="/kv/{key}", code="200"}', values: '0+90x80'}
+      - {series: 'http_requests_total{job="minicloud", instance="node1:9001", method="PUT", route="/kv/{key}", code="503"}', values: '0+10x80'}
+      - {series: 'http_requests_total{job="minicloud", instance="node2:9001", method="GET", route="/readyz", code="503"}', values: '0+10x80'}
+      - {series: 'process_start_time_seconds{job="minicloud", instance="node3:9001"}', values: '1x60 2 3 4 4x20'}
+      - {series: 'http_connections_refused_total{job="minicloud", instance="node1:9001"}', values: '0x50 7x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudLogGrowing", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudReplicaLagging", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", peer="node3"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudErrors", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudRestarting", alertstate="firing", severity="warning", job="minicloud", instance="node3:9001"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudConnectionsRefused", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001"}', value: 1}
+
+  - name: the store fills up, and keys are deleted
+    interval: 1m
+    input_series:
+      - {series: 'kv_store_bytes{job="minicloud", instance="node1:9001"}', values: '790x4 800x4 500x4'}
+      - {series: 'kv_store_bytes{job="minicloud", instance="node2:9001"}', values: '790x4 800x4 500x4'}
+      - {series: 'kv_store_bytes{job="minicloud", instance="node3:9001"}', values: '790x4 800x4 500x4'}   # node3 knows no limit
+      - {series: 'kv_max_store_bytes{job="minicloud", instance="node1:9001"}', values: '1000x14'}
+      - {series: 'kv_max_store_bytes{job="minicloud", instance="node2:9001"}', values: '1000x14'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudStoreNearlyFull", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}
+
+  - name: with large values, the log is judged by its size
+    interval: 15s
+    input_series:
+      # Healthy: many small writes since the last snapshot of 200 large values.
+      - {series: 'raft_log_entries{job="minicloud", instance="node1:9001"}', values: '380000x80'}
+      - {series: 'raft_log_bytes{job="minicloud", instance="node1:9001"}', values: '50000000x80'}
+      - {series: 'kv_keys{job="minicloud", instance="node1:9001"}', values: '200x80'}
+      - {series: 'kv_bytes{job="minicloud", instance="node1:9001"}', values: '200000000x80'}
+      # Its snapshots fail: few entries, but large ones.
+      - {series: 'raft_log_entries{job="minicloud", instance="node2:9001"}', values: '1000x80'}
+      - {series: 'raft_log_bytes{job="minicloud", instance="node2:9001"}', values: '1000000000x80'}
+      - {series: 'kv_keys{job="minicloud", instance="node2:9001"}', values: '200x80'}
+      - {series: 'kv_bytes{job="minicloud", instance="node2:9001"}', values: '200000000x80'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudLogGrowing", alertstate="firing", severity="warning", job="minicloud", instance="node2:9001"}', value: 1}

@@ -1,0 +1,163 @@
+"""Installations: the plugin, cloudctl, the dashboard and the configs work from any folder."""
+
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tarfile
+import venv
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.cluster import Cluster, nodes_in
+from tests.support.document import examples
+from tests.support.processes import START_LIMIT_S, TOP
+from tests.support.terminal import run_with_systemd
+
+SHIPPED = ("minicloud", "twisted", "static", "configs", "setup.cfg", "pyproject.toml", "README.md", "LICENSE")
+RUN_TWISTD = "from twisted.scripts.twistd import run; run()"
+"""Does the same as the script twistd, which the environment lacks: it borrows Twisted without its scripts."""
+
+INSTALL_TIMEOUT_S = 300
+"""A build takes a few seconds, and may have to wait for another test."""
+
+
+class Installation:
+    """A new environment that borrows the dependencies of this one."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        venv.create(folder, with_pip=False, symlinks=os.name != "nt")
+        self.scripts = folder / ("Scripts" if os.name == "nt" else "bin")
+        self.python = self.scripts / ("python.exe" if os.name == "nt" else "python")
+        site = Path(sysconfig.get_path("purelib", vars={"base": str(folder)}))
+        (site / "zz_borrowed.pth").write_text(sysconfig.get_path("purelib"))
+
+    def pip(self, *arguments: str) -> None:
+        """Run pip for this environment, without the network."""
+        options = ("--disable-pip-version-check", "--no-deps", "--no-index", "--no-build-isolation", "--quiet")
+        command = [sys.executable, "-m", "pip", "--python", str(self.python), *arguments[:1], *options, *arguments[1:]]
+        done = subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            timeout=INSTALL_TIMEOUT_S,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    def run(self, *command: str, cwd: Path) -> subprocess.CompletedProcess[str]:
+        """Run one of its scripts in another folder."""
+        clean = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "MINICLOUD"))}
+        return subprocess.run(
+            command, cwd=cwd, env=clean, capture_output=True, text=True, timeout=START_LIMIT_S, check=False
+        )
+
+    def script(self, name: str) -> str:
+        """Return the path of an installed script."""
+        found = shutil.which(name, path=str(self.scripts))
+        assert found is not None, f"{name} is not installed"
+        return found
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    """Return a copy of the sources, because a build leaves files in them."""
+    folder = tmp_path / "source"
+    folder.mkdir()
+    for name in SHIPPED:
+        if (TOP / name).is_dir():
+            shutil.copytree(TOP / name, folder / name, ignore=shutil.ignore_patterns("__pycache__", "dropin.cache"))
+        elif (TOP / name).exists():
+            shutil.copy(TOP / name, folder / name)
+    return folder
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("way", ["pip install wheel", "pip install -e ."])
+def test_a_node_and_cloudctl_run_from_any_folder(way: str, source: Path, tmp_path: Path) -> None:
+    installation = Installation(tmp_path / "environment")
+    if way == "pip install wheel":
+        installation.pip("wheel", "--wheel-dir", str(tmp_path / "wheels"), str(source))
+        installation.pip("install", *map(str, (tmp_path / "wheels").glob("*.whl")))
+    elif way == "pip install -e .":
+        installation.pip("install", "--editable", str(source))
+    elsewhere = tmp_path / "elsewhere"
+    elsewhere.mkdir()
+    with nodes_in(elsewhere) as nodes:
+        check_node(nodes, installation)
+    done = installation.run(installation.script("cloudctl"), "--help", cwd=elsewhere)
+    assert done.returncode == 0, done.stderr
+
+
+NEW_MACHINE = f"""\
+ip address add 10.0.0.1/24 dev lo
+export PATH=/mnt/python/bin:$PATH LD_LIBRARY_PATH=/mnt/python/lib PYTHONPATH=/mnt/packages
+export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
+export MINICLOUD_BOOTSTRAP_EXPECT=1
+systemctl import-environment LD_LIBRARY_PATH PYTHONPATH MINICLOUD_BOOTSTRAP_EXPECT
+mkdir --parents /opt/minicloud/bin
+printf '#!/opt/minicloud/bin/python\\n{RUN_TWISTD}\\n' > /opt/minicloud/bin/twistd
+chmod +x /opt/minicloud/bin/twistd
+cp --recursive /mnt/source /srv
+cd /srv/source
+"""
+"""Prepares the machine of the guide. It has no network, so it borrows Python and the dependencies of minicloud.
+For the same reason, its node must not wait for two others."""
+
+READY = "curl -sS --fail-with-body --retry 60 --retry-all-errors --retry-delay 1 http://10.0.0.1:9001/readyz ||"
+READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
+
+
+@pytest.mark.thorough
+def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path: Path) -> None:
+    steps_and_config = [*examples("docs/deployment.md"), *examples("docs/configuration.md")]
+    blocks = {found.block.mark: found.block.text for found in steps_and_config}
+    (source / "node.yaml").write_text(blocks["node.yaml"])
+    folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
+    steps = NEW_MACHINE + blocks["systemd"] + READY + "systemctl stop minicloud\n" + blocks["systemd-recover"]
+    output = run_with_systemd(steps, tmp_path, folders)
+    assert '"ready":true' in output
+    assert "Nothing to do: node1 is the only voter" in output
+
+
+def check_node(nodes: Cluster, installation: Installation) -> None:
+    """Start a node with a config from the installation, and check its dashboard."""
+    node = nodes.add("unused")
+    node.config = "configs/node1.yaml"
+    command = (str(installation.python), "-c", RUN_TWISTD, "-n", "minicloud")
+    addresses = {
+        "MINICLOUD_LISTEN_ADDR": f"127.0.0.1:{node.http_port}",
+        "MINICLOUD_RAFT_ADDR": f"127.0.0.1:{node.raft_port}",
+        "MINICLOUD_JOIN_URL": "[]",  # other nodes of this machine may run on the shipped ports
+    }
+    node.start(*command, PYTHONPATH="", **addresses).wait_ready()
+    page = node.ask("GET", "/dashboard")
+    assert page.status == 200
+    assert b"<html" in page.body
+    for path in (TOP / "static").rglob("*"):
+        if path.is_file():
+            name = path.relative_to(TOP / "static").as_posix()
+            response = node.ask("GET", f"/static/{name}")
+            assert (response.status, response.body) == (200, path.read_bytes()), name
+    assert node.end() == 0
+    assert "dropin" not in node.log
+
+
+@pytest.mark.thorough
+def test_every_config_is_in_the_wheel_and_in_the_source_archive(source: Path, tmp_path: Path) -> None:
+    for kind in ("sdist", "wheel"):
+        build = f"import sys; from setuptools import build_meta; build_meta.build_{kind}(sys.argv[1])"
+        command = [sys.executable, "-c", build, str(tmp_path)]
+        subprocess.run(command, cwd=source, capture_output=True, timeout=INSTALL_TIMEOUT_S, check=True)
+    expected = {path.relative_to(TOP).as_posix() for path in (TOP / "configs").rglob("*") if path.is_file()}
+    (wheel,) = tmp_path.glob("*.whl")
+    packed = {name.partition(".data/data/share/minicloud/")[2] for name in zipfile.ZipFile(wheel).namelist()}
+    assert {name for name in packed if name.startswith("configs/")} == expected
+    (archive,) = tmp_path.glob("*.tar.gz")
+    with tarfile.open(archive) as unpacked:
+        packed = {name.partition("/")[2] for name in unpacked.getnames()}
+    assert expected <= packed

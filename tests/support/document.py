@@ -1,0 +1,134 @@
+"""Reads the README and the guides: their examples, links and headings."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from itertools import pairwise
+
+from attrs import frozen
+
+from tests.support.processes import TOP
+
+GUIDES = (
+    "README.md",
+    "docs/http.md",
+    "docs/cloudctl.md",
+    "docs/python.md",
+    "docs/dashboard.md",
+    "docs/guarantees.md",
+    "docs/configuration.md",
+    "docs/operations.md",
+    "docs/deployment.md",
+    "docs/security.md",
+    "docs/monitoring.md",
+    "docs/upgrading.md",
+    "docs/design.md",
+    "docs/testing.md",
+    "docs/benchmarks.md",
+)
+"""In reading order."""
+
+_FENCE = re.compile(r"^ *```(?P<language>\w*) ?(?P<mark>[^\n]*)\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
+_CODE = re.compile(r"`(?P<text>[^`\n]+)`")
+_COMMAND = re.compile(r"(?:\w+=\S+ )*(?:\.|cloudctl|curl|docker|kill|pip|python|systemctl|twistd?) .+")
+_MENTION = re.compile(r"cloudctl \w+|.*(?<!-X) [A-Z_]{2,}(?: .*)?")
+"""Only the name of a command, or a command with a placeholder such as ``FILE``. Nobody types these as they stand."""
+_HEADING = re.compile(r"^#+ (?P<title>.+)$", re.MULTILINE)
+_LINK = re.compile(r"\]\((?P<target>[^)\s]+)\)|<(?:img|source)\b[^>]*\b(?:src|srcset)=\"(?P<source>[^\"]+)\"")
+_LOCAL_PAGE = re.compile(r"<(?P<url>http://127\.0\.0\.1:900\d/[^>]*)>")
+_LINKED_TEXT = re.compile(r"\[(?P<text>[^\]]*)\]\([^)]*\)")
+
+
+@frozen
+class Block:
+    """One block of code."""
+
+    language: str
+    mark: str
+    """The text after the language, which readers do not see. ``session.py`` explains it."""
+    text: str
+    line: int
+
+
+@frozen
+class Example:
+    """Commands for a POSIX shell, a Python program or a file to save."""
+
+    guide: str
+    block: Block
+    powershell: Block | None
+    """The same commands for PowerShell, if they differ."""
+    output: Block | None
+    """If it is missing, the last command must succeed."""
+
+    @property
+    def place(self) -> str:
+        """File and line, for error messages."""
+        return f"{self.guide}:{self.block.line}"
+
+
+def read(guide: str) -> str:
+    return (TOP / guide).read_text(encoding="utf-8")
+
+
+def blocks(guide: str) -> list[Block]:
+    text = read(guide)
+    return [
+        Block(found["language"], found["mark"], found["text"], text.count("\n", 0, found.start("text")) + 1)
+        for found in _FENCE.finditer(text)
+    ]
+
+
+def examples(guide: str) -> list[Example]:
+    """Return the examples of a guide, in order. An output, or commands for PowerShell, belong to the example before them."""
+    found = blocks(guide)
+    starts = [number for number, block in enumerate(found) if block.language not in ("powershell", "text")]
+    in_blocks = [_example(guide, found[start:stop]) for start, stop in pairwise([*starts, len(found)])]
+    return sorted([*in_blocks, *_commands_within_text(guide)], key=lambda example: example.block.line)
+
+
+def _commands_within_text(guide: str) -> Iterator[Example]:
+    """Yield the commands in sentences and tables, except mere mentions and those that are also in a block of any guide."""
+    text = _FENCE.sub(lambda block: "\n" * block[0].count("\n"), read(guide))
+    for found in _CODE.finditer(text):
+        is_complete = _COMMAND.fullmatch(found["text"]) and not _MENTION.fullmatch(found["text"])
+        if is_complete and found["text"] not in _commands_in_blocks():
+            block = Block("sh", "", found["text"], text.count("\n", 0, found.start()) + 1)
+            yield Example(guide, block, powershell=None, output=None)
+
+
+@cache
+def _commands_in_blocks() -> frozenset[str]:
+    scripts = [block.text for guide in GUIDES for block in blocks(guide) if block.language == "sh"]
+    return frozenset(command.strip() for script in scripts for command in re.split(r"&&|\n", script))
+
+
+def _example(guide: str, together: list[Block]) -> Example:
+    first, *rest = together
+    by_language = {block.language: block for block in rest}
+    assert len(by_language) == len(rest), f"{guide}:{first.line}: two blocks of the same language after this example"
+    return Example(guide, first, by_language.get("powershell"), by_language.get("text"))
+
+
+def prose(guide: str) -> str:
+    """Return a guide without its blocks of code."""
+    return _FENCE.sub("", read(guide))
+
+
+def links(guide: str) -> set[str]:
+    """Return the targets of links and pictures."""
+    return {found["target"] or found["source"] for found in _LINK.finditer(prose(guide))}
+
+
+def local_pages(guide: str) -> set[str]:
+    """Return the URLs of pages on a running node."""
+    return {found["url"] for found in _LOCAL_PAGE.finditer(prose(guide))}
+
+
+def anchors(guide: str) -> Iterator[str]:
+    """Yield the anchors that GitHub gives to headings: lower case, hyphens for spaces, no punctuation."""
+    for found in _HEADING.finditer(prose(guide)):
+        title = _LINKED_TEXT.sub(lambda link: link["text"], found["title"])
+        yield re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")

@@ -1,0 +1,60 @@
+"""The exit status and the message of each error."""
+
+import pytest
+
+from tests.support.scripted_servers import NO_LEADER, Network, Responder, members, problem, raw, redirect, silence
+from tests.unit.cli.conftest import SERVER, Cloudctl
+
+
+@pytest.mark.parametrize(
+    ("response", "status", "text", "hint"),
+    [
+        (problem(404, "unknown_member", "No member is called 'x'."), 3, "No member", "cloudctl members"),
+        (problem(409, "quorum_at_risk", "too few"), 4, "too few", "--force"),
+        (problem(409, "change_in_progress", "not yet"), 4, "not yet", "try again"),
+        (problem(401, "unauthorized", "needs the token"), 1, "needs the token", "AUTH_TOKEN"),
+        (problem(403, "foreign_origin", "no"), 1, "no", ""),
+        (problem(421, "misdirected_request", "not my name"), 1, "not my name", "allowed_hosts"),
+        (problem(413, "value_too_large", "too long"), 1, "too long", "max_value_bytes"),
+        (problem(503, "disk_full", "no room"), 5, "no room", "--timeout"),
+        (problem(504, "outcome_unknown", "who knows"), 6, "not known whether", "before you write again"),
+        (problem(500, "internal_error", "oops"), 6, "not known whether", "before you write again"),
+        (raw(200, b"<html>"), 1, "minicloud node?", "HTTP port"),
+        (redirect("http://evil:80"), 1, "not a member", "-server"),
+    ],
+)
+def test_each_error_has_an_exit_status_and_a_hint(
+    network: Network, cloudctl: Cloudctl, response: Responder, status: int, text: str, hint: str
+) -> None:
+    network.serve(SERVER, always=lambda request: (members() if b"members" in request.uri else response)(request))
+    done = cloudctl("put", "k", "v")
+    assert (done.status, done.out) == (status, b"")
+    assert text in done.err
+    assert hint in done.err
+    assert done.err.count("\n") <= 2
+
+
+def test_without_a_server_the_hint_is_to_start_one(cloudctl: Cloudctl) -> None:
+    done = cloudctl("get", "foo")
+    assert done.status == 5
+    assert "No server responds at http://127.0.0.1:9001 (connection refused). Is a node running?" in done.err
+    assert "twistd -n minicloud" in done.err
+    assert "--server URL" in done.err
+
+
+def test_without_a_leader_put_exits_with_5_at_the_timeout(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, always=NO_LEADER)
+    done = cloudctl("put", "foo", "bar", "--timeout", "1.5")
+    assert done.status == 5
+    assert "cloudctl status" in done.err
+
+
+def test_a_silent_server_means_outcome_unknown_only_for_writes(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, always=silence)
+    assert cloudctl("delete", "foo", "--timeout", "1").status == 6
+    assert cloudctl("get", "foo", "--timeout", "1").status == 5
+
+
+def test_control_characters_from_a_server_are_escaped(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, problem(400, "bad", "\x1b]0;owned\x07\nnext"))
+    assert cloudctl("get", "foo").err == "cloudctl: \\x1b]0;owned\\x07\\nnext\n"

@@ -1,0 +1,139 @@
+"""Messages for a wrong scheme, a wrong port, and a server that is not trusted."""
+
+from __future__ import annotations
+
+import socketserver
+import ssl
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from minicloud.cli.failures import Explanation, explain
+from minicloud.client import ClientError, OutcomeUnknown, Unavailable
+from minicloud.client.errors import FailedAttempt, ProblemDetails
+from tests.support.certificates import Authority
+from tests.support.processes import CLOUDCTL, run
+from tests.unit.cli.fake_node import fake_node
+
+ADDRESS = "check the address: http:// or https://, and the HTTP port of a node, not its Raft port"
+LOOK = "before you write again"
+START = "start a node"
+
+
+@contextmanager
+def port_for_peers() -> Iterator[str]:
+    """Serve a port that closes HTTP connections, like the port for peers."""
+
+    class HangUp(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            self.request.recv(65536)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), HangUp) as server:
+        server.daemon_threads = True
+        serving = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
+        serving.start()
+        yield f"127.0.0.1:{server.server_address[1]}"
+        server.shutdown()
+        serving.join()
+
+
+@pytest.fixture(scope="module")
+def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    return Authority(tmp_path_factory.mktemp("authority"))
+
+
+@pytest.fixture(scope="module")
+def https(authority: Authority) -> Iterator[str]:
+    """The ``host:port`` of a node that serves HTTPS."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue("node1"))
+    with fake_node(context) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def servers(https: str) -> Iterator[dict[str, str]]:
+    """Wrong addresses, by their fault."""
+    with fake_node() as http, port_for_peers() as peers:
+        yield {
+            "https:// of an HTTP port": f"https://{http}",
+            "http:// of an HTTPS port": f"http://{https}",
+            "a port for peers": f"http://{peers}",
+            "not trusted": f"https://{https}",
+        }
+
+
+PUT, GET = ("put", "k", "v", "--timeout", "1"), ("get", "k", "--timeout", "1")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("command", "wrong", "status", "text", "hints"),
+    [
+        (PUT, "https:// of an HTTP port", 5, "the server does not seem to use TLS", [ADDRESS]),
+        (GET, "https:// of an HTTP port", 5, "the server does not seem to use TLS", [ADDRESS]),
+        (PUT, "not trusted", 5, "SSL_CERT_FILE", []),
+        (GET, "not trusted", 5, "SSL_CERT_FILE", []),
+        (PUT, "http:// of an HTTPS port", 6, "not known whether", [LOOK, ADDRESS]),
+        (GET, "http:// of an HTTPS port", 5, "", [ADDRESS]),
+        (PUT, "a port for peers", 6, "not known whether", [LOOK, ADDRESS]),
+        (GET, "a port for peers", 5, "", [ADDRESS]),
+    ],
+)
+def test_a_wrong_address_gets_the_matching_hint(
+    servers: dict[str, str],
+    tmp_path: Path,
+    command: tuple[str, ...],
+    wrong: str,
+    status: int,
+    text: str,
+    hints: list[str],
+) -> None:
+    done = run(tmp_path, CLOUDCTL, *command, "-s", servers[wrong])
+    assert (done.returncode, done.stdout) == (status, "")
+    assert text in done.stderr
+    assert [hint for hint in (LOOK, ADDRESS) if hint in done.stderr] == hints
+    assert START not in done.stderr
+    assert "Is a node running?" not in done.stderr
+
+
+def test_the_authority_in_ssl_cert_file_is_trusted(https: str, authority: Authority, tmp_path: Path) -> None:
+    done = run(tmp_path, CLOUDCTL, *PUT, "-s", f"https://{https}", SSL_CERT_FILE=str(authority.file))
+    assert (done.returncode, done.stdout, done.stderr) == (0, "k: created, revision 4\n", "")
+
+
+REFUSED = FailedAttempt("http://a:1", "connection refused", reached=False)
+NO_TLS = FailedAttempt(
+    "https://b:1", "the server does not seem to use TLS (wrong version number); check …", reached=False
+)
+SILENT = FailedAttempt("http://c:1", "no response within 10 s")
+FROM_A_NODE = ProblemDetails(503, "disk_full", "", "no room", False, "")
+FROM_ANOTHER_SERVER = ProblemDetails(502, "", "", "", False, "")
+
+
+def unavailable(*attempts: FailedAttempt) -> Callable[[], ClientError]:
+    return lambda: Unavailable(attempts, timed_out=any(attempt.reached for attempt in attempts))
+
+
+@pytest.mark.parametrize(
+    ("error", "hints"),
+    [
+        (unavailable(REFUSED), [START]),
+        (unavailable(NO_TLS), [ADDRESS]),
+        (unavailable(REFUSED, NO_TLS), [ADDRESS]),
+        (unavailable(REFUSED, SILENT), ["waits longer", ADDRESS]),
+        (unavailable(SILENT, FailedAttempt("http://d:1", "no room", FROM_A_NODE)), ["waits longer"]),
+        (unavailable(FailedAttempt("http://d:1", "HTTP status 502", FROM_ANOTHER_SERVER)), ["waits longer", ADDRESS]),
+        (lambda: OutcomeUnknown("http://c:1", "no response within 10 s"), [LOOK, ADDRESS]),
+        (lambda: OutcomeUnknown("http://d:1", "who knows", FROM_A_NODE), [LOOK]),
+        (lambda: OutcomeUnknown("http://d:1", "HTTP status 502", FROM_ANOTHER_SERVER), [LOOK, ADDRESS]),
+    ],
+)
+def test_the_address_is_questioned_if_no_node_has_responded(error: Callable[[], ClientError], hints: list[str]) -> None:
+    explanation: Explanation = explain(error())
+    assert [hint for hint in (LOOK, START, "waits longer", ADDRESS) if hint in explanation.hint] == hints
+    assert ("Is a node running?" in explanation.message) == (START in hints)
+    assert "\n" not in explanation.message + explanation.hint

@@ -1,0 +1,229 @@
+"""How writes reach the leader: the client follows redirects, or a follower forwards them if the leader is unreachable."""
+
+from typing import Any
+
+import pytest
+
+from minicloud.client import ForeignRedirect, OutcomeUnknown, Unavailable
+from minicloud.client.routing import SILENCE_S, UNREACHABLE_S
+from minicloud.limits import CONNECT_TIMEOUT_S
+from tests.support.scripted_servers import (
+    NO_LEADER,
+    PUT_DONE,
+    Network,
+    Responder,
+    document,
+    found,
+    member,
+    members,
+    problem,
+    redirect,
+    silence,
+)
+
+A, B, C, LEADER = "a:9001", "b:9002", "c:9003", "inside:9001"
+DONE = document(PUT_DONE)
+UNREACHABLE = problem(503, "leader_unreachable", "The leader could not be reached; nothing was sent.", retryable=True)
+
+
+def test_a_redirect_is_followed_with_body_and_token(network: Network) -> None:
+    network.serve(A, redirect("http://b:9002"))
+    network.serve(B, DONE)
+    network.result(network.client(A, B, token="secret").put("a/b", b"v", if_absent=True))
+    first, second = network.seen
+    assert (second.method, second.body, second.headers["if-none-match"]) == ("PUT", b"v", "*")
+    assert second.uri.startswith("/kv/a%2Fb?timeout=")
+    assert second.uri.count("timeout=") == 1
+    assert first.headers["authorization"] == second.headers["authorization"] == "Bearer secret"
+
+
+def test_a_redirect_to_a_member_is_followed_once_the_server_lists_it(network: Network) -> None:
+    network.serve(A, redirect("http://c:9003"), members(member("node1", A), member("node3", C)))
+    network.serve(C, DONE)
+    network.result(network.client(A, token="secret").put("k", b"v"))
+    assert network.requests() == ["PUT a:9001/kv/k", "GET a:9001/cluster/members", "PUT c:9003/kv/k"]
+    assert network.seen[2].headers["authorization"] == "Bearer secret"
+
+
+@pytest.mark.parametrize("location", ["http://evil:80", "https://c:9003", "http://c:9004", "nonsense"])
+def test_a_redirect_to_a_stranger_is_not_followed(network: Network, location: str) -> None:
+    network.serve(A, redirect(location), members(member("node1", A), member("node3", C)))
+    network.serve("evil:80")
+    network.serve(C)
+    network.serve("c:9004")
+    with pytest.raises(ForeignRedirect):
+        network.result(network.client(A, token="secret").put("k", b"v"))
+    assert {seen.server for seen in network.seen} == {A}
+
+
+def test_a_write_whose_retry_is_redirected_to_a_stranger_has_an_unknown_outcome(network: Network) -> None:
+    network.serve(A, silence)
+    network.serve(B, redirect("http://evil:80"), members(member("node2", B)))
+    with pytest.raises(OutcomeUnknown):
+        network.result(network.client(A, B, token="secret").put("k", b"v"))
+
+
+def test_only_configured_servers_can_introduce_members(network: Network) -> None:
+    network.serve(
+        A, redirect("http://b:9002"), members(member("node1", A), member("node2", B)), members(member("n", B))
+    )
+    network.serve(B, redirect("http://evil:80"))
+    network.serve("evil:80")
+    with pytest.raises(ForeignRedirect):
+        network.result(network.client(A, token="secret").put("k", b"v"))
+    assert "evil:80" not in {seen.server for seen in network.seen}
+
+
+def test_the_next_write_goes_to_the_leader_at_once(network: Network) -> None:
+    network.serve(A, redirect("http://b:9002"), found(b"v", 1))
+    network.serve(B, always=DONE)
+    client = network.client(A, B)
+    network.result(client.put("k", b"v"))
+    network.result(client.put("k", b"v"))
+    assert network.requests() == ["PUT a:9001/kv/k", "PUT b:9002/kv/k", "PUT b:9002/kv/k"]
+
+
+def test_an_unreachable_leader_is_forgotten(network: Network) -> None:
+    network.serve(A, redirect("http://c:9003"), members(member("node3", C)), DONE)
+    network.serve(C, DONE)
+    client = network.client(A)
+    network.result(client.put("k", b"v"))
+    del network.servers[C]
+    network.result(client.put("k", b"v"))
+    assert network.requests()[-1] == "PUT a:9001/kv/k"
+
+
+def test_redirects_of_a_former_leader_are_not_followed(network: Network) -> None:
+    network.serve(A, redirect("http://c:9003"), members(member("node2", B), member("node3", C)), DONE)
+    network.serve(B, always=DONE)
+    network.serve(C, DONE, redirect("http://b:9002"))
+    client = network.client(A)
+    network.result(client.put("k", b"v"))
+    network.result(client.put("k", b"v"))
+    assert network.requests()[-2:] == ["PUT c:9003/kv/k", "PUT a:9001/kv/k"]
+
+
+def test_nodes_that_redirect_to_each_other_are_tried_again_later(network: Network) -> None:
+    network.serve(A, redirect("http://b:9002"), redirect("http://b:9002"), always=DONE)
+    network.serve(B, redirect("http://a:9001"), redirect("http://a:9001"), always=redirect("http://a:9001"))
+    assert network.result(network.client(A, B).put("k", b"v")).revision == 12
+
+
+def test_a_redirect_is_retried_if_the_members_cannot_be_read(network: Network) -> None:
+    network.serve(A, redirect("http://c:9003"), NO_LEADER, redirect("http://c:9003"), members(member("node3", C)))
+    network.serve(C, DONE)
+    assert network.result(network.client(A).put("k", b"v")).revision == 12
+
+
+# If the leader is unreachable
+
+
+def follower(forwarded: Responder = DONE) -> Responder:
+    """Respond like a follower: redirect to the leader, or send the response ``forwarded`` if the request has ``?forward``."""
+
+    def reply(request: Any) -> bytes | int:
+        if request.uri.startswith(b"/cluster/members"):
+            return members(member("node1", A), member("node2", LEADER, is_leader=True))(request)
+        return (forwarded if b"forward" in request.uri else redirect(f"http://{LEADER}"))(request)
+
+    return reply
+
+
+def writes(network: Network) -> list[str]:
+    """Return the server of each write, and whether the write had ``?forward``."""
+    return [
+        seen.server + (" forward" if "forward" in seen.uri else "") for seen in network.seen if seen.method != "GET"
+    ]
+
+
+@pytest.mark.parametrize("leader", ["inside:9001", "inside.invalid:9001"])
+def test_the_follower_forwards_if_the_leader_is_unreachable(
+    network: Network, monkeypatch: pytest.MonkeyPatch, leader: str
+) -> None:
+    monkeypatch.setattr("tests.unit.client.test_leader.LEADER", leader)
+    network.serve(A, always=follower())
+    done = network.result(network.client(A, token="secret").put("a/b", b"v", if_revision=3), within_s=0.1)
+    assert (done.revision, writes(network)) == (12, [A, f"{A} forward"])
+    last = network.seen[-1]
+    assert (last.body, last.headers["if-match"], last.headers["authorization"]) == (b"v", '"3"', "Bearer secret")
+    assert last.uri.startswith("/kv/a%2Fb?forward&timeout=")
+
+
+def test_only_the_first_write_waits_for_an_unreachable_leader(network: Network) -> None:
+    network.serve(A, always=follower())
+    network.silent.add(LEADER)
+    client = network.client(A)
+    network.result(client.put("k", b"1"), within_s=CONNECT_TIMEOUT_S + 0.1)
+    for _ in range(3):
+        network.result(client.put("k", b"2"), within_s=0.1)
+    assert writes(network) == [A, f"{A} forward"] * 4
+
+
+def test_redirects_to_the_leader_are_followed_again_after_a_while(network: Network) -> None:
+    network.serve(A, always=follower())
+    client = network.client(A)
+    network.result(client.put("k", b"1"))
+    network.serve(LEADER, always=DONE)
+    network.result(client.put("k", b"2"))
+    assert writes(network)[2:] == [A, f"{A} forward"]
+    network.advance(UNREACHABLE_S)
+    network.result(client.put("k", b"3"))
+    assert writes(network)[4:] == [A, LEADER]
+
+
+def test_the_next_server_is_tried_if_the_follower_cannot_forward(network: Network) -> None:
+    network.serve(A, always=follower(UNREACHABLE))
+    network.serve(B, always=DONE)
+    assert network.result(network.client(A, B).put("k", b"v")).revision == 12
+    assert writes(network) == [A, f"{A} forward", B]
+
+
+def test_if_no_server_can_forward_the_error_gives_the_reason(network: Network) -> None:
+    network.serve(A, always=follower(UNREACHABLE))
+    with pytest.raises(Unavailable, match="nothing was sent"):
+        network.result(network.client(A, timeout_s=2.0).put("k", b"v"))
+
+
+def test_a_server_behind_a_proxy_that_drops_the_query_is_skipped(network: Network) -> None:
+    network.serve(A, always=follower(redirect(f"http://{LEADER}")))
+    network.serve(B, always=DONE)
+    assert network.result(network.client(A, B).put("k", b"v")).revision == 12
+    assert writes(network) == [A, f"{A} forward", B]
+
+
+@pytest.mark.parametrize("forwarded", [silence, problem(504, "outcome_unknown", "its response did not arrive")])
+def test_a_forwarded_change_without_a_response_is_not_retried(network: Network, forwarded: Responder) -> None:
+    network.serve(A, always=follower(forwarded))
+    network.serve(B)
+    with pytest.raises(OutcomeUnknown):
+        network.result(network.client(A, B).remove("node4"))
+    assert writes(network) == [A, f"{A} forward"]
+
+
+def test_a_change_that_a_leader_may_have_seen_is_not_forwarded(network: Network) -> None:
+    network.serve(A, always=follower())
+    network.serve(LEADER, silence)
+    outcome = network.start(network.client(A).remove("node4"))
+    for _ in range(3):
+        network.settle()
+    network.cut(LEADER)
+    with pytest.raises(OutcomeUnknown):
+        network.result(outcome)
+    assert writes(network) == [A, LEADER]
+
+
+def test_a_write_to_a_frozen_leader_is_repeated_and_reaches_the_next_leader(network: Network) -> None:
+    leaders = iter(["http://b:9002", "http://c:9003"])
+    network.serve(A, always=lambda request: redirect(next(leaders))(request))
+    network.serve(B, always=silence)
+    network.serve(C, always=DONE)
+    client = network.client(A, B, C)
+    network.result(client.put("k", b"v"), within_s=SILENCE_S + 0.5)
+    assert len({seen.headers["idempotency-key"] for seen in network.seen}) == 1
+
+
+def test_forwarding_stays_within_the_timeout(network: Network) -> None:
+    network.serve(A, always=follower(silence))
+    network.silent.add(LEADER)
+    with pytest.raises(OutcomeUnknown, match="no response within"):
+        network.result(network.client(A, timeout_s=CONNECT_TIMEOUT_S + 1.0).put("k", b"v"), within_s=3.1)

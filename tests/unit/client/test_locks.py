@@ -1,0 +1,221 @@
+"""Locks with the real routes of a simulated cluster, on its clock."""
+
+from collections.abc import Coroutine
+from contextlib import suppress
+from typing import Any
+
+import pytest
+from attrs import evolve
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.protocol import Factory, Protocol
+from twisted.web.client import Agent
+
+from minicloud.client import LockLost, LockTaken, TwistedClient
+from minicloud.client.locks import LockState
+from tests.sim.stage import rejoin
+from tests.support.world import TURN_S, RealWorld, new_cluster
+
+TTL_S = 3.0
+TURNS = 60_000
+
+
+class LockWorld(RealWorld):
+    def client(self) -> TwistedClient:
+        """Return a client that begins at a follower."""
+        agent = Agent.usingEndpointFactory(self.clock, self.network)
+        return TwistedClient([self.member("follower").http_addr], reactor=self.clock, agent=agent, random=lambda: 1.0)
+
+    def lock(self, timeout_s: float | None = None) -> LockState:
+        """Return the lock for another client."""
+        client = self.client()
+        return LockState(client, client._transport, "lock", TTL_S, b"me", timeout_s)
+
+    def pass_time(self, seconds: float) -> None:
+        """Run the nodes and the clients."""
+        for _ in range(round(seconds / TURN_S)):
+            self.pump()
+
+    def start(self, work: Coroutine[Any, Any, Any]) -> Deferred[Any]:
+        begun = Deferred.fromCoroutine(work)
+        self.pump()
+        return begun
+
+    def result(self, work: Coroutine[Any, Any, Any] | Deferred[Any]) -> Any:
+        outcome: list[Any] = []
+        (work if isinstance(work, Deferred) else self.start(work)).addBoth(outcome.append)
+        for _ in range(TURNS):
+            if outcome:
+                break
+            self.pump()
+        assert outcome
+        if hasattr(outcome[0], "raiseException"):
+            outcome[0].raiseException()
+        return outcome[0]
+
+
+@pytest.fixture
+def world() -> LockWorld:
+    return LockWorld(new_cluster())
+
+
+def test_the_next_client_gets_a_lock_when_it_is_released(world: LockWorld) -> None:
+    first, second = world.lock(), world.lock()
+    world.result(first.acquire())
+    waiting = world.start(second.acquire())
+    world.pass_time(TTL_S / 2)
+    assert not waiting.called
+    world.result(first.release())
+    world.result(waiting)
+    assert second.fence.startswith("lock:")
+
+
+def test_a_lock_that_is_renewed_does_not_expire(world: LockWorld) -> None:
+    first, second = world.lock(), world.lock(timeout_s=4 * TTL_S)
+    world.result(first.acquire())
+    keeping = world.start(first.keep())
+    with pytest.raises(LockTaken):
+        world.result(second.acquire())
+    assert not keeping.called
+    keeping.addErrback(lambda _: None)
+    keeping.cancel()
+    world.result(first.release())
+
+
+def test_a_holder_that_sleeps_too_long_loses_the_lock(world: LockWorld) -> None:
+    first, second = world.lock(), world.lock()
+    world.result(first.acquire())
+    old_fence = first.fence
+    world.result(second.acquire())
+    with pytest.raises(LockLost, match="not held with that create_revision"):
+        world.result(world.client().put("k", b"v", fence=old_fence))
+    with pytest.raises(LockLost):
+        world.result(first.renew())
+    with pytest.raises(LockLost):
+        _ = first.fence
+    world.result(world.client().put("k", b"v", fence=second))
+
+
+def test_a_holder_gives_up_when_the_lock_may_have_expired_without_a_quorum(world: LockWorld) -> None:
+    lock = world.lock()
+    world.result(lock.acquire())
+    started_at = world.clock.seconds()
+    keeping = world.start(lock.keep())
+    world.lose_leader()
+    with pytest.raises(LockLost, match="could not be renewed in time"):
+        world.result(keeping)
+    assert world.clock.seconds() - started_at < TTL_S + 0.1
+
+
+def test_a_lock_is_kept_through_a_change_of_leader(world: LockWorld) -> None:
+    lock = world.lock()
+    world.result(lock.acquire())
+    fence = lock.fence
+    keeping = world.start(lock.keep())
+    world.result(world.client().transfer(world.id_of("other")))
+    world.pass_time(2 * TTL_S)
+    assert not keeping.called
+    assert lock.fence == fence
+    world.result(lock.release())
+    keeping.addErrback(lambda _: None)
+    keeping.cancel()
+
+
+def freeze(world: LockWorld, role: str) -> None:
+    """Stop a node's process. Its connections stay open, and new ones are accepted."""
+    address = world.member(role).http_addr
+    world.network.servers[address] = Factory.forProtocol(Protocol)
+    for linked, pump in world.network.links:
+        if linked == address:
+            pump.server = pump.serverIO.protocol = Protocol()
+    next(process for process in world.cluster.up if process.node_id == world.id_of(role)).stop_acting()
+
+
+def lock_on_all_servers(world: LockWorld, *roles: str, ttl_s: float = TTL_S) -> LockState:
+    agent = Agent.usingEndpointFactory(world.clock, world.network)
+    servers = [world.member(role).http_addr for role in roles]
+    return TwistedClient(servers, reactor=world.clock, agent=agent, random=lambda: 1.0).lock("lock", ttl_s)
+
+
+def new_world() -> LockWorld:
+    """Return a world whose clients run on the clock of ``other``, which no test freezes."""
+    world = LockWorld(new_cluster())
+    world.clock = next(process.clock for process in world.cluster.up if process.node_id == world.id_of("other"))
+    return world
+
+
+def test_a_waiter_on_a_frozen_node_takes_over_soon_after_the_ttl() -> None:
+    world = new_world()
+    world.result(world.lock().acquire())
+    waiting = world.start(lock_on_all_servers(world, "follower", "other").acquire())
+    world.pass_time(0.2)
+    freeze(world, "follower")
+    world.pass_time(TTL_S + 1)
+    assert waiting.called
+    world.result(waiting)
+
+
+def test_a_holder_keeps_its_lock_when_the_leader_freezes() -> None:
+    world = new_world()
+    lock = lock_on_all_servers(world, "leader", "follower", "other")
+    world.result(lock.acquire())
+    keeping = world.start(lock.keep())
+    world.pass_time(TTL_S / 3 - 0.05)
+    freeze(world, "leader")
+    world.pass_time(TTL_S)
+    assert not keeping.called
+    keeping.addErrback(lambda _: None).cancel()
+
+
+def test_a_lock_is_taken_and_kept_if_a_commit_takes_longer_than_the_first_attempt_may() -> None:
+    world = new_world()
+    lock = lock_on_all_servers(world, "leader", "follower", "other", ttl_s=2)
+    network = world.cluster.network
+    network.conditions = evolve(network.conditions, delay_s=(0.1, 0.1))
+    world.result(lock.acquire())
+    keeping = world.start(lock.keep())
+    world.pass_time(4)
+    assert not keeping.called
+    keeping.addErrback(lambda _: None).cancel()
+
+
+def test_a_lock_with_a_short_ttl_is_taken_although_the_first_server_is_frozen() -> None:
+    world = new_world()
+    lock = lock_on_all_servers(world, "follower", "other", ttl_s=1.5)
+    freeze(world, "follower")
+    acquiring = world.start(lock.acquire())
+    world.pass_time(1)
+    assert acquiring.called
+    world.result(acquiring)
+
+
+def test_a_waiter_without_a_timeout_waits_through_an_outage(world: LockWorld) -> None:
+    world.result(world.lock().acquire())
+    waiter = world.client().with_timeout(0.5).lock("lock", TTL_S)
+    waiting = world.start(waiter.acquire())
+    world.lose_leader()
+    world.pass_time(TTL_S)
+    assert not waiting.called
+    for node_id in world.nodes:
+        rejoin(world.cluster, node_id)
+    world.result(waiting)
+    assert waiter.fence.startswith("lock:")
+
+
+@pytest.mark.parametrize("turns", range(0, 12, 2))
+def test_a_cancelled_acquisition_leaves_no_lock(world: LockWorld, turns: int) -> None:
+    lock = world.lock()
+    acquiring = Deferred.fromCoroutine(lock.acquire())
+    world.pass_time(turns * TURN_S)
+    acquiring.cancel()
+    with suppress(CancelledError):
+        world.result(acquiring)
+        world.result(lock.release())
+    world.pass_time(0.2)
+    assert world.value("lock") is None
+
+
+def test_a_waiter_says_that_an_ordinary_key_is_in_its_way(world: LockWorld, caplog: pytest.LogCaptureFixture) -> None:
+    world.put("lock", b"an ordinary value")
+    with pytest.raises(LockTaken):
+        world.result(world.lock(timeout_s=0.2).acquire())
+    assert caplog.messages == ["The key 'lock' never expires, so it is not a lock. Waiting until it is deleted."]

@@ -1,0 +1,117 @@
+"""Requests with an Idempotency-Key, and the outcomes that the store remembers."""
+
+import pytest
+
+from minicloud.kv import outcomes
+from minicloud.kv.builder import StoreBuilder
+from minicloud.kv.commands import (
+    OPERATION_OVERHEAD_BYTES,
+    Add,
+    AddDone,
+    Condition,
+    Delete,
+    Expire,
+    ExpireDone,
+    Get,
+    Keyed,
+    KeyReused,
+    Precondition,
+    PreconditionNotMet,
+    Put,
+    Transaction,
+)
+from minicloud.kv.store import Store
+from minicloud.kv.views import MAX_SLICE_BYTES, MAX_SLICE_OUTCOMES
+from tests.support.stores import state_of
+from tests.unit.kv.stores import restored, store_of
+
+
+@pytest.mark.parametrize("between", [lambda store: store, restored], ids=["at once", "after a snapshot"])
+def test_a_repeated_request_gets_the_first_outcome_and_changes_nothing(between):
+    store = Store()
+    add, create = Keyed("one", b"1", Add("n", 5)), Keyed("two", b"2", Put("n", b"", Precondition(exists=False)))
+    assert store.apply(1, add) == AddDone(1, 5, created=True)
+    assert store.apply(2, create) == PreconditionNotMet(1)
+    store.apply(3, Delete("n"))
+    store = between(store)
+    assert store.apply(4, add) == AddDone(1, 5, created=True)
+    assert store.apply(5, create) == PreconditionNotMet(1)
+    assert store.get("n") is None
+
+
+def test_another_request_with_the_same_id_is_rejected():
+    store = Store()
+    store.apply(3, Keyed("one", b"1", Add("n", 5)))
+    assert store.apply(4, Keyed("one", b"2", Add("n", 6))) == KeyReused(3)
+    assert store.get("n").value == b"5"
+    assert store.apply(5, Keyed("one", b"1", Add("n", 5))) == AddDone(3, 5, created=True)
+
+
+def test_an_expire_forgets_the_oldest_outcomes_in_steps(monkeypatch):
+    monkeypatch.setattr(outcomes, "MAX_FORGOTTEN_OUTCOMES", 2)
+    store = Store()
+    for index in range(1, 6):
+        store.apply(index, Keyed(str(index), b"", Add("n", 1)))
+    assert store.apply(6, Expire(outcomes_through=3)) == ExpireDone(6, 0, 2)
+    assert store.apply(7, Expire(outcomes_through=3)) == ExpireDone(7, 0, 1)
+    assert store.apply(8, Expire(outcomes_through=3)) == ExpireDone(8, 0, 0)
+    assert store.outcomes.oldest_revision == 4
+    assert store.apply(9, Keyed("3", b"", Add("n", 1))) == AddDone(9, 6, created=False)
+    assert store.apply(10, Keyed("4", b"", Add("n", 1))) == AddDone(4, 4, created=False)
+
+
+def test_the_state_of_a_store_includes_ttls_and_outcomes():
+    commands = [
+        Put("k", b"1"),
+        Put("k", b"1", ttl_ms=5),
+        Put("k", b"1", ttl_ms=6),
+        Keyed("a", b"", Put("k", b"1")),
+        Keyed("b", b"", Put("k", b"1")),
+        Keyed("b", b"1", Put("k", b"1")),
+    ]
+    states = set()
+    for command in commands:
+        store = store_of(command)
+        assert state_of(restored(store)) == state_of(store)
+        states.add(state_of(store))
+    assert len(states) == len(commands)
+
+
+def test_a_restored_store_tells_the_node_which_keys_have_a_ttl():
+    store = store_of(Put("a", b"", ttl_ms=5), Put("b", b""), Put("c", b"", ttl_ms=5))
+    assert restored(store).ttl_changes == ["a", "c"]
+
+
+def test_a_view_returns_its_outcomes_in_slices_and_does_not_change():
+    store = Store()
+    store.apply(1, Put("large", bytes(MAX_SLICE_BYTES)))
+    reads = Transaction((Condition("large", exists=True),), (Get("large"),))
+    count = MAX_SLICE_OUTCOMES + 2
+    for index in range(2, count):
+        store.apply(index, Keyed(str(index), b"", Delete("k")))
+    store.apply(count, Keyed("large", b"", reads))
+    store.apply(count + 1, Keyed("larger", b"", reads))
+    assert store.outcomes.result_bytes == 2 * (MAX_SLICE_BYTES + OPERATION_OVERHEAD_BYTES)
+    view = store.freeze()
+    store.apply(count + 2, Expire(outcomes_through=count + 1))
+    assert (len(store.outcomes), store.outcomes.result_bytes) == (0, 0)
+    sizes = []
+    while part := view.next_outcomes():
+        sizes.append(len(part))
+    assert sizes == [MAX_SLICE_OUTCOMES, 1, 1]
+
+
+def test_the_outcomes_of_an_old_store_are_freed_in_steps():
+    store = store_of(*(Keyed(str(index), b"", Delete("k")) for index in range(MAX_SLICE_OUTCOMES + 1)))
+    assert sum(1 for _ in store.freeze().free_in_steps()) == 3
+
+
+def test_repeated_outcomes_and_outcomes_out_of_order_are_rejected():
+    first, second = store_of(Keyed("1", b"", Delete("k")), Keyed("2", b"", Delete("k"))).outcomes
+    for wrong in ([second, first], [first, first]):
+        with pytest.raises(ValueError, match="follows"):
+            StoreBuilder().remember(wrong)
+    builder = StoreBuilder()
+    builder.remember([first, second])
+    with pytest.raises(ValueError, match="ends at entry 1, but contains revision 2"):
+        builder.finish(1)

@@ -1,0 +1,111 @@
+"""The certificates and keys for HTTPS."""
+
+import contextlib
+import gc
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from OpenSSL import SSL
+from twisted.internet.protocol import Factory, Protocol
+from twisted.internet.testing import StringTransport
+from twisted.protocols.tls import TLSMemoryBIOFactory
+from twisted.python.failure import Failure
+
+from minicloud.config import TlsSettings
+from minicloud.service.errors import StartError
+from minicloud.service.https import HttpsConnections, authority_pem, server_tls
+from tests.support.certificates import Authority
+
+
+def error_of(tls: TlsSettings) -> str:
+    with pytest.raises(StartError) as caught:
+        server_tls(tls)
+    assert "\n" not in str(caught.value)
+    return str(caught.value)
+
+
+def received_certificates(connections: HttpsConnections, authority: Path) -> list[object]:
+    """Return the certificate chain that a client receives, after a handshake in memory."""
+    context = SSL.Context(SSL.TLS_CLIENT_METHOD)
+    context.load_verify_locations(str(authority))
+    context.set_verify(SSL.VERIFY_PEER, lambda *arguments: bool(arguments[-1]))
+    client, server = SSL.Connection(context, None), connections.serverConnectionForTLS(None)
+    client.set_connect_state()
+    server.set_accept_state()
+    for _ in range(4):
+        for one, other in ((client, server), (server, client)):
+            with contextlib.suppress(SSL.WantReadError):
+                one.do_handshake()
+            with contextlib.suppress(SSL.WantReadError):
+                other.bio_write(one.bio_read(65536))
+    return list(client.get_peer_cert_chain() or ())
+
+
+def test_tls_is_off_without_a_certificate() -> None:
+    assert server_tls(TlsSettings()) is None
+    assert authority_pem(TlsSettings()) == b""
+
+
+def test_clients_receive_the_whole_certificate_chain(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("node1")
+    chain = tmp_path / "chain.pem"
+    chain.write_bytes(cert.read_bytes() + authority.file.read_bytes())
+    connections = server_tls(TlsSettings(cert=chain, key=key))
+    assert connections is not None
+    assert len(received_certificates(connections, authority.file)) == 2
+    assert authority_pem(TlsSettings(ca=authority.file)) == authority.file.read_bytes()
+
+
+def test_an_invalid_file_is_named_in_the_error(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("node1")
+    _, other_key = authority.issue("node2")
+    assert error_of(TlsSettings(cert=key, key=key)).startswith("tls.cert: expected certificates in PEM, ")
+    assert error_of(TlsSettings(cert=cert, key=cert)).startswith("tls.key: expected a private key in PEM without a")
+    assert error_of(TlsSettings(cert=cert, key=other_key)).startswith("tls.key: expected the private key of the")
+    assert error_of(TlsSettings(cert=tmp_path, key=key)).startswith("tls.cert: expected certificates in PEM, ")
+    with pytest.raises(StartError, match=r"tls\.ca: expected certificates in PEM"):
+        authority_pem(TlsSettings(ca=key))
+
+
+def test_a_key_of_another_type_than_the_certificate_is_rejected(tmp_path: Path) -> None:
+    cert, key = Authority(tmp_path).issue("node1")
+    pem, pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+    key.write_bytes(Ed25519PrivateKey.generate().private_bytes(pem, pkcs8, serialization.NoEncryption()))
+    assert error_of(TlsSettings(cert=cert, key=key)).startswith("tls.key: expected the private key of the")
+
+
+def test_a_key_with_a_passphrase_is_rejected_without_a_prompt(tmp_path: Path) -> None:
+    cert, key = Authority(tmp_path).issue("node1")
+    loaded = serialization.load_pem_private_key(key.read_bytes(), None)
+    key.write_bytes(
+        loaded.private_bytes(
+            serialization.Encoding.PEM,
+            serialization.PrivateFormat.PKCS8,
+            serialization.BestAvailableEncryption(b"passphrase"),
+        )
+    )
+    assert "without a passphrase" in error_of(TlsSettings(cert=cert, key=key))
+
+
+def test_an_aborted_handshake_leaves_no_garbage(tmp_path: Path) -> None:
+    cert, key = Authority(tmp_path).issue("node1")
+    factory = TLSMemoryBIOFactory(server_tls(TlsSettings(cert=cert, key=key)), False, Factory.forProtocol(Protocol))
+
+    def tls_sides() -> int:
+        return sum(isinstance(each, SSL.Connection) for each in gc.get_objects())
+
+    gc.collect()
+    before = tls_sides()
+    gc.disable()
+    try:
+        protocol = factory.buildProtocol(None)
+        protocol.makeConnection(StringTransport())
+        assert tls_sides() == before + 1
+        protocol.connectionLost(Failure(ConnectionResetError()))
+        assert tls_sides() == before
+    finally:
+        gc.enable()

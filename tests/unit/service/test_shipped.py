@@ -1,0 +1,59 @@
+"""Finding the dashboard and the configs that are installed with the code."""
+
+from configparser import ConfigParser
+from pathlib import Path
+
+import pytest
+
+from minicloud import shipped
+
+TOP = Path(__file__).parents[3]
+
+
+def test_a_checkout_uses_its_own_dashboard() -> None:
+    assert shipped.static_folder() == TOP / "static"
+
+
+@pytest.mark.parametrize("folder", ["static", "configs"])
+def test_every_file_is_shipped(folder: str) -> None:
+    setup = ConfigParser()
+    setup.read(TOP / "setup.cfg", encoding="utf-8")
+    shipped_files: set[Path] = set()
+    for target, patterns in setup["options.data_files"].items():
+        found = {file for pattern in patterns.split() for file in TOP.glob(pattern)}
+        assert found, f"nothing is shipped to {target}"
+        assert {file.parent for file in found} == {TOP / target.removeprefix("share/minicloud/")}
+        shipped_files |= found
+    existing = {path for path in (TOP / folder).rglob("*") if path.is_file()}
+    assert existing <= shipped_files
+
+
+def test_a_config_in_the_working_folder_is_preferred(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    path = Path("configs/node1.yaml")
+    assert shipped.find_config(path) == TOP / "configs" / "node1.yaml"
+    (tmp_path / "configs").mkdir()
+    path.write_text("")
+    assert shipped.find_config(path) == path
+
+
+@pytest.mark.parametrize(
+    "name", ["configs/nowhere.yaml", "nowhere.yaml", "configs/../setup.cfg", "/configs/node1.yaml", "configs"]
+)
+def test_a_missing_path_is_returned_unchanged(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert shipped.find_config(Path(name)) == Path(name)
+
+
+def test_an_installation_without_the_dashboard_raises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    package = tmp_path / "lib" / "minicloud"
+    monkeypatch.setattr(shipped, "_PACKAGE_FOLDER", package)
+    monkeypatch.setattr(shipped, "_PACKAGE", "minicloud-not-installed")
+    monkeypatch.setattr(shipped.sysconfig, "get_path", lambda name, scheme: str(tmp_path / "prefix"))
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(FileNotFoundError, match="static of minicloud is missing"):
+        shipped.static_folder()
+    assert shipped.find_config(Path("configs/node1.yaml")) == Path("configs/node1.yaml")
+    folder = tmp_path / "prefix" / "share" / "minicloud" / "static"
+    folder.mkdir(parents=True)
+    assert shipped.static_folder() == folder

@@ -1,0 +1,76 @@
+"""A follower forwards nothing to a leader with an untrusted certificate."""
+
+from pathlib import Path
+
+import pytest
+import pytest_twisted
+from attrs import define, field
+from twisted.internet import reactor, ssl
+from twisted.internet.protocol import Factory, Protocol
+from twisted.python.failure import Failure
+
+from minicloud.http.messages import Problem
+from minicloud.http.sending.sender import Sender
+from minicloud.node.errors import NotLeader
+from minicloud.raft.configuration import Member
+from minicloud.web.forwarding import Forwarder
+from minicloud.web.settings import WebSettings
+from tests.support.certificates import Authority
+
+
+class Leader(Protocol):
+    """Records the decrypted data, and does not respond."""
+
+    received = b""
+
+    def dataReceived(self, data: bytes) -> None:
+        Leader.received += data
+        self.transport.loseConnection()
+
+
+@define
+class Write:
+    method: bytes = b"PUT"
+    headers: dict[bytes, list[bytes]] = field(factory=dict)
+    request_id: bytes = b"1"
+    route: str = "/kv/{key}"
+    key: str = "a"
+    query: bytes = b""
+    body: bytes = b"x"
+
+
+class Follower:
+    node_id = "node2"
+
+    def check_age(self, has_begun):
+        pass
+
+
+@pytest.mark.filterwarnings("ignore:Passing pyOpenSSL:DeprecationWarning")
+@pytest.mark.parametrize(
+    ("authority", "host", "status", "arrives"),
+    [
+        ("other", "127.0.0.1", 503, False),
+        ("ours", "localhost", 503, False),
+        ("ours", "127.0.0.1", 504, True),
+        ("other ours", "127.0.0.1", 504, True),
+    ],
+    ids=["unknown authority", "another name", "trusted", "trusted by the second of two authorities"],
+)
+@pytest_twisted.inlineCallbacks
+def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, host: str, status: int, arrives: bool):
+    authorities = {name: Authority(tmp_path, name) for name in ("ours", "other")}
+    cert, key = authorities["ours"].issue("leader")
+    pem = ssl.PrivateCertificate.loadPEM(cert.read_bytes() + key.read_bytes())
+    Leader.received = b""
+    listening = reactor.listenSSL(0, Factory.forProtocol(Leader), pem.options(), interface="127.0.0.1")
+    leader = Member("node1", "127.0.0.1:1", f"{host}:{listening.getHost().port}")
+    sender = Sender(reactor, authority=b"".join(authorities[name].file.read_bytes() for name in authority.split()))
+    forwarder = Forwarder(Follower(), sender, WebSettings("127.0.0.1:1", tls=True, max_forwards=1), lambda *_: None)
+    try:
+        with pytest.raises(Problem) as caught:
+            yield forwarder.try_leader(Failure(NotLeader(leader)), Write(), forward=True, timeout_s=5.0)
+    finally:
+        yield sender.close()
+        yield listening.stopListening()
+    assert (caught.value.status, b"PUT /kv/a" in Leader.received) == (status, arrives)

@@ -1,0 +1,54 @@
+"""A body that comes from a file is accepted however the file was saved."""
+
+import pytest
+
+from tests.support.saved_files import SAVED, powershell
+from tests.unit.web.test_backup import download
+
+JSON, NDJSON = {"Content-Type": "application/json"}, {"Content-Type": "application/x-ndjson"}
+LINES = '{"key":"a","value":"Größe"}\n{"key":"b","value":1.10,"ttl":30}\n'
+TRANSACTION = '{"then":[{"put":{"key":"a","value":"Größe"}},\n{"put":{"key":"b","value":1.10,"ttl":30}}]}\n'
+
+
+def assert_written_then_delete(world):
+    assert (world.value("a"), world.value("b")) == ("Größe".encode(), b"1.10")
+    assert 29 < float(world.ask("GET", "/kv/b?format=json").json["expires_in"].removesuffix("s")) <= 30
+    for key in "ab":
+        world.ask("DELETE", f"/kv/{key}")
+
+
+@pytest.mark.parametrize(
+    ("path", "headers", "text"), [("/txn", JSON, TRANSACTION), ("/kv", NDJSON, LINES)], ids=["txn", "import"]
+)
+def test_a_saved_body_has_the_same_result_unless_it_is_garbled(world, path, headers, text):
+    for how, save in SAVED.items():
+        assert world.ask("POST", path, headers, save(text)).code == 200, how
+        assert_written_then_delete(world)
+    garbled = world.ask("POST", path, headers, powershell(text, "cp437"))
+    assert (garbled.code, world.value("a")) == (400, None)
+    assert "PowerShell" in garbled.json["detail"]
+
+
+def test_a_saved_backup_is_restored_unless_it_is_garbled(world):
+    world.ask("POST", "/kv", NDJSON, LINES.encode())
+    backup = download(world).decode()
+    for how, save in SAVED.items():
+        assert world.ask("POST", "/raft/restore", NDJSON, save(backup)).code == 200, how
+        assert_written_then_delete(world)
+    garbled = world.ask("POST", "/raft/restore", NDJSON, powershell(f"\n\n{backup}", "cp437"))
+    assert (garbled.problem, garbled.json["line"], world.value("a")) == ("bad_backup", 6, None)
+    assert "PowerShell" in garbled.json["detail"]
+
+
+@pytest.mark.parametrize(
+    ("written", "succeeds"), [("true", True), ('"true"', True), ("1" * 5000, False)], ids=["boolean", "text", "long"]
+)
+def test_a_condition_compares_the_text_of_its_value(world, written, succeeds):
+    world.ask("PUT", "/kv/a", body=b"true")
+    body = f'{{"if":[{{"key":"a","value":{written}}}]}}'.encode()
+    assert world.ask("POST", "/txn", JSON, body).json["succeeded"] is succeeds
+
+
+@pytest.mark.parametrize("written", [b"[1]", b"{}", b'"\xff"', b'"\\ud800"'])
+def test_a_value_that_is_no_text_is_rejected(world, written):
+    assert world.ask("POST", "/txn", JSON, b'{"then":[{"put":{"key":"a","value":%b}}]}' % written).problem == "bad_body"
