@@ -3,10 +3,11 @@
 ``main`` is the entry point. ``command`` runs one command line, and lists the modules that define commands. ``options`` and ``group`` hold
 the code that commands share. ``session`` runs the client on a reactor.
 
-``output`` writes results to stdout, ``screen`` draws tables and progress bars, ``listing`` writes listings page by page, and ``reports``
-shows the status of members. ``load`` runs benchmarks, and ``failures`` explains errors.
+``output`` writes results to stdout, ``screen`` draws tables and progress bars, ``listing`` writes listings page by page, and
+``status_report`` shows the status of members. ``load`` runs benchmarks, ``import_files`` reads the files of ``import``, and
+``failures`` explains errors.
 
-``programs`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. ``tether`` ends both when cloudctl dies.
+``programs`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when cloudctl dies.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
 """

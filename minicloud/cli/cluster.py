@@ -1,7 +1,13 @@
-"""The commands for the cluster: members, status, join, remove, transfer, dismiss."""
+"""The commands for the cluster: members, status, join, remove, transfer, dismiss.
+
+``recover``: the only command that works on a data folder instead of a server.
+"""
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -9,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from minicloud.cli import exits, output
+from minicloud.cli.completion import suggest_members
 from minicloud.cli.group import call_client, cli, write_result
 from minicloud.cli.options import check_address, collect, duration, shared_options
-from minicloud.cli.suggestions import suggest_members
 from minicloud.text import printable
 
 if TYPE_CHECKING:
@@ -90,18 +96,18 @@ def status(ctx: click.Context, watch: bool, interval_s: float, check: bool) -> i
     cloudctl status --watch
     cloudctl status --check || echo "the cluster needs help"
     """
-    from minicloud.cli import reports
+    from minicloud.cli import status_report
 
     if watch and check:
         raise click.UsageError("give either --watch or --check, not both")
     if watch:
-        return reports.watch(collect(ctx), interval_s)
+        return status_report.watch(collect(ctx), interval_s)
     found, options = call_client(ctx, lambda client: client.status())
-    reports.write(options.output, found)
-    if fork := reports.fork(found):
+    status_report.write(options.output, found)
+    if fork := status_report.fork(found):
         output.write_message(f"cloudctl: {fork}")
         return exits.UNAVAILABLE
-    return exits.UNAVAILABLE if check and not reports.is_healthy(found) else exits.OK
+    return exits.UNAVAILABLE if check and not status_report.is_healthy(found) else exits.OK
 
 
 def _change(
@@ -191,3 +197,25 @@ def dismiss(ctx: click.Context, cluster_id: str) -> int:
     """
     document = {"cluster_id": cluster_id, "dismissed": True}
     return _change(ctx, lambda client: client.dismiss(cluster_id), f"{printable(cluster_id)}: dismissed", document)
+
+
+@cli.command(short_help="Continue with one node after losing the quorum for good.")
+@click.option("--config", type=click.Path(), metavar="FILE", help="Config file of the node, if it has one.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation.")
+def recover(config: str | None, yes: bool) -> int:
+    """Turn a stopped node into a new cluster with one member. The node keeps its data. Run this on its machine, in its working folder.
+
+    Use this only if at least half of the voters are lost for good. Stop all other nodes, and delete their data folders. Then they
+    can join again.
+
+    \b
+    cloudctl recover --config configs/node2.yaml
+    """
+    if config is None and not os.environ.get("MINICLOUD_NODE_ID"):
+        raise click.UsageError(
+            "Missing option '--config'. For a node without a config file, set its MINICLOUD_* variables."
+        )
+    # cloudctl must not import the node's storage code, so recovery runs in a subprocess.
+    program = [sys.executable, "-m", "minicloud.service.recover", *(["--yes"] if yes else [])]
+    program += [] if config is None else ["--", config]
+    return subprocess.run(program, check=False).returncode

@@ -9,7 +9,6 @@ from contextlib import suppress
 import click
 
 from minicloud.cli import (
-    backups,
     bench,
     cluster,
     completion,
@@ -17,7 +16,6 @@ from minicloud.cli import (
     exits,
     keys,
     locking,
-    recovery,
     shell,
     transfers,
     watching,
@@ -26,15 +24,18 @@ from minicloud.cli.group import cli, explain_missing
 from minicloud.cli.output import write_message
 from minicloud.text import printable
 
-COMMANDS = (backups, bench, cluster, completion, dev, keys, locking, recovery, shell, transfers, watching)
+COMMANDS = (bench, cluster, completion, dev, keys, locking, shell, transfers, watching)
 """Importing these modules adds their commands to ``cli``."""
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run the command with these arguments, and return the exit status."""
+    """Run the command with these arguments, and return the exit status.
+
+    The command finds this function in ``ctx.obj["run"]``. ``shell`` runs its lines with it.
+    """
     try:
         # Keys may contain * and $. On Windows, click expands these unless ``args`` is passed explicitly.
-        status = cli.main(args=list(arguments), prog_name="cloudctl", standalone_mode=False)
+        status = cli.main(args=list(arguments), prog_name="cloudctl", standalone_mode=False, obj={"run": run})
     except click.ClickException as error:
         return _report_usage_error(error)
     except click.Abort:  # Ctrl+C before the first request. Later, the reactor handles the signal.

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from minicloud.cli import exits, output
+from minicloud.cli.completion import suggest_keys
 from minicloud.cli.files import open_input, unreadable
 from minicloud.cli.group import call_client, cli, write_result
 from minicloud.cli.options import SharedOptions, WholeNumber, collect, duration, shared_options
-from minicloud.cli.suggestions import suggest_keys
 from minicloud.inputs import json_text
 from minicloud.inputs.text import TextFile, encoding_of
 from minicloud.limits import MAX_PAGE_ITEMS, MAX_VALUE_BYTES_LIMIT

@@ -17,7 +17,7 @@ import click
 from minicloud.addresses import DEFAULT_SERVER, RAFT_PORT_OFFSET
 from minicloud.cli import output
 from minicloud.cli.options import SharedOptions
-from minicloud.cli.tether import Tethered
+from minicloud.cli.programs import Tethered
 from minicloud.text import printable
 
 if TYPE_CHECKING:

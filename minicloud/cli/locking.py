@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import click
 
 from minicloud.cli import output
+from minicloud.cli.completion import suggest_keys
 from minicloud.cli.group import CommandWithProgram, cli
 from minicloud.cli.keys import FENCE_VARIABLE, check_key
 from minicloud.cli.options import collect, duration, shared_options
-from minicloud.cli.suggestions import suggest_keys
 from minicloud.text import printable
 
 if TYPE_CHECKING:

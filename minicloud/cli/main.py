@@ -25,9 +25,9 @@ def main() -> NoReturn:
 
 
 def _run() -> int:
-    from minicloud.cli import streams
+    from minicloud.cli import output
 
-    streams.make_ready()
+    output.make_ready()
     from minicloud.cli.command import run
 
     return run(sys.argv[1:])

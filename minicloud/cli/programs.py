@@ -1,10 +1,16 @@
-"""Runs the programs of ``watch`` and ``lock``.
+"""Runs the programs of ``watch`` and ``lock``, and the nodes of ``dev``.
 
 A thread waits for each program, because Twisted's ``spawnProcess`` needs an extra package on Windows.
+
+``Tethered`` starts a program that cannot outlive this process, even if this process is killed.
+
+No signal handler runs after SIGKILL, so somebody else must end the program: a watchdog process on POSIX systems, and the kernel on Windows.
+Linux's PR_SET_PDEATHSIG is not enough, because it misses the program's own children.
 """
 
 from __future__ import annotations
 
+import ctypes
 import os
 import signal
 import subprocess
@@ -14,8 +20,6 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 import click
-
-from minicloud.cli.tether import Tethered
 
 _Started = TypeVar("_Started")
 
@@ -86,3 +90,113 @@ class Job:
 def _exit_status(code: int) -> int:
     """Return the exit status as shells do: 128 + N if signal N ended the program."""
     return code if code >= 0 else 128 - code
+
+
+if sys.platform == "win32":
+    from ctypes import wintypes
+
+    _CREATE_SUSPENDED = 0x4
+    _EXTENDED_LIMIT_INFORMATION = 9
+    _KILL_ON_JOB_CLOSE = 0x2000
+    _PROCESS_ALL_ACCESS = 0x1FFFFF
+
+    class _BasicLimits(ctypes.Structure):
+        """JOBOBJECT_BASIC_LIMIT_INFORMATION."""
+
+        _fields_ = (
+            ("times", ctypes.c_int64 * 2),
+            ("flags", wintypes.DWORD),
+            ("working_set", ctypes.c_size_t * 2),
+            ("processes", wintypes.DWORD),
+            ("affinity", ctypes.c_size_t),
+            ("scheduling", wintypes.DWORD * 2),
+        )
+
+    class _Limits(ctypes.Structure):
+        """JOBOBJECT_EXTENDED_LIMIT_INFORMATION."""
+
+        _fields_ = (("basic", _BasicLimits), ("io", ctypes.c_uint64 * 6), ("memory", ctypes.c_size_t * 4))
+
+    _kernel = ctypes.WinDLL("kernel32", use_last_error=True)
+    _kernel.CreateJobObjectW.restype = _kernel.OpenProcess.restype = wintypes.HANDLE
+
+    def _checked(result: int | None) -> int:
+        if not result:
+            raise ctypes.WinError(ctypes.get_last_error())
+        return result
+
+    class Tethered:
+        """A program and its child processes, in a job object. Windows kills them when our handle of the job is closed."""
+
+        def __init__(self, program: Sequence[str], *, creationflags: int = 0, **options: Any) -> None:
+            """Start the program. The options are those of ``subprocess.Popen``. Raises OSError."""
+            # Suspended, so that it cannot start children before it is in the job.
+            self.process = subprocess.Popen(program, creationflags=creationflags | _CREATE_SUSPENDED, **options)
+            try:
+                self._job = wintypes.HANDLE(_checked(_kernel.CreateJobObjectW(None, None)))
+                self._set_flags(_KILL_ON_JOB_CLOSE)
+                handle = wintypes.HANDLE(_checked(_kernel.OpenProcess(_PROCESS_ALL_ACCESS, False, self.process.pid)))
+                _checked(_kernel.AssignProcessToJobObject(self._job, handle))
+            except OSError:
+                self.process.kill()
+                raise
+            ctypes.WinDLL("ntdll").NtResumeProcess(handle)
+            _kernel.CloseHandle(handle)
+
+        def end(self, force: bool = False) -> None:
+            """Kill all its processes. Windows has no signal that asks them to end."""
+            if self._job:
+                _kernel.TerminateJobObject(self._job, 1)
+
+        def release(self) -> None:
+            """Let the processes that still run outlive this one."""
+            if self._job:
+                self._set_flags(0)
+                _kernel.CloseHandle(self._job)
+                self._job = wintypes.HANDLE()
+
+        def _set_flags(self, flags: int) -> None:
+            limits = _Limits(_BasicLimits(flags=flags))
+            size = ctypes.sizeof(limits)
+            _checked(
+                _kernel.SetInformationJobObject(self._job, _EXTENDED_LIMIT_INFORMATION, ctypes.byref(limits), size)
+            )
+
+else:
+    _WATCHDOG = "import os, signal, sys; group = sys.stdin.read(); group and os.killpg(int(group), signal.SIGKILL)"
+    """Gets the id of a process group on stdin. The input ends when the system closes the files of our dead process."""
+
+    class Tethered:
+        """A program and its child processes, in a process group. A watchdog kills them when this process ends."""
+
+        def __init__(self, program: Sequence[str], **options: Any) -> None:
+            """Start the program. The options are those of ``subprocess.Popen``. Raises OSError."""
+            # In its own session, so that a signal for our process group or from our terminal does not end it, too.
+            self._watchdog = subprocess.Popen(
+                [sys.executable, "-I", "-S", "-c", _WATCHDOG],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+            )
+            assert self._watchdog.stdin is not None, "it is a pipe"
+            pipe = self._watchdog.stdin.fileno()
+            try:
+                # The child reports its id itself, before the program begins: we could be killed before Popen returns.
+                self.process = subprocess.Popen(
+                    program, process_group=0, preexec_fn=lambda: os.write(pipe, b"%d" % os.getpid()), **options
+                )
+            except OSError:
+                self.release()
+                raise
+
+        def end(self, force: bool = False) -> None:
+            """Send SIGTERM to all its processes, or SIGKILL with ``force``."""
+            if self._watchdog.returncode is None:  # After a release, another process group may get the same id.
+                with suppress(ProcessLookupError, PermissionError):  # All have ended.
+                    os.killpg(self.process.pid, signal.SIGKILL if force else signal.SIGTERM)
+
+        def release(self) -> None:
+            """Let the processes that still run outlive this one."""
+            with self._watchdog:  # closes the pipe, and waits
+                self._watchdog.kill()

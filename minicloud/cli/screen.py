@@ -15,8 +15,6 @@ from rich.progress import BarColumn, Progress, TaskID, TextColumn
 from rich.table import Table
 from rich.text import Text
 
-from minicloud.cli.output import cell
-
 UNLIMITED_WIDTH = 100_000
 """Console width if stdout is not a terminal. Large enough that no line wraps."""
 
@@ -112,15 +110,14 @@ class LiveTable(AbstractContextManager["LiveTable"]):
     def show(
         self,
         columns: Sequence[str],
-        rows: Sequence[Sequence[object]],
+        rows: Sequence[Sequence[str]],
         styles: Sequence[str],
         optional: Sequence[str],
         line: str,
         line_style: str = "",
     ) -> None:
         """Replace the table and the line."""
-        texts = [[cell(value) for value in row] for row in rows]
-        drawn = table(*_narrowed(columns, texts, optional, self._console.width), styles)
+        drawn = table(*_narrowed(columns, rows, optional, self._console.width), styles)
         below = Text(line, style=_STYLES[line_style] or "dim")
         self._live.update(Group(drawn, below), refresh=True)
 

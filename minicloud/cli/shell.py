@@ -22,7 +22,7 @@ from minicloud.cli import exits, output
 from minicloud.cli.files import open_input
 from minicloud.cli.group import cli
 from minicloud.cli.options import SharedOptions, collect, shared_options
-from minicloud.cli.streams import is_interactive
+from minicloud.cli.output import is_interactive
 from minicloud.inputs.text import BadInput, TextFile, decode, is_seekable
 
 PROMPT: Final = "minicloud> "
@@ -59,7 +59,7 @@ def shell(ctx: click.Context) -> int:
         elif words:
             try:
                 starting.join()
-                status = _run([] if words[0] == "help" else given, words)
+                status = _run(ctx.obj["run"], [] if words[0] == "help" else given, words)
             except KeyboardInterrupt:  # Nothing was sent yet.
                 status = exits.INTERRUPTED
     starting.join()  # The thread may still be importing Twisted, and Python must not exit in the middle of that.
@@ -138,10 +138,8 @@ def split(line: str) -> list[str]:
     return list(lexer)
 
 
-def _run(given: list[str], words: list[str]) -> int:
+def _run(run: Callable[[list[str]], int], given: list[str], words: list[str]) -> int:
     if _LASTING.isdisjoint(words):
-        from minicloud.cli.command import run
-
         return run([*given, *words])
     import subprocess
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 import click
 
 from minicloud.cli import exits, output
+from minicloud.cli.completion import suggest_keys
 from minicloud.cli.group import CommandWithProgram, cli
 from minicloud.cli.keys import check_text
 from minicloud.cli.options import WholeNumber, collect, shared_options
-from minicloud.cli.suggestions import suggest_keys
 from minicloud.text import printable
 
 if TYPE_CHECKING:

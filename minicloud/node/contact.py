@@ -1,4 +1,4 @@
-"""How long ago this node was in contact with the leader."""
+"""How long ago this node was in contact with the leader, and the round-trip times to peers."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from minicloud.node.settings import TICK_MS
 from minicloud.raft.core import Raft
+from minicloud.raft.messages import Heartbeat, HeartbeatReply, Message
 from minicloud.raft.role import Role
 
 
@@ -58,3 +59,33 @@ class LeaderContact:
         # Check the age even on a leader: the others may have elected a new leader while this process was paused.
         is_leading = raft.role is Role.LEADER and age_ms < raft.settings.election_timeout_ticks[0] * TICK_MS
         return 0 if is_leading else age_ms
+
+
+class RoundTrips:
+    """Measures the time from a heartbeat to its response."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._now = now
+        self._sent_s: dict[str, tuple[int, float]] = {}
+        """For each peer, the oldest heartbeat without a response: its ``round`` number, and when it was sent."""
+        self.seconds: dict[str, float] = {}
+        """The newest round-trip time to each peer."""
+
+    def sent(self, peer: str, message: Message) -> None:
+        """Record a sent message."""
+        if isinstance(message, Heartbeat):
+            self._sent_s.setdefault(peer, (message.round, self._now()))
+
+    def received(self, peer: str, message: Message) -> None:
+        """Record a received message."""
+        if not isinstance(message, HeartbeatReply):
+            return
+        sent = self._sent_s.get(peer)
+        if sent is not None and message.round >= sent[0]:
+            del self._sent_s[peer]
+            self.seconds[peer] = self._now() - sent[1]
+
+    def forget(self, peer: str) -> None:
+        """Forget a peer whose link has closed."""
+        self._sent_s.pop(peer, None)
+        self.seconds.pop(peer, None)

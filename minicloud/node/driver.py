@@ -16,18 +16,16 @@ from twisted.logger import Logger
 
 from minicloud.kv.commands import Outcome
 from minicloud.kv.store import Store
-from minicloud.node.contact import LeaderContact
+from minicloud.node.contact import LeaderContact, RoundTrips
 from minicloud.node.errors import NodeError, NodeStarting, NodeStopping, Suspended
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.proposals import Proposals
 from minicloud.node.quota import Quota
 from minicloud.node.reads import Reads
-from minicloud.node.round_trips import RoundTrips
 from minicloud.node.settings import NodeSettings
 from minicloud.node.slices import SlicedWork
-from minicloud.node.snapshot_receiving import SnapshotReceiver
-from minicloud.node.snapshot_sending import SnapshotSender
+from minicloud.node.snapshot_transfer import SnapshotReceiver, SnapshotSender
 from minicloud.node.snapshots import SnapshotTaker, load_newest
 from minicloud.node.watches import Watches
 from minicloud.peer.identity import RemotePeer

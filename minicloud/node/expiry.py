@@ -4,6 +4,9 @@ Every node keeps timers, because clients can ask any node how long a key has lef
 A timer starts after the node has applied the write, so no key expires early.
 
 The timers count only the time in which the cluster has a leader, see :mod:`minicloud.node.ttl_time`.
+
+``UnfinishedRestore`` drops the keys that a stalled restore has uploaded so far. A restore stalls when its client disconnects or
+the leader changes.
 """
 
 from __future__ import annotations
@@ -16,10 +19,11 @@ from itertools import islice, takewhile
 
 from msgspec import Struct
 from twisted.internet.defer import Deferred
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Command, Expire, ExpireDone, Outcome, Record
+from minicloud.kv.commands import Abandon, Command, Expire, ExpireDone, Outcome, Record
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
@@ -46,6 +50,13 @@ RECHECK_S = 0.25
 
 _ALL = KeyRange()
 _PLACE_DIGITS = 20
+
+
+SILENCE_S = 60.0
+"""How long a restore may go without new keys. It is then abandoned, to free memory on every node."""
+
+
+_log = Logger()
 
 
 class _Timer(Struct, frozen=True, gc=False):
@@ -199,3 +210,36 @@ class Expiry:
 def _place(due_s: float, key: str) -> str:
     """Return a string that sorts by time, to the millisecond, and then by key."""
     return f"{max(0, int(due_s * 1000)):0{_PLACE_DIGITS}}{key}"
+
+
+class UnfinishedRestore:
+    """Measures how long the current restore has been stalled. Only the leader abandons a restore."""
+
+    def __init__(
+        self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
+    ) -> None:
+        self._raft = raft
+        self._propose = propose
+        self._now = now
+        self._seen: tuple[int, str, int] | None = None
+        """The term, restore id and key count at the previous tick."""
+        self._since_s = 0.0
+        """When ``_seen`` last changed."""
+
+    def tick(self, store: Store) -> None:
+        """Propose to drop the keys of a stalled restore. Called at each tick."""
+        staged = store.staged
+        if staged is None:
+            return
+        found = (self._raft.current_term, staged.restore_id, staged.records.count)
+        if found != self._seen:
+            self._seen, self._since_s = found, self._now()
+        elif self._raft.role is Role.LEADER and self._now() - self._since_s > SILENCE_S:
+            _log.warn("dropping the {count} keys of an unfinished restore", count=staged.records.count)
+            self._seen = None
+            self._propose(Abandon(staged.restore_id), DEFAULT_TIMEOUT_S).addErrback(_is_expected)
+
+
+def _is_expected(failure: Failure) -> None:
+    """Ignore a NodeError: ``tick`` proposes the Abandon again after SILENCE_S."""
+    failure.trap(NodeError)

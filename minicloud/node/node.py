@@ -15,21 +15,18 @@ from twisted.python.failure import Failure
 from minicloud.kv.commands import Command, Keyed, Outcome, Record
 from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.store import Store
+from minicloud.node.admission import Lobby, Pauses, too_old
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, Suspended, fire
-from minicloud.node.expiry import Expiry
+from minicloud.node.expiry import Expiry, UnfinishedRestore
 from minicloud.node.instruments import NodeInstruments
-from minicloud.node.lobby import Lobby
 from minicloud.node.membership import Membership
-from minicloud.node.observations import members_of, status_of
-from minicloud.node.pauses import Pauses, too_old
 from minicloud.node.presence import NodePresence
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
-from minicloud.node.restoring import UnfinishedRestore
 from minicloud.node.rivals import Rivals
 from minicloud.node.settings import TICK_S, NodeSettings
-from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus
+from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members_of, status_of
 from minicloud.node.watches import Watch
 from minicloud.peer.interface import Network
 from minicloud.raft.configuration import Member
@@ -288,7 +285,7 @@ class Node:
             on_outcome(rejection)
 
     def check_age(self, has_begun: bool = False) -> None:
-        """Raise Suspended if this process was just paused, because the request may be too old. See pauses.SHORT_PAUSE_S.
+        """Raise Suspended if this process was just paused, because the request may be too old. See admission.SHORT_PAUSE_S.
 
         Set ``has_begun`` for a request that is already in progress. Then only pauses longer than LONG_PAUSE_S count. A slow disk
         often pauses the process briefly, and that must not abort every import.

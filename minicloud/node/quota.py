@@ -32,7 +32,7 @@ from minicloud.kv.outcomes import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, ResultsFull, StoreFull
-from minicloud.node.memory import SMALLEST_SCALE, MemoryBudget, buffer_scale
+from minicloud.node.settings import SMALLEST_SCALE, MemoryBudget, buffer_scale
 from minicloud.raft.core import Raft
 
 GROWTH_PER_LOG_BYTE = KEY_OVERHEAD_BYTES // OPERATION_OVERHEAD_BYTES + 2

@@ -1,11 +1,34 @@
-"""The settings of a node, and its timing constants."""
+"""The settings of a node, its timing constants, and how it divides its memory between the store and everything else."""
 
 from __future__ import annotations
 
 from attrs import field, frozen
 
-from minicloud.node.memory import MemoryBudget
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.settings import RaftSettings
+
+_MIB = 1024 * 1024
+
+PROGRAM_BYTES = 96 * _MIB
+"""Memory that even a node with a tiny store needs: 64 MiB for Python and the libraries, and the rest for the shortest log and for entries
+on their way to the disk and to peers."""
+
+STORE_SHARE = 4
+"""By default, the store may use 1/STORE_SHARE of the remaining memory. A second share is for a second copy of the store: a node holds
+one while it receives a snapshot or a restore. The third is for the log, and the last for buffers, see :func:`buffer_scale`."""
+
+SMALLEST_SHARE_BYTES = 4 * _MIB
+"""The store gets this much even if the memory is hardly enough for the program."""
+
+FULL_BUFFERS_BYTES = 256 * _MIB
+"""With a share of this size, the buffers have their full size. That takes a little more than 1 GiB of memory."""
+
+SMALLEST_SCALE = 0.15
+"""The buffers never shrink below this fraction of their full size, so that the largest value still fits into each."""
+
+MIN_IN_FLIGHT_BYTES = 2 * MAX_VALUE_BYTES_LIMIT
+"""Even the smallest node has this much room for writes in flight."""
+
 
 TICK_MS = 10
 """Length of a tick. It is also the shortest heartbeat interval. A hundred ticks a second cost almost nothing."""
@@ -14,6 +37,49 @@ TICK_S = TICK_MS / 1000
 
 NO_LEADER_TIMEOUT_S = 1.0
 """How long a request waits while no leader is known. An election is usually much faster, so a longer wait suggests a lost quorum."""
+
+
+def buffer_scale(share_bytes: int) -> float:
+    """Return the factor for the limits on the watch history, remembered outcomes and old log entries.
+
+    At their full size, these buffers alone would end a small node. ``share_bytes`` is 0 if the memory is unknown.
+    """
+    return min(1.0, max(SMALLEST_SCALE, share_bytes / FULL_BUFFERS_BYTES)) if share_bytes else 1.0
+
+
+@frozen
+class MemoryBudget:
+    """The memory of one node."""
+
+    memory_bytes: int = 0
+    """How much memory the process may use; 0 if that is unknown."""
+    configured_bytes: int | None = None
+    """The setting ``max_store_bytes``; None for ``auto``."""
+
+    @property
+    def share_bytes(self) -> int:
+        """The largest store that is safe with this memory, see STORE_SHARE; 0 if the memory is unknown."""
+        if not self.memory_bytes:
+            return 0
+        return max(SMALLEST_SHARE_BYTES, (self.memory_bytes - PROGRAM_BYTES) // STORE_SHARE)
+
+    @property
+    def max_store_bytes(self) -> int:
+        """The limit that this node reports to its peers; 0 for none."""
+        return self.configured_bytes or self.share_bytes
+
+    @property
+    def scale(self) -> float:
+        """The factor for this node's buffers, see :func:`buffer_scale`."""
+        return buffer_scale(self.share_bytes)
+
+    def in_flight_bytes(self, usual_bytes: int) -> int:
+        """Return a limit on writes in flight, reduced for a small node. Each write is also held encoded, once for each peer."""
+        return min(usual_bytes, max(MIN_IN_FLIGHT_BYTES, self.share_bytes // 4)) if self.memory_bytes else usual_bytes
+
+    def unsent_bytes(self, usual_bytes: int) -> int:
+        """Return the limit on responses that wait for their clients, reduced for a small node. JSON can be much longer than its values."""
+        return min(usual_bytes, 2 * self.in_flight_bytes(usual_bytes))
 
 
 @frozen

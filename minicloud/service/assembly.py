@@ -17,24 +17,19 @@ from minicloud.config import Settings
 from minicloud.http.sending.sender import Sender
 from minicloud.http.server import Server
 from minicloud.metrics import ConnectionCounters, Metrics, NodeGauges
-from minicloud.node.memory import MemoryBudget
 from minicloud.node.node import Node
-from minicloud.node.settings import NodeSettings
+from minicloud.node.settings import MemoryBudget, NodeSettings
 from minicloud.peer.endpoints import Endpoints
 from minicloud.peer.identity import LocalPeer
 from minicloud.peer.links import PeerLinks
 from minicloud.peer.proofs import member_proof, secret_from_token
 from minicloud.service.errors import StartError
 from minicloud.service.https import authority_pem
-from minicloud.service.joining import Dependencies, rebuild
+from minicloud.service.joining import Dependencies, MemberClient, rebuild
 from minicloud.service.leader_reach import LeaderReach
-from minicloud.service.members import MemberClient
-from minicloud.service.memory_limit import memory_limit
-from minicloud.service.open_files import allowance
 from minicloud.service.participation import Participation
-from minicloud.service.reactor_lag import ReactorLag
-from minicloud.service.resources import ResourceMeter
-from minicloud.shipped import static_folder
+from minicloud.service.resources import ReactorLag, ResourceMeter, allowance, memory_limit
+from minicloud.service.shipped import static_folder
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage

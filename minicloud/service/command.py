@@ -18,12 +18,10 @@ from twisted.python.logfile import LogFile
 from minicloud.clock import make_monotonic
 from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.http.sending.names import look_up_in_daemon_threads
-from minicloud.logs import LineObserver, TextSink
-from minicloud.service.background import start_in_background
-from minicloud.service.console import never_blocking
+from minicloud.service.logs import LineObserver, TextSink, never_blocking
 from minicloud.service.node_service import NodeService
-from minicloud.service.signals import reopen_on_signals
-from minicloud.shipped import find_config
+from minicloud.service.process import reopen_on_signals, start_in_background
+from minicloud.service.shipped import find_config
 from minicloud.text import printable
 
 _TWISTD_PIDFILE = "twistd.pid"

@@ -34,7 +34,7 @@ from minicloud.service.assembly import Assembly
 from minicloud.service.errors import StartError
 from minicloud.service.https import server_tls
 from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort
-from minicloud.service.signals import EndingSignals
+from minicloud.service.process import EndingSignals
 from minicloud.storage.errors import Damaged, DiskFull, StorageError
 
 REQUEST_GRACE_S = DEFAULT_TIMEOUT_S

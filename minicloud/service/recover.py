@@ -22,7 +22,7 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.addresses import parse_address
-from minicloud.cli.streams import is_interactive
+from minicloud.cli.output import is_interactive
 from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.kv.revisions import first_revision
 from minicloud.kv.store import Store
@@ -31,7 +31,7 @@ from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import EntryKind, SnapshotMeta
 from minicloud.service.errors import StartError
 from minicloud.service.participation import founding_configuration
-from minicloud.shipped import find_config
+from minicloud.service.shipped import find_config
 from minicloud.storage.errors import StorageError
 from minicloud.storage.files import Files
 from minicloud.storage.identity import read_identity, recovered_id

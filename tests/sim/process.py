@@ -15,9 +15,8 @@ from twisted.python.failure import Failure
 from minicloud.addresses import Address
 from minicloud.config import Settings
 from minicloud.node.instruments import NodeInstruments
-from minicloud.node.memory import MemoryBudget
 from minicloud.node.node import Node
-from minicloud.node.settings import NodeSettings
+from minicloud.node.settings import MemoryBudget, NodeSettings
 from minicloud.peer.identity import LocalPeer, RemotePeer
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.links import PeerLinks
@@ -25,8 +24,7 @@ from minicloud.raft.core import Raft
 from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import Message
 from minicloud.service.errors import StartError
-from minicloud.service.joining import Dependencies, rebuild
-from minicloud.service.members import MemberClient
+from minicloud.service.joining import Dependencies, MemberClient, rebuild
 from minicloud.service.participation import Participation
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.identity import IDENTITY_FILE, decode_identity

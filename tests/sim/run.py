@@ -10,7 +10,7 @@ from attrs import Factory, define
 from twisted.logger import globalLogPublisher
 
 from minicloud.kv import history, ordered, store
-from minicloud.node import driver, membership, reads, restoring, snapshot_sending, snapshots, watches
+from minicloud.node import driver, expiry, membership, reads, snapshot_transfer, snapshots, watches
 from minicloud.peer.links import BAR_S
 from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
@@ -60,9 +60,9 @@ SMALL_LIMITS = {
     (history, "MAX_PART_CHANGES"): MAX_PART_CHANGES,
     (history.History.__init__, "__defaults__"): (MAX_CHANGES, history.MAX_BYTES),
     (ordered, "MAX_BLOCK_KEYS"): 3,
-    (snapshot_sending, "MAX_CHUNK_BYTES"): 500,
+    (snapshot_transfer, "MAX_CHUNK_BYTES"): 500,
     (snapshots, "KEPT_INTERVALS"): 1,
-    (restoring, "SILENCE_S"): SILENCE_S,
+    (expiry, "SILENCE_S"): SILENCE_S,
 }
 """Limits that are smaller in a run. So a few keys make several blocks of a store and several chunks of a snapshot, and followers need
 snapshots more often."""
@@ -77,7 +77,7 @@ SMALL_TURNS = {
 }
 """Limits of runs with ``SimSettings.small_turns``."""
 
-LARGE_CHUNKS = {(snapshot_sending, "MAX_CHUNK_BYTES"): 50_000}
+LARGE_CHUNKS = {(snapshot_transfer, "MAX_CHUNK_BYTES"): 50_000}
 """The limit of runs with ``SimSettings.large_values``. In smaller chunks, a snapshot would take longer than a run."""
 
 FORMATS = ((membership, "FORMAT"), (participation, "FORMAT"))

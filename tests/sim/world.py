@@ -20,7 +20,7 @@ from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.raft.messages import Message
 from minicloud.raft.role import Role
-from minicloud.service.members import STATUS_TIMEOUT_S
+from minicloud.service.joining import STATUS_TIMEOUT_S
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.storage import Storage
 from tests.sim.clients import Clients

@@ -5,8 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from minicloud.kv.views import FrozenView
-from minicloud.node.snapshot_receiving import SnapshotReceiver
-from minicloud.node.snapshot_sending import SnapshotSender
+from minicloud.node.snapshot_transfer import SnapshotReceiver, SnapshotSender
 from minicloud.node.snapshots import RestoredStore, SnapshotTaker
 from minicloud.raft import replication
 from minicloud.raft.configuration import Configuration

@@ -23,7 +23,7 @@ from minicloud.kv.commands import (
     Put,
     PutDone,
 )
-from minicloud.node import expiry, pauses
+from minicloud.node import admission, expiry
 from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
 from tests.sim.stage import (
     ELECTION_S,
@@ -116,7 +116,7 @@ def test_57_a_retry_through_the_next_leader_gets_the_outcome_of_the_first_attemp
 def short_memory(monkeypatch):
     """Outcomes are forgotten after two seconds, so that the simulation is quick."""
     monkeypatch.setattr(expiry, "OUTCOME_S", 2.0)
-    monkeypatch.setattr(pauses, "LONG_PAUSE_S", 1.0)
+    monkeypatch.setattr(admission, "LONG_PAUSE_S", 1.0)
 
 
 @pytest.mark.usefixtures("short_memory")
@@ -139,7 +139,7 @@ def test_57_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retr
     response = waiting.response()
     assert servers.value("k") == b"2"
     assert (response.code, response.json["retryable"]) == (503, True)
-    world.run(1.1 * pauses.AFTER_PAUSE_S)
+    world.run(1.1 * admission.AFTER_PAUSE_S)
     servers.put("k", b"3", headers={"Idempotency-Key": "two"}, node="n2")
 
 
@@ -163,7 +163,7 @@ def test_57_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_af
     assert (response.code, response.json["retryable"]) == (503, True)
 
 
-@pytest.mark.parametrize(("has_begun", "pause_s"), [(False, SILENCE_S), (True, 1.1 * pauses.LONG_PAUSE_S)])
+@pytest.mark.parametrize(("has_begun", "pause_s"), [(False, SILENCE_S), (True, 1.1 * admission.LONG_PAUSE_S)])
 @pytest.mark.parametrize("target", ["/raft/restore", "/kv"])
 def test_57_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(
     target, has_begun, pause_s

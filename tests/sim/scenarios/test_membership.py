@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from minicloud.node import pauses
+from minicloud.node import admission
 from minicloud.node.errors import ChangeInProgress, NotLeader, ProposalLost, QuorumAtRisk
 from minicloud.node.status import failure_tolerance
 from minicloud.raft.entries import EntryKind
@@ -455,7 +455,7 @@ def test_a_change_that_waited_in_a_paused_node_does_not_undo_a_later_one(change)
         add(world, "n4")
     before = [member.node_id for member in world.configuration.members]
     follower.stop_acting()
-    world.run(2 * pauses.SHORT_PAUSE_S)
+    world.run(2 * admission.SHORT_PAUSE_S)
     waiting = servers.connect("n2")
     body = {"node_id": "n4"} | ({"raft_addr": "n4:9011"} if change == "join" else {})
     waiting.request("POST", f"/raft/{change}", {"Content-Type": "application/json"}, json.dumps(body).encode("ascii"))

@@ -7,7 +7,7 @@ import pytest
 from minicloud.kv.commands import Abandon, Put, Restore, RestoreDone, RestoreLost, Stage, StageDone
 from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.ranges import KeyRange
-from minicloud.node import restoring
+from minicloud.node import expiry
 from minicloud.node.errors import HistoryCompacted
 from tests.sim.stage import (
     ELECTION_S,
@@ -126,7 +126,7 @@ def test_59_watchers_on_all_nodes_must_start_over_after_a_restore():
 
 
 def test_59_the_keys_of_an_abandoned_restore_are_dropped(monkeypatch):
-    monkeypatch.setattr(restoring, "SILENCE_S", 1.0)
+    monkeypatch.setattr(expiry, "SILENCE_S", 1.0)
     world = start()
     for part in PARTS[:3]:
         propose(world, part)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from minicloud.node.snapshot_receiving import SILENCE_S
+from minicloud.node.snapshot_transfer import SILENCE_S
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.raft.messages import AppendEntries, Heartbeat, InstallSnapshot, InstallSnapshotReply

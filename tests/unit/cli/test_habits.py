@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.cli import shell, streams
+from minicloud.cli import output, shell
 from tests.support.saved_files import SAVED, powershell
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
 from tests.unit.cli.conftest import SERVER, Cloudctl
@@ -105,4 +105,4 @@ def test_the_null_device_cannot_answer_a_question(monkeypatch: pytest.MonkeyPatc
     """On Windows, NUL claims to be a terminal."""
     with open(os.devnull) as nothing:
         monkeypatch.setattr("sys.stdin", nothing)
-        assert not streams.is_interactive()
+        assert not output.is_interactive()

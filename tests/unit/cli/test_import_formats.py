@@ -12,7 +12,7 @@ from random import Random
 import pytest
 import yaml
 
-from minicloud.cli.formats import KeyFile
+from minicloud.cli.import_files import KeyFile
 from minicloud.inputs.text import BadInput, TextFile
 from tests.support.saved_files import SAVED, powershell, random_text
 from tests.support.scripted_servers import Network, document, problem
@@ -160,7 +160,7 @@ def test_an_error_names_its_cause_and_nothing_is_written(run, network: Network, 
 
 
 def test_aliases_cannot_make_a_huge_import(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("minicloud.cli.formats.MAX_SETTINGS", 1000)
+    monkeypatch.setattr("minicloud.cli.import_files.MAX_SETTINGS", 1000)
     with pytest.raises(BadInput, match="at most 1000 settings"):
         read("a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(50)))
 

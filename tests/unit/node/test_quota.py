@@ -24,7 +24,7 @@ from minicloud.kv.commands import (
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, staged_bytes, store_bytes
 from minicloud.node import quota
 from minicloud.node.errors import NodeError, OutcomesFull, Overloaded, ResultsFull, StoreFull
-from minicloud.node.memory import MemoryBudget
+from minicloud.node.settings import MemoryBudget
 from minicloud.raft.messages import AppendEntries, AppendReply
 from tests.sim.stage import Traffic, add, ask, elect, leader_of, settle, world_of
 

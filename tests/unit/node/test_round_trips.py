@@ -2,7 +2,7 @@
 
 from twisted.internet.task import Clock
 
-from minicloud.node.round_trips import RoundTrips
+from minicloud.node.contact import RoundTrips
 from minicloud.raft.messages import Heartbeat, HeartbeatReply
 
 

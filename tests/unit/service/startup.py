@@ -17,8 +17,7 @@ from minicloud.kv.commands import Put
 from minicloud.node.node import Node, NodeSettings
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
-from minicloud.service.joining import Dependencies
-from minicloud.service.members import MemberClient
+from minicloud.service.joining import Dependencies, MemberClient
 from minicloud.service.participation import Participation
 from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT

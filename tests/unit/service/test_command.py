@@ -14,9 +14,9 @@ from twisted.python.usage import Options as UsageOptions
 from twisted.scripts.twistd import ServerOptions
 
 from minicloud.config import ConfigError, load_settings
-from minicloud.logs import LineObserver
 from minicloud.service import command
 from minicloud.service.command import Options, clear_pidfile, give_up, log_and_say, say, take_over_logging
+from minicloud.service.logs import LineObserver
 
 
 @pytest.fixture

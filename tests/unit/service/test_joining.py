@@ -89,7 +89,7 @@ def test_only_changed_responses_are_logged(captured_log) -> None:
         if not startup.others.join_attempts:
             startup.start()
         startup.advance(30)
-    assert [line.split(" ", 4)[:4] for line in captured_log("minicloud.service.members")] == [
+    assert [line.split(" ", 4)[:4] for line in captured_log("minicloud.service.joining")] == [
         [A, "has", "added", "this"],
         [A, "did", "not", "add"],
         [A, "has", "added", "this"],
@@ -100,7 +100,7 @@ def test_a_repeated_failure_is_logged_once(captured_log) -> None:
     startup = Startup()
     startup.others.join = {A: 503}
     startup.start().advance(30)
-    assert captured_log("minicloud.service.members") == [
+    assert captured_log("minicloud.service.joining") == [
         "http://a:1 did not add this node to the cluster: status 503: this is a 503; trying again",
         "http://b:2 did not add this node to the cluster: connection refused; trying again",
     ]

@@ -8,7 +8,7 @@ from twisted.internet.error import ConnectionRefusedError
 from twisted.logger import Logger, LogLevel, LogPublisher
 from twisted.python.failure import Failure
 
-from minicloud.logs import LineObserver
+from minicloud.service.logs import LineObserver
 from minicloud.storage.errors import FolderInUse
 
 

@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.service.reactor_lag import LAG_INTERVAL_S, ReactorLag
+from minicloud.service.resources import LAG_INTERVAL_S, ReactorLag
 
 
 def test_the_lag_is_the_delay_of_a_timer() -> None:

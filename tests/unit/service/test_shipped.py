@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud import shipped
+from minicloud.service import shipped
 
 TOP = Path(__file__).parents[3]
 

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from minicloud.service.signals import EndingSignals
+from minicloud.service.process import EndingSignals
 
 
 class Reactor:

@@ -129,10 +129,14 @@ class _LiveView(AbstractContextManager["_LiveView"]):
     def show(self, reports: Sequence[NodeReport]) -> None:
         self._last = reports
         footer = f"{_store_line(reports)} Updated every {self._interval_s:g} s. Ctrl+C stops."
-        self._table.show(_COLUMNS, *_rows(reports), _OPTIONAL_COLUMNS, footer.lstrip())
+        self._draw(reports, footer.lstrip())
 
     def fail(self, error: ClientError) -> None:
-        self._table.show(_COLUMNS, *_rows(self._last), _OPTIONAL_COLUMNS, f"Out of date: {_message(error)}", output.BAD)
+        self._draw(self._last, f"Out of date: {_message(error)}", output.BAD)
+
+    def _draw(self, reports: Sequence[NodeReport], line: str, line_style: str = output.NORMAL) -> None:
+        rows, styles = _rows(reports)
+        self._table.show(_COLUMNS, output.cells(rows), styles, _OPTIONAL_COLUMNS, line, line_style)
 
 
 class _LogView:
