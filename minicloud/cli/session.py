@@ -22,7 +22,7 @@ from minicloud.cli.options import SharedOptions
 from minicloud.client import TwistedClient
 from minicloud.client.servers import parse_servers
 from minicloud.clock import make_monotonic
-from minicloud.http.sending.names import look_up_in_daemon_threads
+from minicloud.http.host_names import look_up_in_daemon_threads
 
 MAX_WAIT_S = 0.1
 """Time between two checks for Ctrl+C, in seconds."""

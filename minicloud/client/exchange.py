@@ -7,7 +7,7 @@ from math import inf
 from twisted.internet.defer import Deferred
 
 from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest
-from minicloud.http.sending.sender import ClientResponse, Sender
+from minicloud.http.sender import ClientResponse, Sender
 
 
 class Exchange:

@@ -27,7 +27,7 @@ from minicloud.client.results import RestoreResult
 from minicloud.client.transport import BodyStream, NodeResponse
 from minicloud.client.uploads import FileUpload
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.sending.sender import NoResponse, NotSent, ResponseTooLong, Sender
+from minicloud.http.sender import NoResponse, NotSent, ResponseTooLong, Sender
 
 _Result = TypeVar("_Result")
 

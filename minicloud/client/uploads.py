@@ -6,7 +6,7 @@ from typing import BinaryIO
 
 from twisted.internet.interfaces import IReactorTime
 
-from minicloud.http.sending.bodies import ArrivingBody
+from minicloud.http.bodies import ArrivingBody
 
 PIECE_BYTES = 64 * 1024
 """Size of each read."""

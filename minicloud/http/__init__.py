@@ -1,4 +1,4 @@
-"""A generic HTTP/1.1 server, and an HTTP client (``sending``).
+"""A generic HTTP/1.1 server, and the HTTP client of the nodes and of ``cloudctl``.
 
 Read the server in this order:
 
@@ -6,9 +6,16 @@ Read the server in this order:
 - ``reader``: parses bytes into requests.
 - ``connection``: serves one client.
 - ``output``: writes to one client.
-- ``shared``: the memory limits and other state that all connections share.
 - ``turns``: limits the time spent on HTTP in each turn (one iteration of the reactor's event loop).
-- ``server``: enforces connection limits and deadlines.
+- ``server``: enforces connection limits, memory limits and deadlines.
+- ``counts``: counts finished requests for the metrics.
 - ``sockets``: polls the clients' sockets.
 - ``limits``: every limit, with its reason.
+
+The client:
+
+- ``sender``: sends a request with treq, waits for the response, and explains errors.
+- ``connecting``: connects to addresses and host names, and sets up TLS.
+- ``host_names``: looks up host names.
+- ``bodies``: writes request bodies and reads response bodies.
 """

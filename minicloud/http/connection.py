@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
@@ -30,7 +30,9 @@ from minicloud.http.messages import (
 )
 from minicloud.http.output import Output, Stream
 from minicloud.http.reader import Reader
-from minicloud.http.shared import SharedState
+
+if TYPE_CHECKING:
+    from minicloud.http.server import Server
 
 _IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RESPONDING
 _OUTCOMES = (Response, Failure)
@@ -47,7 +49,7 @@ class Connection(Protocol):
     Connections are numbered from 1 in the order they are accepted.
     """
 
-    def __init__(self, server: SharedState, network: str, is_reserved: bool, number: int) -> None:
+    def __init__(self, server: Server, network: str, is_reserved: bool, number: int) -> None:
         # No class-level defaults: Python 3.11 is slower to read an instance attribute that shadows a class attribute.
         self._server, self.network, self.is_reserved, self.number = server, network, is_reserved, number
         self.output: Output

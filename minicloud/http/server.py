@@ -3,22 +3,59 @@
 from __future__ import annotations
 
 import itertools
+import re
 import time
 from collections.abc import Callable
 from email.utils import formatdate
 from ipaddress import IPv6Address
-from typing import Any
+from typing import Any, Protocol
 
 from attrs import define
 from twisted.internet import protocol
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IAddress, IDelayedCall
+from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from minicloud.http import limits
 from minicloud.http.connection import Connection
-from minicloud.http.messages import request_timeout
+from minicloud.http.counts import RequestCounts
+from minicloud.http.messages import (
+    Headers,
+    Problem,
+    Request,
+    Response,
+    Result,
+    internal_error,
+    overloaded,
+    request_timeout,
+)
 from minicloud.http.output import do_nothing
-from minicloud.http.shared import Application, RequestsFinished, SharedState, ignore_requests
+from minicloud.http.turns import Turns
+
+_NOT_VISIBLE = re.compile(rb"[^!-~]+")
+
+
+class Application(Protocol):
+    """The application behind a server."""
+
+    request_type: Any
+    """The server creates requests of this class, and passes them to ``begin`` and ``respond``."""
+
+    def begin(self, request: Any) -> Response | None:
+        """Check the header of a request.
+
+        Raises Problem to reject the request. Returns a response if the body is not needed, else None.
+        """
+
+    def respond(self, request: Any) -> Result:
+        """Execute the request. If the client disconnects, the server cancels a GET, a HEAD, or a request with a streamed body."""
+
+    def identity_lines(self) -> bytes:
+        """Return the header lines that identify the node."""
+
+    def explain(self, error: BaseException) -> Problem | None:
+        """Return the problem for an exception, or None if the exception is unexpected."""
 
 
 @define
@@ -31,14 +68,15 @@ class Counters:
     refused: int = 0
 
 
-class Server(SharedState, protocol.Factory):
+class Server(protocol.Factory):
     """Serves an application over HTTP.
 
-    ``max_connections`` limits the open connections. ``on_requests`` is called with batches of finished requests.
+    ``max_connections`` limits the open connections. ``counts`` gets the finished requests.
     Generated request ids begin with ``request_id_prefix``. ``wall_clock`` is used only for the Date header.
     """
 
     noisy = False
+    _log = Logger()
 
     def __init__(
         self,
@@ -46,20 +84,37 @@ class Server(SharedState, protocol.Factory):
         reactor: Any,
         *,
         request_id_prefix: str,
-        on_requests: RequestsFinished = ignore_requests,
+        counts: RequestCounts | None = None,
         max_connections: int = limits.DEFAULT_CONNECTIONS,
         wall_clock: Callable[[], float] = time.time,
+        on_start: Callable[[], object] = do_nothing,
+        on_stop: Callable[[], object] = do_nothing,
+        on_stopped: Callable[[], object] = do_nothing,
     ) -> None:
-        super().__init__(application, reactor, request_id_prefix, on_requests)
+        self.application = application
+        self.now: Callable[[], float] = reactor.seconds
+        self.turns = Turns(reactor)
+        self.common_lines = b""
+        """Header lines of every response."""
+        self.is_stopping = False
+        self.handshakes: dict[Any, None] = {}
+        """Connections with a TLS handshake in progress, oldest first."""
+        self.body_bytes = 0
+        """Size of all request bodies in memory."""
+        self.max_body_bytes = limits.MAX_ALL_BODIES_BYTES
+        counts = counts or RequestCounts(do_nothing)
+        self.count, self.report_requests = counts.count, counts.report
+        self._id_prefix = request_id_prefix.encode("ascii")
+        self._ids = itertools.count(1)
         self.counters = Counters()
         self.max_unsent_bytes = limits.MAX_UNSENT_BYTES
         self.unsent_bytes = 0
         """Total waiting output of all connections."""
-        self.on_start: Callable[[], object] = do_nothing
+        self.on_start = on_start
         """Called once the port is open, to start background work."""
-        self.on_stop: Callable[[], object] = do_nothing
+        self.on_stop = on_stop
         """Called when the server begins to stop, to end the background work."""
-        self.on_stopped: Callable[[], object] = do_nothing
+        self.on_stopped = on_stopped
         """Called when no connection is left."""
         self.connections: dict[Connection, None] = {}
         self._reactor = reactor
@@ -187,6 +242,58 @@ class Server(SharedState, protocol.Factory):
         else:
             self.report_requests()
 
+    # Requests
+
+    def request_id(self, headers: Headers) -> bytes:
+        """Return the client's sanitized ``X-Request-ID``, or generate an id if there is none."""
+        if b"x-request-id" in headers:
+            sent = _NOT_VISIBLE.sub(b"", headers[b"x-request-id"])[: limits.MAX_REQUEST_ID_BYTES]
+            if sent:
+                return sent
+        return b"%b-%x" % (self._id_prefix, next(self._ids))
+
+    def check_room(self, request: Request, more_bytes: int) -> None:
+        """Raise Problem if ``more_bytes`` would exceed the limit for this body, or for all bodies together."""
+        if request.body_bytes + more_bytes > request.max_body_bytes:
+            raise request.too_large()
+        share = 1 if request.body_bytes + more_bytes <= limits.SMALL_BODY_BYTES else limits.LARGE_BODIES_SHARE
+        if self.body_bytes + more_bytes > share * self.max_body_bytes:
+            raise overloaded("Too many request bodies are in memory at the moment.")
+
+    def keep_body(self, request: Request, piece: bytes) -> None:
+        """Add a piece to the body of a request. Raises Problem if that exceeds a limit."""
+        self.check_room(request, len(piece))
+        self.body_bytes += len(piece)
+        request.add_to_body(piece)
+
+    def release_body(self, request: Request) -> None:
+        """Subtract a request's body from ``body_bytes``."""
+        self.body_bytes -= request.body_bytes
+        request.body_bytes = 0
+
+    def error_response(self, failure: Failure, request: Request) -> Response:
+        """Return the response to a request that failed. Unexpected errors are logged."""
+        assert failure.value is not None
+        problem = self.application.explain(failure.value)
+        if problem is None:
+            self._log.failure(
+                "Request {request_id} on {route} failed",
+                failure=failure,
+                request_id=_text(request.request_id),
+                route=request.route,
+            )
+            problem = internal_error()
+        return request.failed(problem)
+
+    def log_unsent(self, failure: Failure, request: Request) -> None:
+        """Log that a response could not be sent, which is a bug."""
+        self._log.failure(
+            "Could not respond to request {request_id} on {route}",
+            failure=failure,
+            request_id=_text(request.request_id),
+            route=request.route,
+        )
+
     # Starting and stopping
 
     def startFactory(self) -> None:
@@ -250,3 +357,7 @@ def _close_if_idle(connection: Connection) -> None:
 def _cancel(result: None, call: IDelayedCall) -> None:
     if call.active():
         call.cancel()
+
+
+def _text(request_id: bytes) -> str:
+    return request_id.decode("ascii")

@@ -21,7 +21,7 @@ from twisted.internet.interfaces import (
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from minicloud.addresses import Address, parse_address
-from minicloud.http.sending.endpoints import host_endpoint
+from minicloud.http.connecting import host_endpoint
 from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.peer.tls import PeerConnections, PeerTls
 

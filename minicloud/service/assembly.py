@@ -14,7 +14,7 @@ from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.config import Settings
-from minicloud.http.sending.sender import Sender
+from minicloud.http.sender import Sender
 from minicloud.http.server import Server
 from minicloud.metrics import ConnectionCounters, Metrics, NodeGauges
 from minicloud.node.node import Node

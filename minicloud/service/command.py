@@ -17,7 +17,7 @@ from twisted.python.logfile import LogFile
 
 from minicloud.clock import make_monotonic
 from minicloud.config import ConfigError, Settings, load_settings
-from minicloud.http.sending.names import look_up_in_daemon_threads
+from minicloud.http.host_names import look_up_in_daemon_threads
 from minicloud.service.logs import LineObserver, TextSink, never_blocking
 from minicloud.service.node_service import NodeService
 from minicloud.service.process import reopen_on_signals, start_in_background

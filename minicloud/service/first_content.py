@@ -24,7 +24,7 @@ from minicloud.raft.entries import SnapshotMeta
 from minicloud.service.errors import StartError
 from minicloud.storage.snapshot_format import snapshot_record, snapshot_start
 from minicloud.storage.storage import Storage
-from minicloud.web.cluster.backup import BackupKeys
+from minicloud.web.routes.backup import BackupKeys
 from minicloud.wire.snapshots import SnapshotFooter, encode_items, encode_snapshot_footer
 
 FIRST_TERM = 1

@@ -24,8 +24,7 @@ from minicloud.client.requests import ClientRequest
 from minicloud.client.servers import member_server
 from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.sending.failures import found_no_server
-from minicloud.http.sending.sender import NoResponse, NotSent
+from minicloud.http.sender import NoResponse, NotSent, found_no_server
 from minicloud.node.node import Node
 from minicloud.node.status import JoinRequest
 from minicloud.service.cluster_choice import Action, MemberReport, OwnState, decide

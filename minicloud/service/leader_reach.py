@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.client.requests import ClientRequest
-from minicloud.http.sending.sender import NoResponse, NotSent
+from minicloud.http.sender import NoResponse, NotSent
 from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member

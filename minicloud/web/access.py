@@ -7,7 +7,7 @@ import ipaddress
 import re
 
 from minicloud.http.messages import Headers, Problem, Request, bad_request
-from minicloud.web.routes import Access
+from minicloud.web.routing import Access
 from minicloud.web.settings import WebSettings
 
 MEMBER_PROOF = "minicloud-member-proof"

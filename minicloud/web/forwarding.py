@@ -12,18 +12,17 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from minicloud.http.bodies import ArrivingBody
 from minicloud.http.limits import TIMEOUTS_S, Phase
 from minicloud.http.messages import JSON_TYPE, NO_STORE, Response, json_response, overloaded
-from minicloud.http.sending.bodies import ArrivingBody
-from minicloud.http.sending.sender import ClientResponse, NoResponse, NotSent, Sender
+from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
 from minicloud.node.errors import NodeError, NotLeader
+from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.web.access import MEMBER_PROOF
-from minicloud.web.bodies import has_body
 from minicloud.web.limits import FORWARD_MARGIN_S, MAX_FORWARD_RESPONSE_BYTES
-from minicloud.web.node_interface import NodeInterface
 from minicloud.web.problems import explain, no_leader, not_leader, outcome_unknown, unavailable
-from minicloud.web.request import KEY_TEMPLATE, KvRequest
+from minicloud.web.request import KEY_TEMPLATE, KvRequest, has_body
 from minicloud.web.settings import WebSettings
 
 FORWARDED_FROM = "Minicloud-Forwarded-From"
@@ -45,7 +44,7 @@ class Forwarder:
     _log = Logger()
 
     def __init__(
-        self, node: NodeInterface, sender: Sender, settings: WebSettings, on_relayed: Callable[[bytes, str, int], None]
+        self, node: Node, sender: Sender, settings: WebSettings, on_relayed: Callable[[bytes, str, int], None]
     ) -> None:
         self._on_relayed = on_relayed
         self._node = node

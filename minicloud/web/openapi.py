@@ -6,16 +6,15 @@ import re
 from collections.abc import Iterator
 from http import HTTPStatus
 from types import NoneType
-from typing import Any, Protocol, get_args
+from typing import Any, get_args
 
 import msgspec
 from attrs import NOTHING
 
 from minicloud import __version__
-from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, REVALIDATE, LazyResponse, Response, json_line
+from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
 from minicloud.web.options import KEY, matching, options_of
-from minicloud.web.request import KvRequest
-from minicloud.web.routes import Access, Declaration, RouteTable, app, route
+from minicloud.web.routing import Access, Declaration, RouteTable, app
 
 _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
 _SCHEMAS, _PROBLEM = "#/components/schemas/", "#/components/responses/Problem"
@@ -49,20 +48,6 @@ class ProblemDocument(msgspec.Struct):
     detail: str
     code: str
     retryable: bool
-
-
-class HasDescription(Protocol):
-    """The attribute of the site that this route uses."""
-
-    @property
-    def description(self) -> bytes:
-        """The body of the response."""
-
-
-@route("GET", "/openapi.json", Access.OPEN, returns=dict[str, Any])
-def openapi(site: HasDescription, request: KvRequest) -> Response:
-    """Return this description."""
-    return LazyResponse(200, header_lines=REVALIDATE, build=lambda: site.description)
 
 
 def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, ClassVar
+from urllib.parse import unquote_to_bytes
 
 from attrs import NOTHING, Attribute, field, fields, frozen
 
@@ -17,7 +18,6 @@ from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, PATTERN, parse
 from minicloud.kv.commands import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.web.limits import KEPT_QUERIES, MAX_QUERY_BYTES
 from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter
-from minicloud.web.targets import percent_decode
 from minicloud.wire.limits import MAX_INT
 
 
@@ -171,3 +171,11 @@ class ClusterOptions(QueryOptions):
     timeout_s: float = option(
         TIMEOUT, "How long to wait for the cluster. By default 10 seconds.", DEFAULT_TIMEOUT_S, name="timeout"
     )
+
+
+_BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
+
+
+def percent_decode(raw: bytes) -> bytes | None:
+    """Return the decoded bytes, or None if a percent sign is not followed by two hexadecimal digits."""
+    return None if _BROKEN_ESCAPE.search(raw) else unquote_to_bytes(raw)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.web.pages import read_folder
+from minicloud.web.static_files import read_folder
 
 STATIC = Path(__file__).resolve().parents[2] / "static"
 PAGES = sorted(STATIC.glob("*.html"))

@@ -10,7 +10,7 @@ import treq
 from twisted.internet.defer import fail
 
 from minicloud.node.errors import NotLeader
-from minicloud.web.keys import listing
+from minicloud.web.routes import listing
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import FOCUSED_ROW, ROWS, KeysPage

@@ -13,12 +13,12 @@ from twisted.python.failure import Failure
 from twisted.web.http_headers import Headers
 
 from minicloud.client.requests import ClientRequest
-from minicloud.http.sending.sender import ClientResponse, NoResponse, NotSent
+from minicloud.http.sender import ClientResponse, NoResponse, NotSent
 from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.node.errors import NotLeader
 from minicloud.node.status import JoinRequest
-from minicloud.web.cluster.status import cluster_status
 from minicloud.web.problems import explain
+from minicloud.web.routes.status import cluster_status
 from minicloud.web.settings import WebSettings
 
 if TYPE_CHECKING:

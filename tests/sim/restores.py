@@ -1,4 +1,4 @@
-"""Clients that restore a backup. They propose the same commands as ``minicloud.web.cluster.restoring``."""
+"""Clients that restore a backup. They propose the same commands as ``minicloud.web.routes.backup``."""
 
 from __future__ import annotations
 

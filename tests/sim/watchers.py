@@ -1,6 +1,6 @@
 """Clients that watch keys at their own pace. When a connection ends, they continue at the same position on another node.
 
-They act as ``minicloud.web.keys.watching`` and its clients do. A client waits until the node has applied everything that it has seen. It
+They act as ``minicloud.web.routes.watch`` and its clients do. A client waits until the node has applied everything that it has seen. It
 remembers the id of the newest event or heartbeat. It only starts over if the history does not reach back so far.
 """
 

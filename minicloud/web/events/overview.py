@@ -8,27 +8,32 @@ from typing import Any
 import msgspec
 from attrs import evolve
 
+from minicloud.node.node import Node
 from minicloud.node.status import MemberStatus, failure_tolerance
 from minicloud.raft.configuration import Configuration
-from minicloud.web.cluster.status import member_document, raft_status_document
-from minicloud.web.events.gathering import Gatherer
-from minicloud.web.events.outages import Outages
-from minicloud.web.events.polling import MemberPoller, PolledStatus, PollResult
-from minicloud.web.services import Services
+from minicloud.web.events.changes import Outages
+from minicloud.web.events.polling import Gatherer, MemberPoller, PolledStatus, PollResult
+from minicloud.web.status import RaftStatusDocument, member_document
 
 
 class Overview:
     """Builds the overview. ``wall_clock`` returns the time in seconds since the epoch."""
 
     def __init__(
-        self, services: Services, poller: MemberPoller, gatherer: Gatherer, wall_clock: Callable[[], float]
+        self,
+        node: Node,
+        own_status: Callable[[], RaftStatusDocument],
+        poller: MemberPoller,
+        gatherer: Gatherer,
+        now: Callable[[], float],
+        wall_clock: Callable[[], float],
     ) -> None:
-        self._services = services
-        self._node = services.node
+        self._own_status = own_status
+        self._node = node
         self._poller = poller
         self._gatherer = gatherer
         self._wall_clock = wall_clock
-        self._outages = Outages(services.now, wall_clock)
+        self._outages = Outages(now, wall_clock)
 
     def check(self) -> None:
         """Note which members are up. Call this often, even without clients."""
@@ -41,7 +46,7 @@ class Overview:
     def document(self) -> dict[str, Any]:
         """Return the current overview."""
         status, members = self._node.status(), self._node.members()
-        own = raft_status_document(self._services)
+        own = self._own_status()
         results = {each.member.node_id: self._poller.result(each.member) for each in members}
         own_status = msgspec.convert(own, PolledStatus, from_attributes=True)
         results[status.node_id] = PollResult(responds=True, response_age_ms=0, status=own_status)

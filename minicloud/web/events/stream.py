@@ -11,21 +11,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from attrs import define, frozen
 
-from minicloud.http.messages import Response, json_response, overloaded
+from minicloud.http.messages import Response, overloaded
 from minicloud.http.output import Stream
-from minicloud.node.errors import NodeStopping
-from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
+from minicloud.http.sender import Sender
+from minicloud.node.node import Node
+from minicloud.web.event_stream import RETRY_LINE, encode_event, event_stream
 from minicloud.web.events.changes import ChangeLog
-from minicloud.web.events.gathering import POLLED_BY, Gatherer
-from minicloud.web.events.newest import Newest, T
 from minicloud.web.events.overview import Overview
-from minicloud.web.events.polling import MemberPoller
-from minicloud.web.events.rates import Rates
-from minicloud.web.events.repeating import RepeatingTask
+from minicloud.web.events.polling import Gatherer, MemberPoller, RepeatingTask
+from minicloud.web.events.rates import Newest, Rates, T
 from minicloud.web.limits import (
     CHECK_INTERVAL_S,
     CLUSTER_INTERVAL_S,
@@ -34,10 +32,7 @@ from minicloud.web.limits import (
 )
 from minicloud.web.options import QueryOptions, integer, one_of, option
 from minicloud.web.problems import bad_parameter
-from minicloud.web.request import KvRequest
-from minicloud.web.routes import Access, route
-
-_POLLED_BY = POLLED_BY.lower().encode("ascii")
+from minicloud.web.status import RaftStatusDocument
 
 _NUMBER = integer(0, 10**12 - 1)
 """The sequence number of a sample or change. With one sample per second, 12 digits are enough for 30,000 years."""
@@ -65,19 +60,20 @@ class Events:
 
     def __init__(
         self,
-        overview: Overview,
+        node: Node,
+        own_status: Callable[[], RaftStatusDocument],
         rates: Rates,
-        changes: ChangeLog,
-        poller: MemberPoller,
-        gatherer: Gatherer,
+        sender: Sender,
+        scheme: str,
         reactor: Any,
+        wall_clock: Callable[[], float],
         report_requests: Callable[[], object],
     ) -> None:
-        self._overview = overview
         self._rates = rates
-        self._changes = changes
-        self._poller = poller
-        self._gatherer = gatherer
+        self._gatherer = Gatherer(node.node_id, reactor, sender, scheme, wall_clock)
+        self._poller = MemberPoller(node, reactor, sender, scheme, self._gatherer.gather)
+        self._changes = ChangeLog(node, self._poller.certainly_responds, wall_clock)
+        self._overview = Overview(node, own_status, self._poller, self._gatherer, reactor.seconds, wall_clock)
         self._report_requests = report_requests
         self._now = reactor.seconds
         self._watchers: dict[_Watcher, None] = {}
@@ -213,12 +209,6 @@ class Events:
         return encode_event(b"member_rates", {"samples": samples}) if samples else b""
 
 
-class HasEvents(Protocol):
-    """The attribute of the site that the route uses."""
-
-    events: Events
-
-
 @frozen
 class EventsOptions(QueryOptions):
     """The options of GET /events."""
@@ -239,24 +229,6 @@ class EventsOptions(QueryOptions):
                 raise bad_parameter(
                     f"{name} needs format=json: a stream always starts with all stored samples and changes"
                 )
-
-
-@route(
-    "GET",
-    "/events",
-    Access.OPEN,
-    options=EventsOptions,
-    returns=(EVENTS_TYPE, dict[str, Any]),
-    otherwise=("503 stopping",),
-)
-def get_events(site: HasEvents, request: KvRequest) -> Response:
-    """Return a stream of events, or a single document with ``format=json``."""
-    if site.events.is_stopping:
-        raise NodeStopping  # a new stream would delay the shutdown
-    options: EventsOptions = request.options
-    if options.as_json:
-        return json_response(site.events.document(options, _POLLED_BY in request.headers))
-    return site.events.stream()
 
 
 def _after(number: int | None, newest: Newest[T]) -> list[T]:

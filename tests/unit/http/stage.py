@@ -3,6 +3,7 @@
 from attrs import define, field
 from twisted.internet.task import Clock
 
+from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Problem, Request, Response
 from minicloud.http.server import Server
 from tests.support.memory_http import Connection
@@ -45,7 +46,7 @@ class Stage:
             self.echo,
             self.clock,
             request_id_prefix="test",
-            on_requests=lambda *labels: self.counted.append(labels),
+            counts=RequestCounts(lambda *labels: self.counted.append(labels)),
             wall_clock=lambda: WALL_CLOCK,
             **options,
         )

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from minicloud.http.limits import MAX_UNREAD_BYTES, TIMEOUTS_S, Phase
 from minicloud.http.messages import Response, StreamedResponse, bad_request
-from minicloud.http.pieces import PieceSender
+from minicloud.http.output import PieceSender
 from tests.support.memory_http import encode_request
 
 CHUNKED = {"Transfer-Encoding": "chunked"}

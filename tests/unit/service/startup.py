@@ -12,7 +12,7 @@ from twisted.web.http_headers import Headers
 
 from minicloud.addresses import Address
 from minicloud.config import Settings
-from minicloud.http.sending.sender import ClientResponse, NotSent
+from minicloud.http.sender import ClientResponse, NotSent
 from minicloud.kv.commands import Put
 from minicloud.node.node import Node, NodeSettings
 from minicloud.raft.configuration import Configuration, Member

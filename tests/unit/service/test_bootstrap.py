@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from minicloud.http.sending.sender import NoResponse
+from minicloud.http.sender import NoResponse
 from minicloud.service.participation import MAX_SETTLING_DELAY_S
 from minicloud.storage.storage import Storage
 from tests.unit.service.startup import (

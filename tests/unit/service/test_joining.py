@@ -8,7 +8,7 @@ from twisted.web.http_headers import Headers
 
 from minicloud.client import exchange
 from minicloud.client.exchange import Exchange
-from minicloud.http.sending.sender import ClientResponse, NoResponse, NotSent, Sender
+from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
 from minicloud.service.joining import FIRST_DELAY_S, JOINED_CHECK_S, MAX_DELAY_S
 from tests.support.scripted_servers import Network, raw
 from tests.unit.service.startup import ADDED, A, B, Startup, bootstrapping

@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.internet.task import Clock
 from twisted.web.http_headers import Headers
 
-from minicloud.http.sending.sender import ClientResponse, NoResponse, NotSent
+from minicloud.http.sender import ClientResponse, NoResponse, NotSent
 from minicloud.raft.configuration import Member
 from minicloud.service.leader_reach import LOOK_S, RECHECK_S, LeaderReach
 

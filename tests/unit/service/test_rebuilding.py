@@ -5,7 +5,7 @@ import json
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.http.sending.sender import NoResponse
+from minicloud.http.sender import NoResponse
 from minicloud.service.joining import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
 from minicloud.storage.errors import Damaged
 from minicloud.storage.identity import IDENTITY_FILE

@@ -9,7 +9,7 @@ from werkzeug.exceptions import HTTPException
 
 from minicloud.web.app import Site
 from minicloud.web.openapi import Description
-from minicloud.web.routes import Access, RouteTable
+from minicloud.web.routing import Access, RouteTable
 
 ROUTES = RouteTable(Site.app)
 ORIGIN = re.compile(rb"^https?://[^/]*")

@@ -8,7 +8,7 @@ from minicloud.backups import MAX_BACKUP_REVISION
 from minicloud.kv.commands import Put
 from minicloud.kv.revisions import REVISION_GAP, REVISIONS_PER_S
 from minicloud.node import expiry
-from minicloud.web.cluster.restoring import REVISIONS_NOT_RAISED
+from minicloud.web.routes.backup import REVISIONS_NOT_RAISED
 from minicloud.wire.handshake import COMMANDS_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, elect, settle, world_of
 from tests.support.world import WALL_CLOCK, RealWorld, new_cluster

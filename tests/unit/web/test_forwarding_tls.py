@@ -10,7 +10,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.python.failure import Failure
 
 from minicloud.http.messages import Problem
-from minicloud.http.sending.sender import Sender
+from minicloud.http.sender import Sender
 from minicloud.node.errors import NotLeader
 from minicloud.raft.configuration import Member
 from minicloud.web.forwarding import Forwarder

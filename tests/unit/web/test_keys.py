@@ -3,7 +3,7 @@
 import pytest
 
 from minicloud.http.messages import Problem
-from minicloud.web.targets import decode_key
+from minicloud.web.request import decode_key
 
 STRANGE_KEYS = {
     "/kv/a//b": "a//b",

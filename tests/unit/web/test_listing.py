@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 
 from minicloud.kv.commands import Delete, Put, Record
 from minicloud.node.errors import NotLeader, ReadTimeout
-from minicloud.web.keys import listing
 from minicloud.web.limits import MAX_PAGE_BYTES
+from minicloud.web.routes import listing
 from minicloud.web.settings import Operations
 
 

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from minicloud.kv.commands import Put
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
-from minicloud.web.keys.rollup import count_below, entries
 from minicloud.web.limits import MAX_PAGE_BYTES
+from minicloud.web.routes.listing import count_below, entries
 
 KEYS = [
     "a",

@@ -3,8 +3,8 @@
 import pytest
 
 from minicloud.http.messages import Problem
-from minicloud.web.keys.cursors import Place, make_cursor, place_of_cursor
 from minicloud.web.limits import MAX_DELIMITER_BYTES, MAX_QUERY_BYTES
+from minicloud.web.routes.listing import Place, make_cursor, place_of_cursor
 
 OTHERS = make_cursor("b", Place("b1"))
 PAST_ALL = make_cursor("", Place("\U0010ffff", rolled_up=True))

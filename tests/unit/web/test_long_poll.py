@@ -4,7 +4,7 @@ import pytest
 
 from minicloud.kv.commands import Delete, Put
 from minicloud.node.watches import Watches
-from minicloud.web.keys import watching
+from minicloud.web.routes import reads
 from tests.sim.stage import isolate, rejoin, settle
 
 
@@ -108,7 +108,7 @@ def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world,
     if limit == "history":
         monkeypatch.setattr(world.node(node).history, "_max_changes", 1)
     else:
-        monkeypatch.setattr(watching, "MAX_POLL_PARTS", 0)
+        monkeypatch.setattr(reads, "MAX_POLL_PARTS", 0)
     world.put("other")
     world.put("other")
     response = Poll(world, f"wait=30s&after={start}", node=node).response()

@@ -3,9 +3,9 @@
 import gzip
 
 import pytest
+from minicloud.web.static_files import read_folder
 
-from minicloud.web import pages
-from minicloud.web.pages import read_folder
+from minicloud.web import static_files
 from tests.support.links import link_or_skip
 
 PAGE = b"<!doctype html><title>minicloud</title>"
@@ -160,7 +160,7 @@ def test_links_out_of_the_folder_are_not_followed(folder):
 
 
 def test_a_file_that_is_too_large_prevents_the_start(folder, monkeypatch):
-    monkeypatch.setattr(pages, "MAX_STATIC_FILE_BYTES", 5)
+    monkeypatch.setattr(static_files, "MAX_STATIC_FILE_BYTES", 5)
     with pytest.raises(ValueError, match=r"app\.js"):
         read_folder(folder)
 

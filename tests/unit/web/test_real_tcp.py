@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, DeferredList, ensureDeferred, maybe
 from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.protocol import Factory, Protocol
 
-from minicloud.http.sending.sender import make_agent, make_pool
+from minicloud.http.sender import make_agent, make_pool
 from minicloud.raft.configuration import Configuration
 from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings

@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.web.events.repeating import RepeatingTask
+from minicloud.web.events.polling import RepeatingTask
 from minicloud.web.limits import FAILURE_LOG_INTERVAL_S
 
 

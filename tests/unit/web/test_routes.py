@@ -10,7 +10,7 @@ from werkzeug.routing import MapAdapter
 from minicloud.http.messages import Problem
 from minicloud.web.access import AccessControl
 from minicloud.web.app import Site
-from minicloud.web.routes import Access, RouteTable
+from minicloud.web.routing import Access, RouteTable
 from minicloud.web.settings import WebSettings
 from tests.unit.web.documented import description
 

@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.http.messages import Problem
 from minicloud.kv.commands import ALWAYS, Delete, Put
-from minicloud.web.keys.conditions import mismatched, not_modified
+from minicloud.web.headers import mismatched, not_modified
 from minicloud.web.limits import MAX_CONDITION_TAGS
 from minicloud.web.settings import Operations
 

@@ -13,7 +13,7 @@ from twisted.web.client import ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IResponse
 
-from minicloud.http.sending.bodies import ArrivingBody, BodyCancelled, BodyTooLong, collect_body, reject_body
+from minicloud.http.bodies import ArrivingBody, BodyCancelled, BodyTooLong, collect_body, reject_body
 
 MAX_BYTES = 8
 

@@ -20,9 +20,9 @@ from twisted.web.error import SchemeNotSupported
 from zope.interface import implementer
 
 from minicloud.client import TwistedClient
-from minicloud.http.sending import endpoints as endpoints_module
-from minicloud.http.sending.endpoints import NEXT_ADDRESS_AFTER_S, HttpEndpoints, PromptReactor
-from minicloud.http.sending.sender import NotSent, Sender, make_agent, make_pool
+from minicloud.http import connecting as endpoints_module
+from minicloud.http.connecting import NEXT_ADDRESS_AFTER_S, HttpEndpoints, PromptReactor
+from minicloud.http.sender import NotSent, Sender, make_agent, make_pool
 from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.ports import free_ports
 

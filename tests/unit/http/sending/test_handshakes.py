@@ -16,9 +16,8 @@ from twisted.python.failure import Failure
 from twisted.test import iosim
 from twisted.web.client import URI, BrowserLikePolicyForHTTPS
 
-from minicloud.http.sending.endpoints import HttpEndpoints
-from minicloud.http.sending.failures import HandshakeFailed, never_sent, reason_of, was_cancelled
-from minicloud.http.sending.handshakes import HANDSHAKE_TIMEOUT_S, why_it_failed
+from minicloud.http.connecting import HANDSHAKE_TIMEOUT_S, HandshakeFailed, HttpEndpoints, why_it_failed
+from minicloud.http.sender import never_sent, reason_of, was_cancelled
 from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.certificates import Authority
 

@@ -4,7 +4,7 @@ import threading
 
 from twisted.internet.address import IPv4Address
 
-from minicloud.http.sending.names import SharedLookups, look_up_in_daemon_threads
+from minicloud.http.host_names import SharedLookups, look_up_in_daemon_threads
 
 
 def test_a_lookup_runs_in_a_daemon_thread() -> None:

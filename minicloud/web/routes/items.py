@@ -6,9 +6,8 @@ from msgspec import UNSET, Struct, UnsetType
 
 from minicloud.durations import format_ttl, parse_ttl_ms
 from minicloud.kv.commands import Record
-from minicloud.web.bodies import bad_body
-from minicloud.web.node_interface import NodeInterface
-from minicloud.web.request import value_too_large
+from minicloud.node.node import Node
+from minicloud.web.request import bad_body, value_too_large
 from minicloud.wire import commands as wire
 from minicloud.wire.errors import WireError
 
@@ -31,7 +30,7 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     """None for a permanent key."""
 
 
-def item(node: NodeInterface, key: str, record: Record) -> KeyDocument:
+def item(node: Node, key: str, record: Record) -> KeyDocument:
     """Return a key as ``format=json`` shows it."""
     shown = item_without_value(node, key, record)
     shown.size_bytes = UNSET
@@ -42,7 +41,7 @@ def item(node: NodeInterface, key: str, record: Record) -> KeyDocument:
     return shown
 
 
-def item_without_value(node: NodeInterface, key: str, record: Record) -> KeyDocument:
+def item_without_value(node: Node, key: str, record: Record) -> KeyDocument:
     """Return a key as ``keys_only`` shows it: with the value's size instead of the value."""
     left_s = node.expires_in(key, record) if record.ttl_ms else None
     return KeyDocument(

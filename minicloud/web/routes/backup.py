@@ -1,35 +1,129 @@
-"""``POST /raft/restore``: replaces all keys by those of a backup.
-
-The leader checks the backup as it arrives, and proposes the keys in batches. Every member stages the keys: it collects them outside its
-store. If the backup's checksum is right, the staged keys replace the store.
-
-A follower that receives this request streams the body to the leader.
-"""
+"""Backup and restore of the whole store."""
 
 from __future__ import annotations
 
 import secrets
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
+from functools import partial
+from hashlib import sha256
 
 import msgspec
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.backups import IF_RESAVED, MAX_BACKUP_REVISION, NDJSON_TYPE, BackupStart, BadBackup
-from minicloud.http.messages import Problem, Response, Result, json_response, overloaded
+from minicloud.backups import (
+    FIRST_KEY_LINE,
+    IF_RESAVED,
+    MAX_BACKUP_REVISION,
+    BackupReader,
+    BackupStart,
+    BadBackup,
+    end_document,
+)
+from minicloud.http.messages import Problem, Response, Result, json_line, json_response, overloaded
 from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
+from minicloud.kv.ranges import KeyRange
 from minicloud.kv.revisions import REVISION_GAP, first_revision
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.node.errors import NodeError
-from minicloud.web.bodies import require_type
-from minicloud.web.cluster.backup import BackupKeys
-from minicloud.web.keys.lines import BodyLines
 from minicloud.web.limits import MAX_IMPORTS
 from minicloud.web.options import ClusterOptions
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
-from minicloud.web.request import KvRequest
-from minicloud.web.routes import Access, route
-from minicloud.web.services import Services
+from minicloud.web.request import KvRequest, require_type
+from minicloud.web.routes.bulk import NDJSON_TYPE, BadLine, BodyLines, ExportedLines, KeyLines, stream_lines
+from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
 from minicloud.wire.handshake import OFFSET_FORMAT
+
+# ``GET /raft/backup``: the whole store at one revision, as lines of JSON with a checksum, see :mod:`minicloud.backups`.
+
+
+@route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE)
+def raft_backup(site: Site, request: KvRequest) -> Result:
+    """Return a backup of all keys."""
+    return read(site.node, request, request.options, partial(stream_lines, site, partial(_Backup, site)))
+
+
+class _Backup:
+    """The lines of one backup (implements Pieces)."""
+
+    def __init__(self, site: Site) -> None:
+        self._lines = ExportedLines(site, KeyRange(), contains="", keys_only=False)
+        now = datetime.fromtimestamp(int(site.wall_clock()), UTC)
+        self._start = BackupStart(
+            site.node.status().cluster_id,
+            self._lines.revision,
+            len(site.node.store),
+            f"{now:%Y-%m-%dT%H:%M:%SZ}",
+        )
+        self._pieces = self._build()
+
+    def _build(self) -> Iterator[bytes]:
+        checksum = sha256()
+        piece: bytes | None = json_line(self._start.document())
+        while piece is not None:
+            checksum.update(piece)
+            yield piece
+            piece = self._lines.next_piece()
+        yield json_line(end_document(self._start.keys, checksum.hexdigest()))
+
+    def next_piece(self) -> bytes | None:
+        """Return the next few hundred lines."""
+        return next(self._pieces, None)
+
+    def free_in_steps(self) -> Iterator[None]:
+        """Free the unsent keys."""
+        return self._lines.free_in_steps()
+
+
+class BackupKeys:
+    """The keys of a backup that arrives in pieces."""
+
+    def __init__(self) -> None:
+        self._backup = BackupReader()
+        # Ignore this node's ``max_value_bytes``: it may have been higher when the backup was made.
+        self._key_lines = KeyLines(MAX_VALUE_BYTES_LIMIT)
+        self.max_line_bytes = self._key_lines.max_line_bytes
+        self._last_key = ""
+
+    @property
+    def revision(self) -> int:
+        """The revision of the backup; 0 until its first line has arrived."""
+        return 0 if self._backup.start is None else self._backup.start.revision
+
+    def add(self, lines: Iterable[bytes]) -> list[tuple[str, bytes, int]]:
+        """Parse the next lines, and return the key, value and ``ttl_ms`` of each. Raises BadBackup.
+
+        The newest line is held back until the next call, because it may be the line with the checksum.
+        """
+        first = self._backup.keys + FIRST_KEY_LINE
+        puts = []
+        for number, text in enumerate(self._backup.add(lines), start=first):
+            try:
+                put = self._key_lines.parse(text)
+            except BadLine as error:
+                raise BadBackup(self._backup.line_number(number), str(error)) from None
+            if put[0] <= self._last_key:
+                raise BadBackup(self._backup.line_number(number), "its key does not come after the previous key")
+            self._last_key = put[0]
+            puts.append(put)
+        return puts
+
+    def finish(self) -> BackupStart:
+        """End the backup, and return its first line. Raises BadBackup if it is truncated or damaged."""
+        return self._backup.finish()
+
+
+# ``POST /raft/restore``: replaces all keys by those of a backup.
+#
+# The leader checks the backup as it arrives, and proposes the keys in batches. Every member stages the keys: it collects them outside its
+# store. If the backup's checksum is right, the staged keys replace the store.
+#
+# A follower that receives this request streams the body to the leader.
+
 
 REVISIONS_NOT_RAISED = (
     "This backup comes from another cluster, but the revisions were not raised above that cluster's, because a member runs an older "
@@ -52,7 +146,7 @@ class RestoreDocument(msgspec.Struct, omit_defaults=True):
 class _RestoreRequest:
     """One restore, running on the leader."""
 
-    def __init__(self, site: Services, request: KvRequest, timeout_s: float) -> None:
+    def __init__(self, site: Site, request: KvRequest, timeout_s: float) -> None:
         self._site = site
         self._timeout_s = timeout_s
         self._id = secrets.token_hex(8)
@@ -127,8 +221,8 @@ def _ignore_node_error(failure: Failure) -> None:
     failure.trap(NodeError)
 
 
-def _begin(site: Services, request: KvRequest) -> None:
-    require_type(request, NDJSON_TYPE)
+def _begin(site: Site, request: KvRequest) -> None:
+    require_type(request, NDJSON_TYPE.decode("ascii"))
     if site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
     # If this process was just paused, the request may be old and could overwrite newer writes.
@@ -142,7 +236,7 @@ def _begin(site: Services, request: KvRequest) -> None:
     "/raft/restore",
     Access.WRITER,
     options=ClusterOptions,
-    body=NDJSON_TYPE.encode("ascii"),
+    body=NDJSON_TYPE,
     returns=RestoreDocument,
     otherwise=(
         "400 bad_backup",
@@ -153,7 +247,7 @@ def _begin(site: Services, request: KvRequest) -> None:
     ),
     begin=_begin,
 )
-def raft_restore(site: Services, request: KvRequest) -> Result:
+def raft_restore(site: Site, request: KvRequest) -> Result:
     """Replace all keys by those of a backup."""
     timeout_s = request.options.timeout_s
     forwarded = site.forwarder.forward_stream(request, timeout_s)

@@ -7,23 +7,33 @@ import sys
 from collections.abc import Callable, Iterable
 from http.cookiejar import CookieJar
 from math import inf
+from socket import gaierror
 from typing import Any, cast
 
 from attrs import frozen
 from hyperlink import EncodedURL
 from treq.client import HTTPClient
 from twisted.internet.defer import CancelledError, Deferred, fail, succeed
+from twisted.internet.error import (
+    ConnectError,
+    ConnectingCancelledError,
+    ConnectionRefusedError,
+    DNSLookupError,
+    UnsupportedAddressFamily,
+    UserError,
+)
 from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.ssl import Certificate, trustRootFromCertificates
+from twisted.python.failure import Failure
 from twisted.web import client as web_client
+from twisted.web._newclient import ParseError, RequestNotSent
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgent, IResponse
 
-from minicloud.http.sending.bodies import ArrivingBody, BodyTooLong, WholeBody, collect_body, reject_body
-from minicloud.http.sending.endpoints import HttpEndpoints, PromptReactor
-from minicloud.http.sending.failures import InvalidRequest, never_sent, reason_of, was_cancelled
-from minicloud.http.sending.streams import PieceReader
+from minicloud.http.bodies import ArrivingBody, BodyTooLong, PieceReader, WholeBody, collect_body, reject_body
+from minicloud.http.connecting import HandshakeFailed, HttpEndpoints, PromptReactor
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
+from minicloud.text import one_line
 
 CONNECTIONS_PER_SERVER = 128
 """How many idle connections to each server stay open: enough for the usual load of a busy follower or client."""
@@ -315,3 +325,63 @@ def _with_host(headers: Headers, url: str) -> Headers:
     headers = headers.copy()
     headers.setRawHeaders("Host", [_ZONE.sub("", authority)])
     return headers
+
+
+# Explains why a request failed, and whether the server may have received any of it.
+
+
+class InvalidRequest(Exception):
+    """The URL or a header is invalid, so no connection was attempted."""
+
+
+_NEVER_SENT = (
+    InvalidRequest,
+    HandshakeFailed,
+    ConnectError,
+    ConnectingCancelledError,
+    DNSLookupError,
+    gaierror,
+    UnsupportedAddressFamily,
+    RequestNotSent,
+)
+"""Errors that occur before anything is written to a connection. Twisted wraps all later errors in other types, such as
+``ResponseFailed``."""
+
+
+def never_sent(error: BaseException) -> bool:
+    """Return True only if it is certain that no byte of the request was sent."""
+    return isinstance(error, _NEVER_SENT)
+
+
+def found_no_server(error: BaseException) -> bool:
+    """Return whether a request failed because the port refused the connection, or the host is unknown."""
+    return isinstance(error.__cause__, ConnectionRefusedError | DNSLookupError | gaierror)
+
+
+def was_cancelled(error: BaseException) -> bool:
+    """Return whether the request was cancelled, at any stage."""
+    return any(isinstance(cause, CancelledError | ConnectingCancelledError) for cause in _causes(error))
+
+
+def reason_of(error: BaseException, connect_timeout_s: float) -> str:
+    """Return in a few words what went wrong."""
+    if isinstance(error, InvalidRequest | HandshakeFailed):
+        return one_line(error)
+    if isinstance(error, ConnectionRefusedError):
+        return "connection refused"
+    if isinstance(error, DNSLookupError | gaierror):
+        return "no such host"
+    if isinstance(error, UserError):  # such as Twisted's TimeoutError
+        return f"no connection within {connect_timeout_s:g} s"
+    if isinstance(error, ConnectError):
+        return f"no connection: {one_line(error)}"
+    cause = _causes(error)[-1]
+    if isinstance(cause, ParseError):
+        return "the response is not HTTP; is that the HTTP port of a node?"
+    return f"the connection closed before the response: {one_line(cause)}"
+
+
+def _causes(error: BaseException) -> list[BaseException]:
+    """Return the error, and the errors that Twisted's HTTP client wrapped directly in it."""
+    reasons: list[Any] = list(getattr(error, "reasons", None) or ())
+    return [error, *(reason.value for reason in reasons if isinstance(reason, Failure) and reason.value is not None)]

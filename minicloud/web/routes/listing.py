@@ -7,22 +7,22 @@ into folders (see ``rollup``). These prefixes are sorted among the keys, and cou
 
 from __future__ import annotations
 
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Iterator
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
+from zlib import crc32
 
 import msgspec
 from attrs import evolve, frozen
 
-from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line
-from minicloud.kv.commands import Record
-from minicloud.kv.ranges import KeyRange
+from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result, json_line
+from minicloud.kv.commands import Record, key_problem
+from minicloud.kv.ranges import KeyRange, end_of_prefix
+from minicloud.kv.store import Store
 from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.node.node import Node
 from minicloud.web.headers import prefers
-from minicloud.web.keys.consistency import ReadOptions, read
-from minicloud.web.keys.cursors import Place, make_cursor, place_of_cursor
-from minicloud.web.keys.export import NDJSON_TYPE, export
-from minicloud.web.keys.items import KeyDocument, item, item_without_value
-from minicloud.web.keys.rollup import beyond, count_below, entries
 from minicloud.web.limits import (
     DEFAULT_PAGE_ITEMS,
     MAX_DELIMITER_BYTES,
@@ -30,12 +30,122 @@ from minicloud.web.limits import (
     MAX_SEARCHED_KEYS,
     MAX_SHORT_VALUE_BYTES,
 )
-from minicloud.web.node_interface import NodeInterface
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
 from minicloud.web.problems import bad_parameter
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
-from minicloud.web.routes import Access, route
-from minicloud.web.services import Services
+from minicloud.web.routes.bulk import NDJSON_TYPE, export
+from minicloud.web.routes.items import KeyDocument, item, item_without_value
+from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
+
+# Cursors: opaque strings that say where the next page of a listing starts.
+#
+# A cursor contains the page's last entry (see ``Place``) and the length of the listing's prefix. Nodes keep no state for a listing,
+# so a cursor works on any node. It also works after that entry has been deleted.
+#
+# A checksum detects accidents, such as truncation. Forging a cursor is harmless: the listing just starts at another key.
+
+
+_AFTER_KEY, _AFTER_ROLLED_UP = b"\x01", b"\x02"
+"""Values of a cursor's first byte: the listing continues after a key, or after a rolled-up prefix. A new format would use a new value."""
+_LENGTH_BYTES = 2
+_CHECKSUM_BYTES = 4
+
+
+@frozen
+class Place:
+    """The last entry of a page. The listing continues after it."""
+
+    name: str
+    """A key, or a rolled-up prefix: one entry, such as ``users/``, that stands for many keys (see ``rollup``)."""
+    rolled_up: bool = False
+    """Whether the name is a rolled-up prefix. The listing then continues after all keys that begin with it."""
+
+
+def make_cursor(prefix: str, place: Place) -> str:
+    """Return a URL-safe cursor for a place. The place's name must begin with ``prefix``."""
+    length = len(prefix.encode("utf-8")).to_bytes(_LENGTH_BYTES, "big")
+    content = (_AFTER_ROLLED_UP if place.rolled_up else _AFTER_KEY) + length + place.name.encode("utf-8")
+    checksum = crc32(content).to_bytes(_CHECKSUM_BYTES, "big")
+    return urlsafe_b64encode(content + checksum).rstrip(b"=").decode("ascii")
+
+
+def place_of_cursor(cursor: str, prefix: str) -> Place:
+    """Return the place after which a listing of ``prefix`` continues.
+
+    Raises Problem (400) if the cursor is invalid or belongs to another prefix.
+    """
+    own_prefix, place = _decode(cursor)
+    # Base64 decoders ignore some errors. So encode the result again, and compare; this also verifies the checksum.
+    if key_problem(place.name.encode("utf-8")) is not None or make_cursor(own_prefix, place) != cursor:
+        raise _invalid_cursor()
+    if own_prefix != prefix:
+        raise bad_parameter("cursor: it comes from a listing of another prefix")
+    return place
+
+
+def _decode(cursor: str) -> tuple[str, Place]:
+    """Return the prefix and the place, not validated yet."""
+    try:
+        content = urlsafe_b64decode(cursor.encode("ascii") + b"==")[:-_CHECKSUM_BYTES]
+        kind, content = content[:1], content[1:]
+        length, name = int.from_bytes(content[:_LENGTH_BYTES], "big"), content[_LENGTH_BYTES:]
+        return name[:length].decode("utf-8"), Place(name.decode("utf-8"), kind == _AFTER_ROLLED_UP)
+    except ValueError:
+        raise _invalid_cursor() from None
+
+
+def _invalid_cursor() -> Problem:
+    return bad_parameter("cursor: expected the next_cursor of the page before")
+
+
+# Listings with a delimiter: keys are rolled up into the prefix that they share, like files into folders.
+#
+# With the delimiter ``/`` and the prefix ``users/``, the key ``users/ann`` is an entry of its own. All keys that begin with
+# ``users/ops/`` are one entry, ``users/ops/``; this includes the key ``users/ops/`` itself.
+
+
+Entry: TypeAlias = tuple[str, Record | None]
+"""A key and its record, or a rolled-up prefix and None."""
+
+
+def entries(store: Store, keys: KeyRange, delimiter: str) -> Iterator[Entry]:
+    """Iterate over the entries of a range in order. An empty delimiter rolls up nothing.
+
+    After a rolled-up prefix, the search for the next entry takes O(log n), however many keys share the prefix.
+    The store must not change during the iteration.
+    """
+    rest: KeyRange | None = keys
+    while rest is not None:
+        rolled_up = None
+        for key, record in store.items(rest):
+            rolled_up = _rolled_up(key, keys.prefix, delimiter)
+            yield (key, record) if rolled_up is None else (rolled_up, None)
+            if rolled_up is not None:
+                break
+        rest = None if rolled_up is None else beyond(keys, rolled_up)
+
+
+def _rolled_up(key: str, prefix: str, delimiter: str) -> str | None:
+    """Return the prefix into which a key is rolled up, or None if the key is an entry of its own."""
+    place = key.find(delimiter, len(prefix)) if delimiter else -1
+    return None if place < 0 else key[: place + len(delimiter)]
+
+
+def beyond(keys: KeyRange, rolled_up: str) -> KeyRange | None:
+    """Skip all keys that begin with ``rolled_up``, and return the rest of the range. Return None if no key can follow them."""
+    end = end_of_prefix(rolled_up)
+    return None if end is None else evolve(keys, start=max(keys.start, end))
+
+
+def count_below(store: Store, keys: KeyRange, rolled_up: str) -> int:
+    """Return how many keys of a range share a rolled-up prefix, without iterating over them."""
+    return store.count(evolve(keys, prefix=rolled_up))
+
+
+# The route
+
 
 _encode = msgspec.json.Encoder().encode
 
@@ -134,7 +244,7 @@ class ListOptions(ReadOptions):
     options=ListOptions,
     returns=(PageDocument, CountDocument, NDJSON_TYPE),
 )
-def list_keys(site: Services, request: KvRequest) -> Result:
+def list_keys(site: Site, request: KvRequest) -> Result:
     """List, count or export keys."""
     options: ListOptions = request.options
     if prefers(request.headers, NDJSON_TYPE):
@@ -145,11 +255,11 @@ def list_keys(site: Services, request: KvRequest) -> Result:
     return read(site.node, request, options, respond)
 
 
-def _respond(site: Services, options: ListOptions, keys: KeyRange, header_lines: bytes) -> Response:
+def _respond(site: Site, options: ListOptions, keys: KeyRange, header_lines: bytes) -> Response:
     return LazyResponse(200, header_lines=NO_STORE + header_lines, build=partial(_body, site, options, keys))
 
 
-def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
+def _body(site: Site, options: ListOptions, keys: KeyRange) -> bytes:
     """Build the page. The store may have applied more writes since the consistency check; a newer state is just as valid."""
     store = site.node.store
     if options.counts:
@@ -157,7 +267,7 @@ def _body(site: Services, options: ListOptions, keys: KeyRange) -> bytes:
     return json_line(_page(site.node, options, keys))
 
 
-def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocument:
+def _page(node: Node, options: ListOptions, keys: KeyRange) -> PageDocument:
     """Return a page.
 
     A full page gets a cursor only if another entry follows, so the loop looks one entry ahead.
@@ -201,7 +311,7 @@ def _page(node: NodeInterface, options: ListOptions, keys: KeyRange) -> PageDocu
     return page
 
 
-def _encode_entry(node: NodeInterface, options: ListOptions, keys: KeyRange, name: str, record: Record | None) -> bytes:
+def _encode_entry(node: Node, options: ListOptions, keys: KeyRange, name: str, record: Record | None) -> bytes:
     """Return an entry of a page as JSON."""
     if record is None:
         return _encode(PrefixDocument(name, count_below(node.store, keys, name)))

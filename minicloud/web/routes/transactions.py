@@ -27,17 +27,15 @@ from minicloud.kv.commands import (
     TransactionDone,
     TransactionFailed,
 )
-from minicloud.web.bodies import BAD_JSON, bad_body, decode_json
-from minicloud.web.keys.items import check_key, item, ttl_ms, value_bytes
-from minicloud.web.keys.proposing import IDEMPOTENCY_KEY, WriteOptions, begin_write, propose
-from minicloud.web.keys.writes import document
+from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
-from minicloud.web.node_interface import NodeInterface
 from minicloud.web.options import KEY, TTL
 from minicloud.web.problems import rejected
-from minicloud.web.request import KvRequest
-from minicloud.web.routes import Access, route
-from minicloud.web.services import Services
+from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json
+from minicloud.web.routes.items import check_key, item, ttl_ms, value_bytes
+from minicloud.web.routes.writes import IDEMPOTENCY_KEY, WriteOptions, begin_write, document, propose
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_INT
 
 _Revision = Annotated[int, msgspec.Meta(ge=0, le=MAX_INT)]
@@ -120,7 +118,7 @@ class TransactionDocument(msgspec.Struct):
     ]
 
 
-def _begin(site: Services, request: KvRequest) -> Response | None:
+def _begin(site: Site, request: KvRequest) -> Response | None:
     request.max_body_bytes = MAX_TRANSACTION_BYTES
     return begin_write(site, request)
 
@@ -136,7 +134,7 @@ def _begin(site: Services, request: KvRequest) -> Response | None:
     otherwise=("409 not_a_number", "409 results_too_large", "413 value_too_large", "507 store_full"),
     begin=_begin,
 )
-def transact(site: Services, request: KvRequest) -> Result:
+def transact(site: Site, request: KvRequest) -> Result:
     """Carry out a transaction."""
     body = decode_json(request, TransactionBody)
     max_value_bytes = site.settings.max_value_bytes
@@ -199,7 +197,7 @@ def _operation(body: OperationBody, max_value_bytes: int) -> Operation:
     return Get(named[0].key) if body.delete is None else Delete(named[0].key)
 
 
-def _respond(site: Services, command: Transaction, outcome: Outcome) -> Response:
+def _respond(site: Site, command: Transaction, outcome: Outcome) -> Response:
     if isinstance(outcome, TransactionFailed):
         raise _failed(command, outcome)
     if not isinstance(outcome, TransactionDone):
@@ -219,7 +217,7 @@ def _respond(site: Services, command: Transaction, outcome: Outcome) -> Response
     )
 
 
-def _body(node: NodeInterface, command: Transaction, outcome: TransactionDone) -> bytes:
+def _body(node: Node, command: Transaction, outcome: TransactionDone) -> bytes:
     operations = command.then if outcome.succeeded else command.otherwise
     results = [
         _result(node, operation.key, result) for operation, result in zip(operations, outcome.results, strict=True)
@@ -227,7 +225,7 @@ def _body(node: NodeInterface, command: Transaction, outcome: TransactionDone) -
     return json_line(TransactionDocument(outcome.succeeded, outcome.revision, results))
 
 
-def _result(node: NodeInterface, key: str, result: PutDone | DeleteDone | AddDone | GetDone) -> Any:
+def _result(node: Node, key: str, result: PutDone | DeleteDone | AddDone | GetDone) -> Any:
     if isinstance(result, GetDone):
         return None if result.record is None else item(node, key, result.record)
     return document(key, result)

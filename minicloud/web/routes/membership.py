@@ -14,12 +14,11 @@ from twisted.python.failure import Failure
 from minicloud.addresses import RAFT_PORT_OFFSET, parse_address
 from minicloud.http.messages import Response
 from minicloud.node.status import JoinLimit, JoinRequest
-from minicloud.web.bodies import bad_body, decode_json
 from minicloud.web.options import FLAG, ClusterOptions, matching, option
 from minicloud.web.problems import CHANGE_PROBLEMS
-from minicloud.web.request import KvRequest
-from minicloud.web.routes import Access, route
-from minicloud.web.services import Services
+from minicloud.web.request import KvRequest, bad_body, decode_json
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
 from minicloud.wire.fields import ID_PATTERN
 
 
@@ -81,7 +80,7 @@ class DismissBody(msgspec.Struct, forbid_unknown_fields=True):
     body=JoinBody,
     is_vital=True,
 )
-def raft_join(site: Services, request: KvRequest) -> Deferred[Response]:
+def raft_join(site: Site, request: KvRequest) -> Deferred[Response]:
     """Add a node as a member."""
     body = decode_json(request, JoinBody)
     raft_addr = _address("raft_addr", body.raft_addr)
@@ -100,7 +99,7 @@ def raft_join(site: Services, request: KvRequest) -> Deferred[Response]:
     body=RemoveBody,
     otherwise=("404 unknown_member", "409 quorum_at_risk"),
 )
-def raft_remove(site: Services, request: KvRequest) -> Deferred[Response]:
+def raft_remove(site: Site, request: KvRequest) -> Deferred[Response]:
     """Remove a member."""
     body = decode_json(request, RemoveBody)
     return _on_leader(site, request, partial(site.node.remove, body.node_id, body.force))
@@ -114,7 +113,7 @@ def raft_remove(site: Services, request: KvRequest) -> Deferred[Response]:
     body=TransferBody | None,
     otherwise=("404 unknown_member", "409 transfer_failed", "504 transfer_failed"),
 )
-def raft_transfer(site: Services, request: KvRequest) -> Deferred[Response]:
+def raft_transfer(site: Site, request: KvRequest) -> Deferred[Response]:
     """Transfer leadership."""
     body = decode_json(request, TransferBody, may_be_empty=True)
     return _on_leader(site, request, partial(site.node.transfer, body.node_id))
@@ -128,13 +127,13 @@ def raft_transfer(site: Services, request: KvRequest) -> Deferred[Response]:
     otherwise=("404 unknown_cluster", "503 stopping", "503 suspended"),
     is_vital=True,
 )
-def cluster_dismiss(site: Services, request: KvRequest) -> Response:
+def cluster_dismiss(site: Site, request: KvRequest) -> Response:
     """Ignore another cluster for good, and end a suspension for it."""
     site.node.dismiss(decode_json(request, DismissBody).cluster_id)
     return Response(204)
 
 
-def _on_leader(site: Services, request: KvRequest, act: Callable[[float], Deferred[None]]) -> Deferred[Response]:
+def _on_leader(site: Site, request: KvRequest, act: Callable[[float], Deferred[None]]) -> Deferred[Response]:
     """Carry out a request on the leader: here, or by forwarding it."""
     # If this process was just paused, the request may be old and could undo newer membership changes.
     site.node.check_age()
@@ -156,7 +155,7 @@ def _address(name: str, text: str) -> str:
     return str(address)
 
 
-def _default_http_addr(site: Services, node_id: str, raft_addr: str) -> str:
+def _default_http_addr(site: Site, node_id: str, raft_addr: str) -> str:
     """Return the default ``http_addr`` of a join: the member's current one, or else an address derived from ``raft_addr``."""
     member = site.node.status().configuration.get(node_id)
     if member is not None and member.raft_addr == raft_addr and member.http_addr:

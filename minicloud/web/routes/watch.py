@@ -1,4 +1,4 @@
-"""``GET /watch``, which streams changes of keys as server-sent events, and long polls (``GET /kv/{key}?wait=30s``).
+"""``GET /watch``, which streams changes of keys as server-sent events.
 
 Event ids are the same on all nodes, so a client can resume on any node. There is no buffer per client. A slow client catches up from
 the node's history of changes, and is disconnected if the history no longer reaches back far enough.
@@ -6,35 +6,75 @@ the node's history of changes, and is disconnected if the history no longer reac
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import re
+from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import TypeVar
 
 from attrs import frozen
-from twisted.internet.defer import Deferred
+from msgspec import to_builtins
 
-from minicloud.http.messages import REVALIDATE, Headers, Response, Result, overloaded
-from minicloud.http.output import Stream
-from minicloud.http.pieces import PieceSender
-from minicloud.kv.commands import Record
+from minicloud.http.messages import Headers, Response, Result, overloaded
+from minicloud.http.output import PieceSender, Stream
+from minicloud.kv.commands import Change, Record
 from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.store import Store
 from minicloud.kv.views import FrozenView
 from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
+from minicloud.node.node import Node
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
-from minicloud.web.keys.change_events import ID_PATTERN, encode_changes, encode_current, event_id, position_of
-from minicloud.web.keys.conditions import is_outdated, mismatched
-from minicloud.web.keys.consistency import ReadOptions, read
-from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS, MAX_POLL_PARTS, MAX_WATCHER_SHARE
-from minicloud.web.node_interface import NodeInterface, StoreInterface
+from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS, MAX_WATCHER_SHARE
 from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, convert, matching, option
 from minicloud.web.problems import bad_parameter, explain
 from minicloud.web.request import KvRequest
-from minicloud.web.routes import Access, Header, route
-from minicloud.web.services import Services
+from minicloud.web.routes.items import item
+from minicloud.web.routes.reads import ReadOptions, options_after, read
+from minicloud.web.routing import Access, Header, route
+from minicloud.web.site import Site
+from minicloud.wire.limits import MAX_INT
 
-T = TypeVar("T")
+# Changes of keys as server-sent events, and the ids with which clients resume.
+
+
+ID_PATTERN = r"([0-9]{1,19})(?:\.([1-9][0-9]{0,8}))?"
+_ID = re.compile(ID_PATTERN)
+
+
+def event_id(position: Position) -> bytes:
+    """Return the event id for a position.
+
+    ``17`` means after all changes of revision 17. ``17.2`` means after its second change; more may follow.
+    """
+    return b"%d" % position.revision if position.ends_revision else b"%d.%d" % position
+
+
+def position_of(text: str) -> Position | None:
+    """Return the position that an id stands for, or None if the id is invalid."""
+    match = _ID.fullmatch(text)
+    if match is None or int(match[1]) > MAX_INT:
+        return None
+    return Position(int(match[1]), int(match[2])) if match[2] else Position(int(match[1]))
+
+
+def encode_changes(site: Site, changes: Sequence[Change]) -> bytes:
+    """Return an event for each change."""
+    if changes is not site.encoded_changes[0]:
+        site.encoded_changes = changes, b"".join([_event(site.node, change) for change in changes])
+    return site.encoded_changes[1]
+
+
+def _event(node: Node, change: Change) -> bytes:
+    key, record = change.key, change.record
+    shown = {"key": key, "revision": change.revision} if record is None else to_builtins(item(node, key, record))
+    shown["previous_revision"] = change.previous_revision
+    return encode_event(change.kind.encode("ascii"), shown, event_id(Position(change.revision, change.number)))
+
+
+def encode_current(node: Node, records: dict[str, Record]) -> bytes:
+    """Return an event for each key's current state. The events have no ids, because a client cannot resume from them."""
+    shown = [to_builtins(item(node, key, record)) | {"previous_revision": None} for key, record in records.items()]
+    return b"".join([encode_event(b"put", each) for each in shown])
 
 
 # Streams
@@ -82,27 +122,16 @@ class WatchOptions(ReadOptions):
     returns=EVENTS_TYPE,
     otherwise=("410 compacted",),
 )
-def watch_keys(site: Services, request: KvRequest) -> Result:
+def watch_keys(site: Site, request: KvRequest) -> Result:
     """Stream the changes of a key, or of all keys with a prefix."""
     if site.is_stopping:
         raise NodeStopping  # a new stream would delay the shutdown
     options: WatchOptions = request.options
     position = _last_event(request.headers) or options.position
     if position is not None:
-        options_after = _options_after(site.node, options, position.revision)
-        return read(site.node, request, options_after, partial(_resume, site, options.keys, position))
+        resuming = options_after(site.node, options, position.revision)
+        return read(site.node, request, resuming, partial(_resume, site, options.keys, position))
     return read(site.node, request, options, partial(_begin, site, options.keys, options.initial))
-
-
-def _options_after(node: NodeInterface, options: ReadOptions, revision: int) -> ReadOptions:
-    """Return the read options for a client that resumes after ``revision``.
-
-    If this node has applied ``revision``, it need not ask the leader. Otherwise, use a linearizable read, which makes the node catch up.
-    If the node is still behind after that, this cluster has never reached ``revision``: the client got it from another cluster.
-    """
-    if revision <= node.store.revision:
-        return options.at_least(revision)
-    return ReadOptions(timeout_s=options.timeout_s)
 
 
 def _last_event(headers: Headers) -> Position | None:
@@ -114,7 +143,7 @@ def _last_event(headers: Headers) -> Position | None:
     return convert("Last-Event-ID", _POSITION, text) if text else None
 
 
-def _resume(site: Services, keys: WatchedKeys, position: Position, header_lines: bytes) -> Response:
+def _resume(site: Site, keys: WatchedKeys, position: Position, header_lines: bytes) -> Response:
     history = site.node.history
     if position.revision > site.node.store.revision or not history.covers(position):
         raise HistoryCompacted(history.start.revision)
@@ -122,7 +151,7 @@ def _resume(site: Services, keys: WatchedKeys, position: Position, header_lines:
     return event_stream(partial(_send_changes, site, keys, position), header_lines)
 
 
-def _begin(site: Services, keys: WatchedKeys, initial: bool, header_lines: bytes) -> Response:
+def _begin(site: Site, keys: WatchedKeys, initial: bool, header_lines: bytes) -> Response:
     _check_room(site)
     if not initial:
         return event_stream(partial(_send_changes, site, keys, None), header_lines)
@@ -131,7 +160,7 @@ def _begin(site: Services, keys: WatchedKeys, initial: bool, header_lines: bytes
     return event_stream(partial(_send_current, site, keys), header_lines)
 
 
-def _check_room(site: Services) -> None:
+def _check_room(site: Site) -> None:
     limit = int(site.settings.max_connections * MAX_WATCHER_SHARE)
     if site.watch_streams >= limit:
         raise overloaded(f"{limit} clients watch keys on this node; ask another node.")
@@ -142,7 +171,7 @@ def _id_block(position: Position) -> bytes:
     return b"id: %b\n\n" % event_id(position)
 
 
-def _send_changes(site: Services, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
+def _send_changes(site: Site, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
     """Send the changes that follow the position ``after``. If it is None, send only future changes."""
     stream.write(RETRY_LINE + _id_block(after or Position(site.node.store.revision)))
     _ChangeSender(site, keys, after, stream)
@@ -151,7 +180,7 @@ def _send_changes(site: Services, keys: WatchedKeys, after: Position | None, str
 class _ChangeSender:
     """Sends the changes of some keys to one client."""
 
-    def __init__(self, site: Services, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
+    def __init__(self, site: Site, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
         self._site = site
         self._stream = stream
         self._is_over = False
@@ -219,7 +248,7 @@ class _ChangeSender:
 # The current keys
 
 
-def _few_records(store: StoreInterface, keys: WatchedKeys) -> dict[str, Record] | None:
+def _few_records(store: Store, keys: WatchedKeys) -> dict[str, Record] | None:
     """Return the records of the watched keys, or None if there are too many to copy at once."""
     if not keys.is_prefix:
         record = store.get(keys.name)
@@ -228,7 +257,7 @@ def _few_records(store: StoreInterface, keys: WatchedKeys) -> dict[str, Record] 
     return dict(store.items(prefix)) if store.count(prefix) <= MAX_BLOCK_KEYS else None
 
 
-def _send_current(site: Services, keys: WatchedKeys, stream: Stream) -> None:
+def _send_current(site: Site, keys: WatchedKeys, stream: Stream) -> None:
     """Send the watched keys as they are now, then a ``synced`` event, then all later changes."""
     stream.write(RETRY_LINE + b"\n")
     current = _CurrentKeys(site, keys)
@@ -244,7 +273,7 @@ def _send_current(site: Services, keys: WatchedKeys, stream: Stream) -> None:
 class _CurrentKeys:
     """Events with the current keys, all at one revision (implements Pieces)."""
 
-    def __init__(self, site: Services, keys: WatchedKeys) -> None:
+    def __init__(self, site: Site, keys: WatchedKeys) -> None:
         store = site.node.store
         self.revision = store.revision
         self._site = site
@@ -273,82 +302,3 @@ class _CurrentKeys:
         self._site.exports -= self._is_export
         self._site.watch_streams -= 1
         return self._view.free_in_steps()
-
-
-# Long polls
-
-
-def read_change(
-    site: Services,
-    request: KvRequest,
-    options: ReadOptions,
-    wait_s: float,
-    after: int | None,
-    respond: Callable[[bytes], Response],
-) -> Result:
-    """Wait up to ``wait_s`` for the key to change, then respond. Return a 304 if it does not change.
-
-    ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change,
-    unless ``If-None-Match`` shows that the client has missed one.
-    """
-    # By default, the read is linearizable: a node that is already partitioned fails instead of returning a wrong 304.
-    # With ``stale`` or ``min_revision``, this node may be behind the client's revision. If so, it must catch up first.
-    if after is not None and (options.stale or options.min_revision is not None):
-        options = _options_after(site.node, options, after)
-    return read(site.node, request, options, partial(_wait_for_change, site, request, wait_s, after, respond))
-
-
-def _wait_for_change(
-    site: Services,
-    request: KvRequest,
-    wait_s: float,
-    after: int | None,
-    respond: Callable[[bytes], Response],
-    header_lines: bytes,
-) -> Result:
-    if site.is_stopping:
-        raise NodeStopping
-    key, headers = request.key, request.headers
-    record = site.node.store.get(key)
-    revision = None if record is None else record.revision
-    if is_outdated(headers, revision) if after is None else _may_have_changed(site.node, key, after):
-        return respond(header_lines)
-    # A 304 tells a cache that its copy is current (RFC 9110, section 15.4.5). So the request's conditions have the last word.
-    may_be_304 = not (mismatched(headers, revision) or is_outdated(headers, revision))
-    unchanged = Response(304, header_lines=REVALIDATE + (b"" if revision is None else b'ETag: "%d"\r\n' % revision))
-    changed: Deferred[bool] = Deferred()
-    watch = site.node.watch(WatchedKeys(key, is_prefix=False), partial(changed.callback, True))
-    site.polls[changed] = None
-
-    def end(result: T) -> T:
-        watch.stop()
-        del site.polls[changed]
-        return result
-
-    # On timeout, check the watch once more: the notification of a change may still be pending.
-    changed.addTimeout(wait_s, site.reactor, lambda *_: watch.has_more)
-    changed.addBoth(end)
-    return changed.addCallback(lambda is_new: unchanged if may_be_304 and not is_new else respond(b""))
-
-
-def _may_have_changed(node: NodeInterface, key: str, after: int) -> bool:
-    """Return whether a key has changed after the revision ``after``. If in doubt, return True.
-
-    If the key does not exist, search the history: the key may have been deleted since that revision.
-    Return True if ``after`` is ahead of this node: such a revision comes from another cluster (see ``_options_after``).
-    """
-    if after > node.store.revision:
-        return True
-    record = node.store.get(key)
-    if record is not None:
-        return record.revision > after
-    position: Position | None = Position(after)
-    for _ in range(MAX_POLL_PARTS):
-        if position is None:
-            return False
-        if not node.history.covers(position):
-            return True
-        changes, position = node.history.after(position, WatchedKeys(key, is_prefix=False))
-        if changes:
-            return True
-    return True

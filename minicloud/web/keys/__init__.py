@@ -1,1 +1,0 @@
-"""The HTTP routes that read, write and list keys."""

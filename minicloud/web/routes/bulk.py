@@ -1,0 +1,320 @@
+"""Export and import: many keys at once, as lines of JSON."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from copy import copy
+from functools import partial
+from http import HTTPStatus
+
+import msgspec
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from minicloud.http.messages import NO_STORE, Problem, Response, StreamedResponse, json_response, overloaded
+from minicloud.http.output import Pieces, PieceSender, Stream
+from minicloud.inputs.entries import from_line
+from minicloud.inputs.text import BadInput, GarbledText, Recoder, reject_garbled
+from minicloud.kv.commands import PutMany, PutManyDone
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.views import FrozenView
+from minicloud.node.errors import NodeError
+from minicloud.web.limits import (
+    LONGEST_ESCAPE,
+    MAX_EXPORTS,
+    MAX_IMPORTED_BYTES,
+    MAX_IMPORTED_KEYS,
+    MAX_IMPORTS,
+    MAX_LINE_FRAME_BYTES,
+    MAX_LINES_AHEAD_BYTES,
+)
+from minicloud.web.problems import rejected, with_progress
+from minicloud.web.request import KEYS_TEMPLATE, KvRequest, has_body, require_type, value_too_large
+from minicloud.web.routes.items import item, item_without_value
+from minicloud.web.routes.writes import WriteOptions, begin_write, forwards
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
+
+# Export: streams every matching key as a line of JSON. It shows the store at one revision, however slowly the client reads.
+
+
+NDJSON_TYPE = b"application/x-ndjson"
+
+_encode_lines = msgspec.json.Encoder().encode_lines
+
+
+def export(site: Site, keys: KeyRange, contains: str, keys_only: bool, header_lines: bytes) -> Response:
+    """Stream the keys of a range, filtered by ``contains``. Raises Problem (503)."""
+    return stream_lines(site, partial(ExportedLines, site, keys, contains, keys_only), header_lines)
+
+
+def stream_lines(site: Site, freeze: Callable[[], Pieces], header_lines: bytes) -> Response:
+    """Return a stream of lines of JSON. Raises Problem (503).
+
+    ``freeze`` captures the store's current state and returns its lines. It is called in the reactor turn that sends the response
+    header, so the lines match the header's ``Minicloud-Revision``.
+    """
+    if site.exports >= MAX_EXPORTS:
+        raise overloaded(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")
+
+    def begin(stream: Stream) -> None:
+        PieceSender(freeze(), stream)
+
+    return StreamedResponse(200, content_type=NDJSON_TYPE, header_lines=NO_STORE + header_lines, begin=begin)
+
+
+class ExportedLines:
+    """The lines of an export, all of one revision (implements Pieces)."""
+
+    def __init__(self, site: Site, keys: KeyRange, contains: str, keys_only: bool) -> None:
+        self._site = site
+        self._view: FrozenView = site.node.store.freeze_range(keys)
+        self.revision = self._view.revision
+        self._first, self._end = keys.first, keys.end
+        self._contains = contains
+        self._item = item_without_value if keys_only else item
+        site.exports += 1
+
+    def next_piece(self) -> bytes | None:
+        """Return the lines of the next few hundred keys."""
+        records = self._view.next_records()
+        if not records:
+            return None
+        first, end, contains = self._first, self._end, self._contains
+        return _encode_lines(
+            [
+                self._item(self._site.node, key, record)
+                for key, record in records.items()
+                if key >= first and (end is None or key < end) and contains in key
+            ]
+        )
+
+    def free_in_steps(self) -> Iterator[None]:
+        """Free the rest of the view."""
+        self._site.exports -= 1
+        return self._view.free_in_steps()
+
+
+# Parses the body of an import or restore: JSON lines, one key per line.
+
+
+class BadLine(ValueError):
+    """A line is invalid."""
+
+
+class KeyLines:
+    """Parses lines of JSON, one key per line. Rejects values larger than ``max_value_bytes``."""
+
+    def __init__(self, max_value_bytes: int) -> None:
+        self._max_value_bytes = max_value_bytes
+        self.max_line_bytes = max_value_bytes * LONGEST_ESCAPE + MAX_LINE_FRAME_BYTES
+        """Length of the longest valid line, in bytes."""
+
+    def parse(self, text: bytes) -> tuple[str, bytes, int]:
+        """Return the key, the value and the ``ttl_ms`` of a line. Raises BadLine."""
+        if len(text) > self.max_line_bytes:
+            raise BadLine(f"the line has more than {self.max_line_bytes} bytes")
+        try:
+            entry = from_line(text)
+        except BadInput as error:
+            raise BadLine(error.reason) from None
+        if len(entry[1]) > self._max_value_bytes:
+            raise BadLine(value_too_large(self._max_value_bytes).detail)
+        return entry
+
+
+class BodyLines:
+    """Splits a request's body into batches of lines. Pauses the upload if the caller falls behind."""
+
+    def __init__(self, request: KvRequest, max_line_bytes: int) -> None:
+        self._request = request
+        self._max_line_bytes = max_line_bytes
+        self.recoder = Recoder()
+        self._complete: deque[bytes] = deque()
+        self._last = bytearray()
+        """The line whose end has not arrived."""
+        self._waiting_bytes = 0
+        """Bytes received but not yet returned by ``next_batch``."""
+        self._is_paused = False
+        self._has_ended = not has_body(request)
+        """Whether no more lines will come."""
+        self._more: Deferred[None] | None = None
+        """Fires when a batch is full, the body has ended, or an unfinished line is too long."""
+        request.on_body = self._receive
+
+    def _receive(self, piece: bytes) -> None:
+        if self._has_ended:
+            return
+        is_last = not piece
+        piece = self.recoder.add(piece, is_last)
+        *complete, last = piece.split(b"\n")
+        if complete:
+            complete[0] = bytes(self._last) + complete[0]
+            self._complete += complete
+            self._last.clear()
+        self._last += last
+        self._waiting_bytes += len(piece)
+        if is_last or len(self._last) > self._max_line_bytes:
+            self._has_ended = True
+            if self._last:
+                self._complete.append(bytes(self._last))
+        if self._has_batch and self._more is not None:
+            more, self._more = self._more, None
+            more.callback(None)
+        if self._has_batch and self._waiting_bytes > MAX_LINES_AHEAD_BYTES and not self._is_paused:
+            self._pause(True)
+
+    @property
+    def _has_batch(self) -> bool:
+        complete_bytes = self._waiting_bytes - len(self._last)
+        return self._has_ended or len(self._complete) >= MAX_IMPORTED_KEYS or complete_bytes >= MAX_IMPORTED_BYTES
+
+    def close(self) -> None:
+        """Ignore the rest of the body."""
+        self._has_ended = True
+        if self._is_paused:
+            self._pause(False)
+
+    def _pause(self, is_paused: bool) -> None:
+        self._is_paused = is_paused
+        self._request.pause_body(is_paused)
+
+    async def next_batch(self) -> list[bytes]:
+        """Return the next lines; an empty list at the end."""
+        if not self._has_batch:
+            self._more = Deferred()
+            await self._more
+        batch: list[bytes] = []
+        batch_bytes = 0
+        while self._complete and len(batch) < MAX_IMPORTED_KEYS and batch_bytes < MAX_IMPORTED_BYTES:
+            batch.append(self._complete.popleft())
+            batch_bytes += len(batch[-1]) + 1
+        self._waiting_bytes -= batch_bytes
+        if self._is_paused and self._waiting_bytes <= MAX_LINES_AHEAD_BYTES:
+            self._pause(False)
+        return batch
+
+
+# Import: ``POST /kv`` with one key per line, in the format of an export.
+#
+# The lines are written in batches, one log entry per batch. The body is streamed, with backpressure on the client. A follower forwards
+# each batch separately, so an import survives a change of leader.
+
+
+class ImportDocument(msgspec.Struct):
+    """Body of the response to an import."""
+
+    written: int
+    revision: int
+
+
+class _Import:
+    """One import."""
+
+    def __init__(self, site: Site, request: KvRequest) -> None:
+        self._site = site
+        self._request = request
+        self._options: WriteOptions = request.options
+        self._key_lines = KeyLines(site.settings.max_value_bytes)
+        self._lines = BodyLines(request, self._key_lines.max_line_bytes)
+        self._read = 0
+        """Number of lines in the batches so far."""
+        self._written = 0
+        self._revision = 0
+
+    async def run(self) -> Response:
+        """Write all lines. Raises Problem with the number of keys written so far."""
+        self._site.imports += 1
+        try:
+            while batch := await self._lines.next_batch():
+                response = await self._write(batch)
+                if response is not None:
+                    return response
+        except (Problem, NodeError) as error:
+            raise with_progress(error, written=self._written) from None
+        finally:
+            self._lines.close()
+            self._site.imports -= 1
+        return json_response(ImportDocument(self._written, self._revision))
+
+    async def _write(self, batch: list[bytes]) -> Response | None:
+        """Write a batch. Return a response only if the client must send the import to another node."""
+        # If this process was paused, the client may have retried elsewhere. This old batch could then overwrite newer writes.
+        self._site.node.check_age(has_begun=True)
+        command = PutMany(tuple(self._parse(batch)), self._options.fence)
+
+        def send_to_leader(failure: Failure) -> Response | Deferred[Response] | Failure:
+            part = copy(self._request)
+            part.add_to_body(b"\n".join(batch))
+            # Once keys have been written, always forward: after a redirect, the client would resend the whole import.
+            forward = self._written > 0 or forwards(self._site, self._request)
+            return self._site.forwarder.try_leader(failure, part, forward, self._options.timeout_s)
+
+        proposed = self._site.node.propose(command, self._options.timeout_s)
+        outcome = await proposed.addCallbacks(lambda outcome: outcome, send_to_leader)
+        if isinstance(outcome, Response):
+            return self._leaders_response(len(batch), outcome)
+        if not isinstance(outcome, PutManyDone):
+            raise rejected(outcome)
+        self._site.operations.puts += outcome.written
+        self._count(len(batch), outcome.written, outcome.revision)
+        return None
+
+    def _count(self, lines: int, written: int, revision: int) -> None:
+        self._read += lines
+        self._written += written
+        self._revision = revision
+        self._request.progress = {"written": self._written}
+
+    def _parse(self, batch: list[bytes]) -> Iterator[tuple[str, bytes, int]]:
+        for number, text in enumerate(batch, start=self._read + 1):
+            if not text.strip():
+                continue
+            try:
+                if self._lines.recoder.is_reencoded:
+                    reject_garbled(text)
+                yield self._key_lines.parse(text)
+            except (BadLine, GarbledText) as error:
+                raise Problem(400, "bad_line", "Bad line", str(error), extra={"line": number}) from None
+
+    def _leaders_response(self, lines: int, response: Response) -> Response | None:
+        """Return ``response`` if it is a redirect. Otherwise, count the keys that the leader wrote. Raises Problem."""
+        if response.status == HTTPStatus.TEMPORARY_REDIRECT:
+            return response
+        document = msgspec.json.decode(response.body)
+        if response.status == HTTPStatus.OK:
+            self._count(lines, document["written"], document["revision"])
+            return None
+        self._written += document.pop("written", 0)
+        if "line" in document:
+            document["line"] += self._read
+        code, title, detail, retryable = (document.pop(name) for name in ("code", "title", "detail", "retryable"))
+        raise Problem(response.status, code, title, detail, retryable, response.header_lines, document)
+
+
+def _begin(site: Site, request: KvRequest) -> Response | None:
+    require_type(request, NDJSON_TYPE.decode("ascii"))
+    # If this process was just paused, the request may be old and could overwrite newer writes.
+    site.node.check_age()
+    # Setting on_body makes the server stream the body. BodyLines replaces this placeholder before the first piece arrives.
+    request.on_body = request.add_to_body
+    response = begin_write(site, request)
+    if response is None and site.imports >= MAX_IMPORTS:
+        raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
+    return response
+
+
+@route(
+    "POST",
+    KEYS_TEMPLATE,
+    Access.WRITER,
+    options=WriteOptions,
+    body=NDJSON_TYPE,
+    returns=ImportDocument,
+    otherwise=("400 bad_line", "415 unsupported_media_type", "507 store_full"),
+    begin=_begin,
+)
+def import_keys(site: Site, request: KvRequest) -> Deferred[Response]:
+    """Write the keys in the body."""
+    return Deferred.fromCoroutine(_Import(site, request).run())

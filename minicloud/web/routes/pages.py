@@ -1,0 +1,88 @@
+"""Serves the metrics, the dashboard and the description of the routes."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+from urllib.parse import unquote_to_bytes
+
+from minicloud.http.messages import (
+    NO_STORE,
+    REVALIDATE,
+    TEXT_TYPE,
+    LazyResponse,
+    Response,
+)
+from minicloud.web.request import KvRequest
+from minicloud.web.routing import Access, route, unknown_path
+from minicloud.web.site import Site
+from minicloud.web.static_files import CONTENT_TYPES, StaticFile
+
+_POLICY = (
+    b"Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
+    b"font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r\n"
+    b"Referrer-Policy: no-referrer\r\n"
+    b"Cross-Origin-Opener-Policy: same-origin\r\n"
+)
+"""Security headers of the dashboard. They allow only files from this node, and no inline scripts, so a hostile value cannot run code."""
+
+_IMMUTABLE = b"Cache-Control: max-age=31536000, immutable\r\n"
+"""Lets a browser cache a file for a year. Use it only if the file gets a new URL whenever its content changes."""
+
+_ACCEPTS_GZIP = re.compile(rb"(?:^|,)\s*gzip\s*(?:$|,|;\s*q=(?:1|0\.0*[1-9]))", re.IGNORECASE)
+"""Matches an ``Accept-Encoding`` that names gzip with a weight above 0 (RFC 9110, section 12.5.3)."""
+
+
+@route("GET", "/", Access.OPEN, returns=(), otherwise=("302",))
+def home(site: Site, request: KvRequest) -> Response:
+    """Redirect a browser to the dashboard."""
+    return Response(302, b"", TEXT_TYPE, b"Location: dashboard\r\n")
+
+
+@route("GET", "/dashboard", Access.OPEN, returns=CONTENT_TYPES[".html"], otherwise=("304", "404 unknown_path"))
+def dashboard(site: Site, request: KvRequest) -> Response:
+    """Show the dashboard."""
+    return _send(site.pages.dashboard, request, REVALIDATE)
+
+
+@route(
+    "GET",
+    "/static/{name}",
+    Access.OPEN,
+    returns=tuple(CONTENT_TYPES.values()),
+    otherwise=("304", "404 unknown_path"),
+)
+def static(site: Site, request: KvRequest) -> Response:
+    """Return one of the dashboard's files."""
+    pages, name = site.pages, unquote_to_bytes(request.rest)
+    if not name.startswith(b"@"):
+        return _send(pages.files.get(name), request, REVALIDATE)
+    # During an upgrade, the URL may contain the digest of another node's files. Our file may differ, so do not mark it immutable.
+    version, _, name = name.partition(b"/")
+    return _send(pages.files.get(name), request, _IMMUTABLE if version == pages.version else REVALIDATE)
+
+
+def _send(file: StaticFile | None, request: KvRequest, cache_control: bytes) -> Response:
+    if file is None:
+        raise unknown_path()
+    encoding = b""
+    if _ACCEPTS_GZIP.search(request.headers.get(b"accept-encoding", b"")):
+        file, encoding = file.compressed, b"Content-Encoding: gzip\r\n"
+    lines = b"ETag: %b\r\nVary: Accept-Encoding\r\n%b%b" % (file.etag, cache_control, _POLICY)
+    if file.etag in request.headers.get(b"if-none-match", b""):
+        return Response(304, header_lines=lines)
+    return Response(200, file.content, file.content_type, lines + encoding)
+
+
+@route("GET", "/metrics", Access.OPEN, returns=(TEXT_TYPE, b"application/openmetrics-text"), is_vital=True)
+def metrics(site: Site, request: KvRequest) -> Response:
+    """Return the metrics, in the format that ``Accept`` asks for."""
+    site.report_requests()
+    content_type, build = site.metrics_page(request.headers.get(b"accept", b"").decode("latin-1"))
+    return LazyResponse(200, content_type=content_type.encode("ascii"), header_lines=NO_STORE, build=build)
+
+
+@route("GET", "/openapi.json", Access.OPEN, returns=dict[str, Any])
+def openapi(site: Site, request: KvRequest) -> Response:
+    """Return this description."""
+    return LazyResponse(200, header_lines=REVALIDATE, build=lambda: site.description)

@@ -1,0 +1,347 @@
+"""PUT, POST and DELETE of a key: the leader proposes them, a follower redirects or forwards them. Also DELETE of a prefix."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Callable
+from functools import partial
+from hashlib import blake2b
+from typing import ClassVar, TypeAlias, TypeVar
+
+import msgspec
+from attrs import frozen
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from minicloud.http.messages import JSON_TYPE, Response, Result, Uncancellable, bad_request, json_response
+from minicloud.kv.commands import (
+    Add,
+    AddDone,
+    Delete,
+    DeleteDone,
+    DeletePrefix,
+    DeletePrefixDone,
+    Fence,
+    Keyed,
+    Outcome,
+    Put,
+    PutDone,
+    Transaction,
+)
+from minicloud.node.errors import NodeError
+from minicloud.web.headers import CONDITIONS, write_precondition
+from minicloud.web.options import (
+    FLAG,
+    KEY,
+    PART_OF_KEY,
+    REVISION,
+    TTL,
+    ClusterOptions,
+    OptionKind,
+    integer,
+    matching,
+    option,
+)
+from minicloud.web.problems import CHANGE_PROBLEMS, bad_parameter, rejected, with_progress
+from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
+from minicloud.web.routes.items import VALUE_TYPE
+from minicloud.web.routing import Access, Header, route
+from minicloud.web.site import Site
+
+# Code shared by all writes: options, proposing, and forwarding to the leader.
+
+
+_IDEMPOTENCY_KEY_PATTERN = re.compile(rb"[ -~]{1,128}")
+
+IDEMPOTENCY_KEY = Header(
+    "Idempotency-Key",
+    "The same request with the same `Idempotency-Key` is applied only once.",
+    _IDEMPOTENCY_KEY_PATTERN.pattern.decode("ascii"),
+    ("422 idempotency_key_reused",),
+)
+"""Each route that calls ``propose`` declares this header."""
+
+_FINGERPRINT_BYTES = 16
+
+_encode_command = msgspec.msgpack.Encoder().encode
+
+OnceCommand: TypeAlias = Put | Delete | Add | DeletePrefix | Transaction
+_Command = TypeVar("_Command", bound=OnceCommand)
+_Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
+
+_PROPOSED = Uncancellable()
+
+
+def _fence(text: str) -> Fence | None:
+    key, _, number = text.rpartition(":")
+    create_revision = REVISION.parse(number)
+    return None if create_revision is None else Fence(KEY.parse(key), create_revision)
+
+
+_FENCE = OptionKind(
+    "a key, a colon and its create_revision, such as lock:17",
+    _fence,
+    matching(r"[^\u0000-\u001f\u007f-\u009f]+:[0-9]{1,18}", examples=["lock:17"]),
+)
+
+
+@frozen
+class WriteOptions(ClusterOptions):
+    """The options of all writes."""
+
+    problems: ClassVar = ("307", "412 fence_lost", *CHANGE_PROBLEMS)
+
+    forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
+    redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)
+    fence: Fence | None = option(_FENCE, "Only if this lock is still held. The format is `key:create_revision`.", None)
+
+    def __attrs_post_init__(self) -> None:
+        if self.forward and self.redirect:
+            raise bad_parameter("forward and redirect cannot be combined")
+
+
+def begin_write(site: Site, request: KvRequest) -> Response | None:
+    """Redirect a write to the leader before its body is read.
+
+    Return None if this node leads, cannot locate the leader, or will forward the write. Also return None if the write was forwarded to
+    this node.
+    """
+    if request.method == b"PUT":
+        request.max_body_bytes = site.settings.max_value_bytes
+    leader = site.forwarder.other_leader()
+    return None if leader is None or forwards(site, request) else site.forwarder.redirect_early(request, leader)
+
+
+def forwards(site: Site, request: KvRequest) -> bool:
+    """Return whether to forward a write instead of redirecting it.
+
+    By default, a write with a token is forwarded, because HTTP clients drop ``Authorization`` on a redirect to another port.
+    """
+    options: WriteOptions = request.options
+    if options.forward or options.redirect:
+        return options.forward
+    return site.settings.forward_writes or b"authorization" in request.headers
+
+
+def propose(site: Site, request: KvRequest, command: _Command, respond: _Respond[_Command]) -> Result:
+    """Propose a command, or send the request to the leader."""
+    proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
+    on_outcome = partial(request.resume, _finish, site, request, command, respond)
+    site.node.submit(proposed, request.options.timeout_s, on_outcome)
+    return _PROPOSED
+
+
+def _finish(
+    site: Site, request: KvRequest, command: _Command, respond: _Respond[_Command], outcome: Outcome | NodeError
+) -> Result:
+    if not isinstance(outcome, NodeError):
+        return respond(site, command, outcome)
+    return site.forwarder.try_leader(Failure(outcome), request, forwards(site, request), request.options.timeout_s)
+
+
+def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> OnceCommand | Keyed:
+    """If the request has an ``Idempotency-Key``, wrap the command so that it is applied only once.
+
+    A request may propose several commands; ``number`` is this command's index. A retry numbers its commands the same way.
+    """
+    if b"idempotency-key" not in request.headers:
+        return command
+    idempotency_key = request.headers[b"idempotency-key"]
+    if not _IDEMPOTENCY_KEY_PATTERN.fullmatch(idempotency_key):
+        raise bad_request("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
+    # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
+    suffix = f"\n{number}" if number else ""
+    fingerprint = blake2b(_encode_command(command), digest_size=_FINGERPRINT_BYTES).digest()
+    return Keyed(idempotency_key.decode("ascii") + suffix, fingerprint, command)
+
+
+# Single keys
+
+
+class PutDocument(msgspec.Struct):
+    """Body of the response to a PUT."""
+
+    key: str
+    revision: int
+    created: bool
+
+
+class DeleteDocument(msgspec.Struct):
+    """Body of the response to a DELETE."""
+
+    key: str
+    revision: int
+    deleted: bool
+
+
+class AddDocument(msgspec.Struct):
+    """Body of the response to a POST with ``add``."""
+
+    key: str
+    value: int
+    revision: int
+
+
+_encode = msgspec.json.Encoder().encode
+
+
+@frozen
+class PutOptions(WriteOptions):
+    """The options of a PUT."""
+
+    ttl_ms: int = option(TTL, "The key expires after this time.", 0, name="ttl")
+
+
+@route(
+    "PUT",
+    KEY_TEMPLATE,
+    Access.WRITER,
+    options=PutOptions,
+    headers=(*CONDITIONS, IDEMPOTENCY_KEY),
+    body=VALUE_TYPE,
+    returns=PutDocument,
+    otherwise=("413 value_too_large", "507 store_full"),
+    begin=begin_write,
+)
+def put_key(site: Site, request: KvRequest) -> Result:
+    """Store the body under the key."""
+    options: PutOptions = request.options
+    precondition = write_precondition(request.headers)
+    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence)
+    return propose(site, request, command, _respond)
+
+
+@route(
+    "DELETE",
+    KEY_TEMPLATE,
+    Access.WRITER,
+    options=WriteOptions,
+    headers=(*CONDITIONS, IDEMPOTENCY_KEY),
+    returns=DeleteDocument,
+    begin=begin_write,
+)
+def delete_key(site: Site, request: KvRequest) -> Result:
+    """Delete the key."""
+    command = Delete(request.key, write_precondition(request.headers), request.options.fence)
+    return propose(site, request, command, _respond)
+
+
+@frozen
+class AddOptions(WriteOptions):
+    """The options of a POST to a key."""
+
+    by: int = option(
+        integer(-(2**63), 2**63 - 1),
+        "The number to add.",
+        name="add",
+        if_missing="POST adds to a counter, as in ?add=1. To store a value, use PUT (curl -X PUT).",
+    )
+    ttl_ms: int = option(TTL, "If the key is new, it expires after this time.", 0, name="ttl")
+
+
+@route(
+    "POST",
+    KEY_TEMPLATE,
+    Access.WRITER,
+    options=AddOptions,
+    headers=(IDEMPOTENCY_KEY,),
+    returns=AddDocument,
+    otherwise=("409 not_a_number", "507 store_full"),
+    begin=begin_write,
+)
+def add_to_key(site: Site, request: KvRequest) -> Result:
+    """Add to the key's integer value."""
+    options: AddOptions = request.options
+    command = Add(request.key, options.by, options.ttl_ms, options.fence)
+    return propose(site, request, command, _respond)
+
+
+def _respond(site: Site, command: Put | Delete | Add, outcome: Outcome) -> Response:
+    if isinstance(outcome, PutDone):  # the common case
+        site.operations.puts += 1
+        revision = outcome.revision
+        body = _encode(PutDocument(command.key, revision, outcome.created)) + b"\n"
+        return Response(200, body, JSON_TYPE, b'ETag: "%d"\r\n' % revision, site.identity_lines(revision))
+    if isinstance(outcome, AddDone):
+        site.operations.puts += 1
+        lines = b'ETag: "%d"\r\n' % outcome.revision
+    elif isinstance(outcome, DeleteDone):
+        site.operations.deletes += 1
+        lines = b""
+    else:
+        raise rejected(outcome)
+    body = _encode(document(command.key, outcome)) + b"\n"
+    return Response(200, body, JSON_TYPE, lines, site.identity_lines(outcome.revision))
+
+
+def document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocument | DeleteDocument | AddDocument:
+    """Return the response body for a write of a key."""
+    if isinstance(outcome, PutDone):
+        return PutDocument(key, outcome.revision, outcome.created)
+    if isinstance(outcome, DeleteDone):
+        return DeleteDocument(key, outcome.revision, outcome.deleted)
+    return AddDocument(key, outcome.value, outcome.revision)
+
+
+# ``DELETE /kv?prefix=``: deletes all keys with a prefix. Each command deletes a limited number of keys, so several may be needed.
+
+
+class DeletePrefixDocument(msgspec.Struct):
+    """Body of the response to DELETE /kv."""
+
+    deleted: int
+    revision: int
+
+
+_FIRST_CHARACTERS = OptionKind(
+    "the first characters of the keys to delete", lambda text: PART_OF_KEY.parse(text) or None, KEY.schema
+)
+
+
+@frozen
+class DeletePrefixOptions(WriteOptions):
+    """The options of DELETE /kv."""
+
+    prefix: str = option(_FIRST_CHARACTERS, "All keys with this prefix are deleted.")
+
+
+@route(
+    "DELETE",
+    KEYS_TEMPLATE,
+    Access.WRITER,
+    options=DeletePrefixOptions,
+    headers=(IDEMPOTENCY_KEY,),
+    returns=DeletePrefixDocument,
+    begin=begin_write,
+)
+def delete_keys(site: Site, request: KvRequest) -> Result:
+    """Delete all keys with a prefix."""
+    options: DeletePrefixOptions = request.options
+    command = DeletePrefix(options.prefix, options.fence)
+    return propose(site, request, command, partial(_continue, request, site.now() + options.timeout_s))
+
+
+def _continue(
+    request: KvRequest, until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
+) -> Deferred[Response]:
+    return Deferred.fromCoroutine(_delete_rest(request, until_s, site, command, outcome))
+
+
+async def _delete_rest(
+    request: KvRequest, until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
+) -> Response:
+    """Repeat the command until no key is left. ``outcome`` is the first proposal's result."""
+    deleted = 0
+    for number in itertools.count(1):
+        if not isinstance(outcome, DeletePrefixDone):
+            raise with_progress(rejected(outcome), deleted=deleted)
+        deleted += outcome.deleted
+        if not outcome.more:
+            site.operations.deletes += deleted
+            return json_response(DeletePrefixDocument(deleted, outcome.revision))
+        try:
+            outcome = await site.node.propose(only_once(request, command, number), max(0.0, until_s - site.now()))
+        except NodeError as error:
+            raise with_progress(error, deleted=deleted) from None
+    raise AssertionError("the loop has no end")

@@ -1,0 +1,208 @@
+"""The HTTP application of a node: it checks each request, then runs the function of its route."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
+
+from minicloud.http.messages import Problem, Response, Result, bad_request
+from minicloud.http.sender import Sender
+from minicloud.kv.commands import Change
+from minicloud.node.errors import NodeError, NodeStopping
+from minicloud.node.node import Node
+from minicloud.raft.configuration import Member
+from minicloud.web.access import MEMBER_PROOF, AccessControl
+from minicloud.web.events.rates import Rates
+from minicloud.web.events.stream import Events
+from minicloud.web.forwarding import Forwarder
+from minicloud.web.headers import CHECKED_HEADERS, check_headers
+from minicloud.web.openapi import Description
+from minicloud.web.options import parse_options
+from minicloud.web.problems import explain, removed
+from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
+from minicloud.web.routing import RouteTable, app, unknown_path
+from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings
+from minicloud.web.static_files import Pages
+from minicloud.web.status import LeaderTolerance, RaftStatusDocument, raft_status_document
+
+_MEMBER_PROOF = MEMBER_PROOF.encode("ascii")
+_SLASH, _HASH = b"/#"
+
+_handles: Callable[[type[Exception]], Callable[[Any], object]] = app.handle_errors
+"""Declares one of Klein's error handlers. Klein's types allow only results that it renders itself."""
+
+
+class Site:
+    """The application of the HTTP server (implements Application). It is passed to each route's function.
+
+    It holds the state shared by a node's routes. ``reactor`` provides monotonic time; ``wall_clock`` is only for display.
+    """
+
+    app = app
+    """The Klein app. Use it as ``self.app``, so that Klein passes this Site to each route's function."""
+    request_type = KvRequest
+
+    def __init__(
+        self,
+        node: Node,
+        settings: WebSettings,
+        reactor: Any,
+        *,
+        pages: Pages,
+        metrics_page: MetricsPage,
+        operations: Operations,
+        report_requests: Callable[[], object],
+        rates: Rates,
+        resources: Callable[[], Resources],
+        sender: Sender,
+        wall_clock: Callable[[], float],
+    ) -> None:
+        self.node = node
+        self.settings = settings
+        self.forwarder = Forwarder(node, sender, settings, rates.forwarded)
+        self.leader_tolerance = LeaderTolerance(sender, settings.scheme, reactor.seconds)
+        self.operations = operations
+        self.reactor = reactor
+        self.now: Callable[[], float] = reactor.seconds
+        self.wall_clock = wall_clock
+        self.started_at = self.now()
+        """When this node finished loading its data."""
+        self.resources = resources
+        """Measures memory and disk."""
+        self.pages = pages
+        self.metrics_page = metrics_page
+        self.report_requests = report_requests
+        """Makes the HTTP server report its recently finished requests."""
+        self.events = Events(
+            node, self.raft_status, rates, sender, settings.scheme, reactor, wall_clock, report_requests
+        )
+        self.exports = 0
+        """Number of exports in progress."""
+        self.imports = 0
+        """Number of imports in progress."""
+        self.watch_streams = 0
+        """Number of clients that watch keys through a stream."""
+        self.polls: dict[Deferred[bool], None] = {}
+        """Requests that wait for a key to change."""
+        self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
+        """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
+        self.is_stopping = False
+        self._leader: Member | None = None
+        self._own_line = b"Minicloud-Node: %b\r\n" % node.node_id.encode("ascii")
+        self._node_lines = self._own_line
+        self.access_control = AccessControl(self.settings)
+        self._klein = self.app
+        self._routes = RouteTable(self._klein)
+        self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
+
+    def stop(self) -> None:
+        """End the long polls, because they would delay the shutdown. The server ends the streams."""
+        self.events.stop()
+        self.is_stopping = True
+        for poll in list(self.polls):
+            poll.errback(NodeStopping())
+
+    def identity_lines(self, revision: int | None = None) -> bytes:
+        """Return the header lines with this node's id, the leader's id and a revision (default: that of the store)."""
+        leader = self.node.leader
+        if leader is not self._leader:
+            self._leader = leader
+            leader_line = b"" if leader is None else b"Minicloud-Leader: %b\r\n" % leader.node_id.encode("ascii")
+            self._node_lines = self._own_line + leader_line
+        if revision is None:
+            revision = self.node.store.revision
+        return b"%bMinicloud-Revision: %d\r\n" % (self._node_lines, revision)
+
+    def raft_status(self) -> RaftStatusDocument:
+        """Return the document of ``GET /raft/status``."""
+        return raft_status_document(self.node, self.now() - self.started_at, self.resources())
+
+    @cached_property
+    def description(self) -> bytes:
+        """Body of GET /openapi.json."""
+        return Description(self._routes, self.access_control.guarded).encode()
+
+    def begin(self, request: KvRequest) -> Response | None:
+        """Check the header of a request. Return an early response, or None to go on and read the body. Raises Problem."""
+        if request.target[0] != _SLASH:
+            _use_origin_form(request)
+        if _HASH in request.target:
+            raise bad_request("A request target must not have a fragment (RFC 9112, section 3.2).")
+        path, _, request.query = request.target.partition(b"?")
+        headers, access_control = request.headers, self.access_control
+        if headers.get(b"host") not in access_control.known_hosts:
+            access_control.check_host(request)
+        if (b"origin" in headers or b"sec-fetch-site" in headers) and not request.only_reads:
+            access_control.check_origin(headers)
+        try:
+            request.endpoint, declared, prefix_length = self._routes.find(request.method, path)
+        except HTTPException as error:
+            raise self._handle(error, request) or error from None
+        request.route, request.rest = declared.template, path[prefix_length:]
+        request.is_vital = declared.is_vital
+        if _MEMBER_PROOF in headers:
+            request.is_from_member = access_control.is_member_proof(headers[_MEMBER_PROOF])
+        access_control.check_access(declared.access, headers)
+        if not CHECKED_HEADERS.isdisjoint(headers):
+            check_headers(request, declared)
+        if declared.template == KEY_TEMPLATE:
+            request.key = decode_key(request.rest)
+        request.options = declared.defaults
+        if declared.options is not None and (request.query or request.options is None):
+            request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # classes are in fact hashable
+        return None if declared.begin is None else declared.begin(self, request)
+
+    def respond(self, request: KvRequest) -> Result:
+        """Let Klein run the function of the route."""
+        result: Result = self._execute(request.endpoint, request)
+        return result
+
+    def explain(self, error: BaseException) -> Problem | None:
+        """Return the problem for an exception, or None if the exception is unexpected."""
+        problem = error if isinstance(error, Problem) else self._handle(error, None)
+        if problem is not None and problem.code == "no_leader" and self.node.status().state == "Removed":
+            return removed()
+        return problem
+
+    def _handle(self, error: BaseException, request: KvRequest | None) -> Problem | None:
+        """Return the result of Klein's first error handler for an exception. Klein runs its handlers only under ``twisted.web``."""
+        klein: Any = self._klein
+        for types, handler in klein._error_handlers:
+            if isinstance(error, tuple(types)):
+                problem: Problem | None = klein.execute_error_handler(handler, request, Failure(error))
+                return problem
+        return None
+
+    @_handles(NotFound)
+    def _not_found(self, request: KvRequest, failure: Failure) -> Problem:
+        return unknown_path()
+
+    @_handles(MethodNotAllowed)
+    def _method_not_allowed(self, request: KvRequest, failure: Failure) -> Problem:
+        assert isinstance(failure.value, MethodNotAllowed)
+        methods = sorted(failure.value.valid_methods or ())
+        _, declared, _ = self._routes.find(methods[0].encode("ascii"), request.target.partition(b"?")[0])
+        request.route = declared.template
+        allow = ", ".join(methods)
+        detail, line = f"{declared.template} supports {allow}.", f"Allow: {allow}\r\n".encode("ascii")
+        return Problem(405, "method_not_allowed", "Method not allowed", detail, header_lines=line)
+
+    @_handles(NodeError)
+    def _node_error(self, request: None, failure: Failure) -> Problem | None:
+        assert failure.value is not None
+        return explain(failure.value)
+
+
+def _use_origin_form(request: KvRequest) -> None:
+    """Reduce an absolute target to path and query. A server must accept absolute targets (RFC 9112, section 3.2.2)."""
+    scheme, separator, rest = request.target.partition(b"://")
+    if not separator or scheme.lower() not in (b"http", b"https"):
+        raise unknown_path()
+    authority, slash, path = rest.partition(b"/")
+    request.headers = {**request.headers, b"host": authority}
+    request.target = slash + path or b"/"
