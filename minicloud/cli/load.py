@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random as random_module
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from attrs import define, field, frozen
@@ -13,7 +13,7 @@ from twisted.internet.task import deferLater
 
 from minicloud.cli.progress import Display, ProgressTimer
 from minicloud.cli.session import Session
-from minicloud.client import ClientError, TwistedClient
+from minicloud.client import ClientError, ErrorResponse, TwistedClient
 from minicloud.latencies import Latencies
 
 PAUSE_AFTER_ERROR_S: Final = 0.01
@@ -22,9 +22,8 @@ PAUSE_AFTER_ERROR_S: Final = 0.01
 DELETE_AFTER_INTERRUPT_S: Final = 5.0
 """How long the benchmark continues to delete its keys after Ctrl+C, in seconds."""
 
-DELETE_ROUNDS: Final = 2
-"""Number of passes that delete the keys. In each pass, a client stops at its first error. The error may be temporary (a lost connection,
-a leader change), so a second pass retries the remaining keys."""
+DELETE_ATTEMPTS: Final = 2
+"""After this many errors in a row, the keys stay. An error may be temporary (a lost connection, a leader change)."""
 
 MAX_LATENCIES: Final = 100_000
 """How many latencies are kept for each method. At this limit, half of them are dropped. The remaining 50,000 are enough to estimate
@@ -86,10 +85,11 @@ class Benchmark:
     """Number of keys that may have been written. They are numbered from 0, without gaps."""
     _deleted: int = 0
     _queue: deque[int] = field(factory=deque)
-    """Numbers of the keys still to write (before the measurement) or to delete (after it)."""
+    """Numbers of the keys still to write before the measurement."""
     _running: list[Deferred[Any]] = field(factory=list)
     """The current work of each client."""
     _is_deleting: bool = False
+    _deletes_prefixes: bool = True
     _started_s: float = 0.0
     _ends_s: float = float("inf")
     _is_interrupted: bool = False
@@ -193,27 +193,46 @@ class Benchmark:
 
     async def _delete_keys(self) -> None:
         self._is_deleting = True
-        self._queue = deque(range(self._written))
         with self._progress(
             "deleting keys", lambda: self._deleted / max(1, self._written), lambda: f"{self._deleted:,}"
         ):
-            for _ in range(DELETE_ROUNDS):
-                if not self._keeps_rest:
-                    await self._run_all(self._delete_from_queue)
+            if not self._keeps_rest:
+                await self._run_all(self._delete_prefix, self._clients[:1])
 
-    async def _delete_from_queue(self, client: TwistedClient) -> None:
-        while self._queue:
-            number = self._queue.popleft()
+    async def _delete_prefix(self, client: TwistedClient) -> None:
+        """Delete until nothing is found. A write that was cancelled, or has timed out, may arrive after the first request."""
+        errors = 0
+        while errors < DELETE_ATTEMPTS:
             try:
-                await client.delete(self._plan.key(number))
+                deleted = await self._delete_some(client)
             except ClientError:
-                self._queue.append(number)
+                errors += 1
+                continue
+            if not deleted:
+                self._deleted = self._written
                 return
-            self._deleted += 1
+            self._deleted, errors = min(self._written, self._deleted + deleted), 0
 
-    async def _run_all(self, work: Callable[[TwistedClient], Any]) -> None:
-        """Run ``work`` for all clients at once. When all have ended, raise the first error, unless an interruption caused it."""
-        self._running = [ensureDeferred(work(client)) for client in self._clients]
+    async def _delete_some(self, client: TwistedClient) -> int:
+        """Return how many keys are gone now. A node of 0.1 cannot delete a prefix, so there it is just the next key."""
+        if self._deletes_prefixes:
+            try:
+                return (await client.delete_prefix(self._plan.prefix)).deleted
+            except ErrorResponse as error:
+                if error.problem.code != "method_not_allowed":
+                    raise
+                self._deletes_prefixes = False
+        if self._deleted == self._written:
+            return 0
+        await client.delete(self._plan.key(self._deleted))
+        return 1
+
+    async def _run_all(self, work: Callable[[TwistedClient], Any], clients: Sequence[TwistedClient] = ()) -> None:
+        """Run ``work`` for all clients at once. When all have ended, raise the first error, unless an interruption caused it.
+
+        ``clients``: use only these.
+        """
+        self._running = [ensureDeferred(work(client)) for client in clients or self._clients]
         done = await DeferredList(self._running, consumeErrors=True)
         for succeeded, result in done:
             if not succeeded and not (self._is_interrupted and result.check(CancelledError)):

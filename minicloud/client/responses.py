@@ -1,4 +1,7 @@
-"""Parses responses into results, members and problems."""
+"""Parses responses into results, members and problems.
+
+The fields are checked without msgspec, because importing it would slow down the start of every ``cloudctl`` command.
+"""
 
 from __future__ import annotations
 

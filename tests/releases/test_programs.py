@@ -46,6 +46,7 @@ def test_what_the_first_release_could_do_works_with_its_nodes(cloudctl):
     for words in ("put a 1", "list many/", "members", "status --check", "bench put --duration 0.1 --keys 2"):
         done = cloudctl(words)
         assert done.returncode == 0, (words, done.stderr)
+    assert cloudctl("list bench/").stdout == ""
     assert cloudctl("get a").stdout == "1"
     assert cloudctl("delete a").returncode == 0
     assert cloudctl("get a").returncode == 3

@@ -32,7 +32,7 @@ class _Requests(BaseHTTPRequestHandler):
         self._respond(b"", "", status=204)
 
     def do_DELETE(self) -> None:
-        self._respond_json({"key": "k", "revision": 5, "deleted": True})
+        self._respond_json({"key": "k", "revision": 5, "deleted": 0 if "prefix=" in self.path else True})
 
     def _documents(self) -> dict[str, Any]:
         item = {"key": "k", "revision": 4, "create_revision": 4, "version": 1, "size_bytes": 5}

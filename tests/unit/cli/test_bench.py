@@ -4,6 +4,7 @@ import json
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 from attrs import define, field
@@ -31,7 +32,9 @@ class Store:
         if method == "GET":
             return found(self.keys[key], 1)(request)
         if method == "DELETE":
-            return document({"revision": 1, "deleted": self.keys.pop(key, None) is not None})(request)
+            prefix = quote(request.args[b"prefix"][0], safe="")
+            deleted = [self.keys.pop(each) for each in list(self.keys) if each.startswith(prefix)]
+            return document({"revision": 1, "deleted": len(deleted)})(request)
         request.content.seek(0)
         self.keys[key] = request.content.read()
         return document({"revision": 1, "created": True})(request)

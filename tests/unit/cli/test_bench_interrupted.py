@@ -66,11 +66,12 @@ class Run:
         return end(*arguments)
 
     def advance_to(self, what: str) -> None:
-        """Advance the clock until this appears, and a little more."""
+        """Advance the clock until this appears, and a little more. Deleting takes no more than that one step."""
         while what not in self.display.shown:
             assert not self.ended.called, f"bench has ended, and {what!r} never appeared"
             self.network.advance(STEP_S)
-        self.network.advance(STEP_S)
+        if what != "deleting keys":
+            self.network.advance(STEP_S)
 
 
 @pytest.fixture
@@ -159,7 +160,7 @@ def test_the_results_before_ctrl_c_are_kept(network: Network, store: Store) -> N
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("failing", [{1}, {20}, {1, 2, 3, 4}, {5, 9, 17}, {17, 18, 19, 20}])
+@pytest.mark.parametrize("failing", [{1}, {2}, {1, 3}])
 def test_failed_deletes_are_retried(network: Network, store: Store, failing: set[int]) -> None:
     store.fails = lambda method: method == "DELETE" and store.requests[method] in failing
     run = Run(network)
@@ -167,11 +168,23 @@ def test_failed_deletes_are_retried(network: Network, store: Store, failing: set
     assert (store.keys, run.benchmark.keys_left) == ({}, 0)
 
 
-def test_if_all_deletes_fail_each_connection_tries_twice(network: Network, store: Store) -> None:
+def test_a_write_that_arrives_after_the_delete_is_deleted_too(network: Network, store: Store) -> None:
+    def write_late(method: str) -> bool:
+        if method == "DELETE" and store.requests[method] == 2:
+            store.keys["bench%2Fx%2F0000003"] = b"late"
+        return False
+
+    store.fails = write_late
+    store.keys["bench%2Fy%2F0000003"] = b"of another run"
+    network.result(Run(network).ended)
+    assert (list(store.keys), store.requests["DELETE"]) == (["bench%2Fy%2F0000003"], 3)
+
+
+def test_if_all_deletes_fail_bench_tries_twice(network: Network, store: Store) -> None:
     store.fails = lambda method: method == "DELETE"
     run = Run(network)
     network.result(run.ended)
-    assert store.requests["DELETE"] == 2 * PLAN.connections
+    assert store.requests["DELETE"] == 2
     assert run.benchmark.keys_left == len(store.keys) == PLAN.keys
 
 

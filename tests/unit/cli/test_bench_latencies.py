@@ -45,7 +45,7 @@ class SlowStore:
 
     def _respond(self, method: str, request: Any) -> None:
         self.in_flight -= 1
-        reply = found(b"v", 1) if method == "GET" else document({"revision": 1, "created": True, "deleted": True})
+        reply = found(b"v", 1) if method == "GET" else document({"revision": 1, "created": True, "deleted": 0})
         request.write(reply(request))
         request.finish()
 
