@@ -182,7 +182,7 @@ os.write = write_or_fail
 
 
 @pytest.mark.thorough
-def test_40_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(tmp_path: Path) -> None:
+def test_a_node_with_a_full_disk_reports_it_and_continues_when_there_is_room(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(DISK_THAT_FILLS_UP)
     path = os.pathsep.join([str(tmp_path), str(TOP)])
     full = tmp_path / "disk-is-full"

@@ -13,7 +13,7 @@ def cluster_ids(cluster: Cluster) -> set[str]:
     return {cluster.members[name].json("/cluster/status")["cluster_id"] for name in NAMES}
 
 
-def test_51_a_node_with_bootstrap_that_lost_its_disk_does_not_fork_the_cluster(tmp_path: Path) -> None:
+def test_a_node_with_bootstrap_that_lost_its_disk_does_not_fork_the_cluster(tmp_path: Path) -> None:
     """While its peers run, it joins them. While they are down, it creates a cluster, but only serves it until they return."""
     with cluster_in(tmp_path) as cluster:
         (before,) = cluster_ids(cluster)
@@ -47,7 +47,7 @@ def test_51_a_node_with_bootstrap_that_lost_its_disk_does_not_fork_the_cluster(t
 
 
 @pytest.mark.thorough
-def test_52_a_node_rebuilds_itself_if_any_of_its_files_is_damaged(tmp_path: Path) -> None:
+def test_a_node_rebuilds_itself_if_any_of_its_files_is_damaged(tmp_path: Path) -> None:
     with cluster_in(tmp_path, snapshot_entries=10, snapshot_trailing_entries=2) as cluster:
         for pattern in ("identity.json", "hard_state", "log/*.log", "snapshots/*.snapshot"):
             for number in range(30):

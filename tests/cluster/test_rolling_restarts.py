@@ -72,7 +72,7 @@ class StrictClient(threading.Thread):
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("restarts", [3, 100])
-def test_46_no_connection_is_reset_while_nodes_are_restarted(tmp_path: Path, restarts: int) -> None:
+def test_no_connection_is_reset_while_nodes_are_restarted(tmp_path: Path, restarts: int) -> None:
     with cluster_in(tmp_path) as cluster:
         kinds = [(keeps, pause_s) for keeps in (True, False) for pause_s in (0.002, 0.002, 0.02, 0.31, 0.7)]
         clients = [StrictClient(f"client{n}", cluster.ports, *kind) for n, kind in enumerate(kinds)]

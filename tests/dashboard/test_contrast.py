@@ -13,10 +13,10 @@ import pytest_twisted
 from minicloud.kv.commands import Record
 from tests.dashboard.browser import Browser, Page
 from tests.dashboard.cluster_page import LIVE, STALE, open_details
+from tests.dashboard.colours import contrast
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.proxy import Proxy
-from tests.dashboard.test_static_files import contrast
 
 MIN_CONTRAST = 4.5
 MIN_CONTRAST_OF_LARGE_TEXT = 3.0

@@ -389,7 +389,7 @@ class World:
     # Checks
 
     def check_founding(self, founder: Process) -> None:
-        """Check that no member of this cluster was running when a node founded another one (scenario 51).
+        """Check that no member of this cluster was running when a node founded another one.
 
         A machine without power counts as running: it does not respond, so the founder must wait for it. A founder without
         join_url cannot ask anybody.

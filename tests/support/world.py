@@ -9,9 +9,9 @@ from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.web.app import make_server
 from minicloud.web.settings import Operations, WebSettings
 from tests.sim.stage import ELECTION_S, elect, isolate, leader_of, others, settle, world_of
+from tests.support.documented import check_documented
 from tests.support.memory_http import HEAD_END, Connection, MemoryNetwork, parse_response
 from tests.support.stand_in import StandInCluster
-from tests.unit.web.documented import check_documented
 
 WALL_CLOCK = 784_111_777.0
 """Sun, 06 Nov 1994 08:49:37 GMT, the date in the examples of RFC 9110."""

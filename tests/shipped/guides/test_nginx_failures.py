@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.shipped.guides.test_config_examples import Proxy, nginx_for
+from tests.shipped.guides.nginx import Proxy, nginx_for
 from tests.support.cluster import wait_for
 from tests.support.ports import free_ports
 

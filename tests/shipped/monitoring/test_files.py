@@ -8,7 +8,6 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families as parse_text
 
-from tests.shipped.monitoring.conftest import MONITORING, promtool
 from tests.shipped.monitoring.expressions import (
     SERIES_OF_PROMETHEUS,
     dashboard,
@@ -18,6 +17,7 @@ from tests.shipped.monitoring.expressions import (
     queries,
     rules,
 )
+from tests.shipped.monitoring.prometheus import MONITORING, promtool
 from tests.support.cluster import Node
 from tests.support.processes import TOP
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.shipped.monitoring.conftest import MONITORING, send_requests, tool
 from tests.shipped.monitoring.expressions import queries, rules
+from tests.shipped.monitoring.prometheus import MONITORING, send_requests, tool
 from tests.support.cluster import Node, wait_for
 from tests.support.plain_http import ask_once
 from tests.support.ports import free_ports

@@ -19,7 +19,7 @@ from tests.sim.planted import (
     watches,
 )
 from tests.sim.planted.patcher import PlantedBug
-from tests.sim.scenarios import test_reads_and_clients, test_ttl_time
+from tests.sim.scenarios import expiring, reading
 
 BUGS: dict[str, PlantedBug] = {}
 """By name, in the order of the modules."""
@@ -196,12 +196,8 @@ CAUGHT: dict[str, tuple[int, str]] = {
 """
 
 RARE: dict[str, Callable[[], None]] = {
-    "new_leaders_restart_ttls": test_ttl_time.test_the_simulator_sees_a_key_expire_in_time_despite_elections,
-    "reads_stay_valid_across_a_pause": (
-        test_reads_and_clients.test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads
-    ),
-    "read_index_wins_against_a_change_of_leader": (
-        test_reads_and_clients.test_54_a_deposed_leader_does_not_serve_an_unconfirmed_read
-    ),
+    "new_leaders_restart_ttls": expiring.expire_despite_elections,
+    "reads_stay_valid_across_a_pause": reading.read_after_a_pause,
+    "read_index_wins_against_a_change_of_leader": reading.read_from_a_deposed_leader,
 }
 """Bugs that need a rare order of events, with the scenario that catches each."""

@@ -1,4 +1,4 @@
-"""Scenario 43: synced bytes change on the disk."""
+"""Synced bytes change on the disk."""
 
 from __future__ import annotations
 
@@ -7,10 +7,9 @@ from attrs import evolve
 
 from minicloud.raft.messages import InstallSnapshot, InstallSnapshotReply, Message
 from minicloud.storage.hard_state import HARD_STATE_FILE
-from minicloud.storage.identity import IDENTITY_FILE
-from minicloud.storage.segment import read_header
 from minicloud.storage.snapshots import snapshot_path
 from tests.sim.process import Process
+from tests.sim.scenarios.damage import SEVERAL_SEGMENTS, counted_bytes, fill
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -20,7 +19,6 @@ from tests.sim.stage import (
     fall_behind,
     leader_of,
     others,
-    settle,
     some_follower,
     world_of,
     write,
@@ -28,33 +26,8 @@ from tests.sim.stage import (
 from tests.sim.world import World
 from tests.support.memory_files import MemoryFiles
 
-SEVERAL_SEGMENTS = {"snapshot_entries": 12, "snapshot_trailing_entries": 6, "segment_bytes": 400}
 
-
-def counted_bytes(process: Process) -> dict[str, int]:
-    """Return the files of a node with the size of the part that is synced and in use."""
-    files, log = process.disk.files, process.storage._log
-    counted = {segment.path: segment.size for segment in log._segments[:-1]}
-    counted[log._segments[-1].path] = log._proven
-    for path in (HARD_STATE_FILE, IDENTITY_FILE, snapshot_path(process.raft.snapshot)):
-        counted[path] = files.size(path)
-    return counted
-
-
-def fill(world: World, node_id: str) -> Process:
-    """Write until the node has a snapshot, several segments, and synced records in the newest one."""
-    process = world.process(node_id)
-    log = process.storage._log
-    for _ in range(100):
-        write(world)
-        settle(world)
-        _, records_at = read_header(process.disk.files, log._segments[-1].number)
-        if process.raft.snapshot is not None and len(log._segments) >= 3 and log._proven > records_at:
-            return process
-    raise AssertionError("the node never had all of them at once")
-
-
-def test_43_a_node_with_a_changed_synced_byte_refuses_to_start():
+def test_a_node_with_a_changed_synced_byte_refuses_to_start():
     """While a node is down, one synced byte changes. The node refuses to start, and the others continue. When the byte is correct
     again, the node starts."""
     world = world_of(**SEVERAL_SEGMENTS)
@@ -99,7 +72,7 @@ def spoil_chunks(process: Process) -> None:
     process.send = spoiled
 
 
-def test_43_a_follower_does_not_install_a_damaged_snapshot():
+def test_a_follower_does_not_install_a_damaged_snapshot():
     """A follower gets a damaged snapshot. It does not install it, and keeps its data until a new leader sends an intact one."""
     world = world_of(**SMALL)
     traffic, leader = Traffic(world), elect(world)
@@ -119,7 +92,7 @@ def test_43_a_follower_does_not_install_a_damaged_snapshot():
     check(world)
 
 
-def test_43_a_leader_sends_its_next_snapshot_after_a_rejected_one():
+def test_a_leader_sends_its_next_snapshot_after_a_rejected_one():
     """The leader sends one damaged snapshot. Then it takes another one, and the follower gets that."""
     world = world_of(**SMALL)
     traffic, leader = Traffic(world), elect(world)
@@ -147,7 +120,7 @@ def check_new_snapshot(world: World, late: Process) -> None:
 
 
 @pytest.mark.parametrize("writes", [0, 1])
-def test_43_a_leader_replaces_its_damaged_snapshot(writes):
+def test_a_leader_replaces_its_damaged_snapshot(writes):
     """A byte of the leader's snapshot changes while the leader runs. The leader notices it when it reads the snapshot to send it. It
     sends no damaged data, but takes a new snapshot, even without new writes, and sends that. It could also start again from the new
     one."""
@@ -163,7 +136,7 @@ def test_43_a_leader_replaces_its_damaged_snapshot(writes):
     assert all(reply.message.next_offset for reply in traffic.messages(InstallSnapshotReply)), "none was rejected"
 
 
-def test_43_a_leader_replaces_its_damaged_snapshot_even_if_it_cannot_commit():
+def test_a_leader_replaces_its_damaged_snapshot_even_if_it_cannot_commit():
     """The third voter is down, so no write can succeed before the follower has its snapshot."""
     world = world_of(**SMALL)
     traffic, leader = Traffic(world), elect(world)
@@ -174,7 +147,7 @@ def test_43_a_leader_replaces_its_damaged_snapshot_even_if_it_cannot_commit():
     check_new_snapshot(world, late)
 
 
-def test_43_a_leader_replaces_a_snapshot_that_was_damaged_after_a_lost_chunk():
+def test_a_leader_replaces_a_snapshot_that_was_damaged_after_a_lost_chunk():
     """The leader reads the first chunk from an intact file, but the chunk is lost. Then the file changes, and the leader reads it again."""
     world = world_of(**SMALL)
     traffic, leader = Traffic(world), elect(world)
@@ -187,7 +160,7 @@ def test_43_a_leader_replaces_a_snapshot_that_was_damaged_after_a_lost_chunk():
     check_new_snapshot(world, late)
 
 
-def test_43_a_leader_replaces_a_snapshot_that_was_damaged_while_the_follower_had_no_space():
+def test_a_leader_replaces_a_snapshot_that_was_damaged_while_the_follower_had_no_space():
     """The follower has no space and rejects the first chunk. Then the leader's file changes, and the follower has space again."""
     world = world_of(**SMALL)
     traffic, leader = Traffic(world), elect(world)

@@ -1,4 +1,4 @@
-"""Scenarios 39 and 40: failing and full disks."""
+"""Failing and full disks."""
 
 from __future__ import annotations
 
@@ -26,15 +26,13 @@ from tests.sim.stage import (
 )
 from tests.sim.world import World
 
-# 39
-
 
 def has_ended(process: Process) -> bool:
     """Return whether a process has ended because of its disk."""
     return not process.is_up and isinstance(process.failure, StorageFailed)
 
 
-def test_39_a_leader_whose_fsync_fails_ends_without_a_response():
+def test_a_leader_whose_fsync_fails_ends_without_a_response():
     """A leader gets EIO when it syncs a write. It ends without a response to the client. The others elect a new leader."""
     world = world_of()
     leader = elect(world)
@@ -50,7 +48,7 @@ def test_39_a_leader_whose_fsync_fails_ends_without_a_response():
     check(world)
 
 
-def test_39_a_follower_whose_fsync_fails_ends_without_acknowledging_the_entry():
+def test_a_follower_whose_fsync_fails_ends_without_acknowledging_the_entry():
     """The follower of two voters gets EIO when it syncs an entry. It ends without acknowledging the entry, so the write does not
     succeed. Then a power loss removes the entry."""
     world = world_of(voters=2)
@@ -69,7 +67,7 @@ def test_39_a_follower_whose_fsync_fails_ends_without_acknowledging_the_entry():
     check(world)
 
 
-def test_39_a_voter_whose_fsync_fails_ends_without_a_vote():
+def test_a_voter_whose_fsync_fails_ends_without_a_vote():
     """A voter gets EIO when it saves its vote. It ends, and the candidate does not get the vote."""
     world = world_of()
     traffic, leader = Traffic(world), elect(world)
@@ -88,7 +86,7 @@ def test_39_a_voter_whose_fsync_fails_ends_without_a_vote():
     check(world)
 
 
-def test_39_a_process_ends_after_any_failed_fsync():
+def test_a_process_ends_after_any_failed_fsync():
     """A follower takes writes and snapshots. In each round, a later sync fails. The process ends, loses its unsynced data, starts
     again, and catches up."""
     world = world_of(**SMALL)
@@ -113,8 +111,6 @@ def test_39_a_process_ends_after_any_failed_fsync():
     check(world)
 
 
-# 40
-
 HAND_OVER_S = 0.1
 """Much shorter than an election timeout."""
 
@@ -126,7 +122,7 @@ def fill_disk(world: World, process: Process) -> None:
     world.until(lambda: process.node.status().problem, 0.1, "the node notices that its disk is full")
 
 
-def test_40_a_leader_with_a_full_disk_hands_over_and_rejects_requests():
+def test_a_leader_with_a_full_disk_hands_over_and_rejects_requests():
     """Another node leads at once, without an election timeout. The old leader reports the problem, and rejects reads and joins
     instead of letting them wait. It recovers when there is space again."""
     world = world_of(segment_bytes=1)
@@ -156,7 +152,7 @@ def test_40_a_leader_with_a_full_disk_hands_over_and_rejects_requests():
     check(world)
 
 
-def test_40_a_single_node_with_a_full_disk_recovers_when_there_is_space():
+def test_a_single_node_with_a_full_disk_recovers_when_there_is_space():
     """No other node could take over. The interrupted write is completed when there is space again, and only once."""
     world = world_of(voters=1, segment_bytes=1, all_operations=True)  # so that repeated entries are a violation
     node = elect(world)

@@ -1,4 +1,4 @@
-"""Scenarios 1 to 7: elections."""
+"""Elections."""
 
 from __future__ import annotations
 
@@ -34,8 +34,6 @@ from tests.sim.stage import (
     write,
 )
 from tests.support.world import RealWorld
-
-# 1
 
 STEPS_OF_A_VOTE = 5
 """The steps of saving a vote: create, write and sync a file, rename it, and sync the folder."""
@@ -86,7 +84,7 @@ def crash_in_the_vote(step, is_power_lost):
     return voted_for.pop()
 
 
-def test_01_a_voter_that_crashes_while_saving_its_vote_votes_only_once():
+def test_a_voter_that_crashes_while_saving_its_vote_votes_only_once():
     """A voter crashes while it saves its vote, before its response is sent.
 
     After the restart, it votes for only one of the two candidates.
@@ -100,7 +98,7 @@ def test_01_a_voter_that_crashes_while_saving_its_vote_votes_only_once():
     assert votes[STEPS_OF_A_VOTE - 1, False] == "n2", "the vote was saved before the crash"
 
 
-def test_01_a_vote_is_granted_after_it_was_saved():
+def test_a_vote_is_granted_after_it_was_saved():
     """Without a crash, saving the vote takes exactly the steps of the other test, and the vote is granted."""
     world, traffic, _, from_n2 = two_candidates_of_one_term()
     voter = world.process("n3")
@@ -110,9 +108,6 @@ def test_01_a_vote_is_granted_after_it_was_saved():
     assert [sent.message.granted for sent in traffic.messages(VoteReply, source="n3")] == [True]
     voter.disk.heal()
     check(world)
-
-
-# 2
 
 
 def candidate_of_a_second_term(*held):
@@ -128,7 +123,7 @@ def candidate_of_a_second_term(*held):
     return world, traffic, traffic.hold(*held)
 
 
-def test_02_a_delayed_vote_reply_of_an_older_term_is_ignored():
+def test_a_delayed_vote_reply_of_an_older_term_is_ignored():
     """The response to a candidate's first request arrives during its second election. It does not count as a vote there."""
     world, traffic, replies = candidate_of_a_second_term(VoteReply)
     world.until(lambda: replies.held, ELECTION_S, "n2's vote")
@@ -146,7 +141,7 @@ def test_02_a_delayed_vote_reply_of_an_older_term_is_ignored():
     check(world)
 
 
-def test_02_a_delayed_pre_vote_reply_of_an_older_term_is_ignored():
+def test_a_delayed_pre_vote_reply_of_an_older_term_is_ignored():
     """The same with a pre-vote from before an election that failed."""
     world, traffic, _ = candidate_of_a_second_term(VoteReply)
     world.until(lambda: world.process("n1").raft.role is Role.CANDIDATE, ELECTION_S, "an election")
@@ -160,9 +155,6 @@ def test_02_a_delayed_pre_vote_reply_of_an_older_term_is_ignored():
     world.run(0.01)
     assert (candidate.role, candidate.current_term) == (Role.PRE_CANDIDATE, old.message.term)
     check(world)
-
-
-# 3
 
 
 def figure_8():
@@ -216,7 +208,7 @@ def figure_8():
     return world, traffic, newest, (one, two), own
 
 
-def test_03_figure_8_an_entry_of_an_older_term_is_not_committed_by_counting():
+def test_figure_8_an_entry_of_an_older_term_is_not_committed_by_counting():
     """Entries of term 2 are not committed although they are on three of five nodes. Another leader then replaces them (case d)."""
     world, traffic, newest, writes, _ = figure_8()
     leader = leader_of(world)
@@ -236,7 +228,7 @@ def test_03_figure_8_an_entry_of_an_older_term_is_not_committed_by_counting():
     assert (read(world, "one"), read(world, "two")) == (0, 0)
 
 
-def test_03_figure_8_older_entries_commit_with_the_first_one_of_the_leaders_own_term():
+def test_figure_8_older_entries_commit_with_the_first_one_of_the_leaders_own_term():
     """Case (e): once an entry of term 4 is on a majority, all earlier entries are committed, too."""
     world, traffic, newest, writes, own = figure_8()
     leader = leader_of(world)
@@ -252,9 +244,6 @@ def test_03_figure_8_older_entries_commit_with_the_first_one_of_the_leaders_own_
     assert (read(world, "one"), read(world, "two")) == (writes[0].number, writes[1].number)
 
 
-# 4
-
-
 LINKS_OF_N3 = {
     "deaf": [("n1", "n3"), ("n2", "n3")],
     "mute": [("n3", "n1"), ("n3", "n2")],
@@ -265,7 +254,7 @@ LINKS_OF_N3 = {
 
 @pytest.mark.parametrize("way", LINKS_OF_N3)
 @pytest.mark.parametrize("is_behind", [True, False])
-def test_04_an_isolated_follower_returns_without_an_election(way, is_behind):
+def test_an_isolated_follower_returns_without_an_election(way, is_behind):
     """A follower is cut off for many election timeouts, in one direction or both, and tries to lead. The others are not disturbed.
 
     Its log may be up to date, but nodes that hear the leader reject pre-votes.
@@ -292,10 +281,7 @@ def test_04_an_isolated_follower_returns_without_an_election(way, is_behind):
     check(world)
 
 
-# 5
-
-
-def test_05_two_nodes_with_different_terms_elect_a_leader():
+def test_two_nodes_with_different_terms_elect_a_leader():
     """Of the two remaining nodes, the one with the newer log has the older term. It must learn the newer term, or neither could lead.
 
     The other node was a candidate several times. It always got the pre-votes, but never a vote.
@@ -326,10 +312,7 @@ def test_05_two_nodes_with_different_terms_elect_a_leader():
     check(world)
 
 
-# 6
-
-
-def test_06_a_leader_that_loses_its_quorum_steps_down_within_an_election_timeout():
+def test_a_leader_that_loses_its_quorum_steps_down_within_an_election_timeout():
     """A leader is cut off. It steps down within one election timeout, and rejects all later requests (503)."""
     world = world_of()
     old = elect(world, "n1")
@@ -353,7 +336,7 @@ def test_06_a_leader_that_loses_its_quorum_steps_down_within_an_election_timeout
     check(world)
 
 
-def test_06_a_leader_with_half_of_four_steps_down_too():
+def test_a_leader_with_half_of_four_steps_down_too():
     """A leader that reaches one of three followers has no majority, so it steps down, too."""
     world = world_of(4)
     old = elect(world, "n1")
@@ -367,8 +350,6 @@ def test_06_a_leader_with_half_of_four_steps_down_too():
     assert not any(leads(process) for process in world.up)
     check(world)
 
-
-# 7
 
 LINKS = list(itertools.permutations(("n1", "n2", "n3"), 2))
 
@@ -396,7 +377,7 @@ def is_served_under(cuts, has_leader):
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("has_leader", [True, False])
-def test_07_writes_succeed_exactly_if_two_of_three_nodes_are_connected(has_leader, thorough):
+def test_writes_succeed_exactly_if_two_of_three_nodes_are_connected(has_leader, thorough):
     """Each of the six directions is open or cut. Writes succeed within 5 s exactly if two nodes are connected in both directions."""
     patterns = list(itertools.product((True, False), repeat=len(LINKS)))
     for up in patterns if thorough else patterns[::3]:

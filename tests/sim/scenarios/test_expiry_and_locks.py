@@ -1,4 +1,4 @@
-"""Scenarios 16 and 56 to 58: repeated requests, expiring keys and lost locks.
+"""Repeated requests, expiring keys and lost locks.
 
 In all of them, the simulator compares each store with the model after each entry, and the age of each expired key with its TTL.
 """
@@ -42,18 +42,15 @@ from tests.sim.stage import (
     succeeded,
     world_of,
 )
+from tests.support.download import Download
 from tests.support.memory_http import encode_request
 from tests.support.world import RealWorld
-from tests.unit.web.test_export import Download
 
 
 def cluster(**settings):
     world = world_of(all_operations=True, **settings)
     elect(world, "n1")
     return world
-
-
-# 16 and 57
 
 
 def nothing(world):
@@ -80,7 +77,7 @@ def leader_that_got_a_snapshot(world):
 
 
 @pytest.mark.parametrize("event", [nothing, another_leader, restart_of_all, leader_that_got_a_snapshot])
-def test_16_a_request_with_an_idempotency_key_is_applied_once(event):
+def test_a_request_with_an_idempotency_key_is_applied_once(event):
     world = cluster(**SMALL)
     add = Keyed("one", b"add 1", Add("n", 1))
     create = Keyed("two", b"create", Put("n", b"0", Precondition(exists=False)))
@@ -96,7 +93,7 @@ def test_16_a_request_with_an_idempotency_key_is_applied_once(event):
     check(world)
 
 
-def test_57_a_retry_through_the_next_leader_gets_the_outcome_of_the_first_attempt():
+def test_a_retry_through_the_next_leader_gets_the_outcome_of_the_first_attempt():
     world = cluster()
     traffic = Traffic(world)
     add = Keyed("one", b"add 1", Add("n", 1))
@@ -121,7 +118,7 @@ def short_memory(monkeypatch):
 
 @pytest.mark.usefixtures("short_memory")
 @pytest.mark.parametrize("reads_first", [True, False])
-def test_57_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retry(reads_first):
+def test_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retry(reads_first):
     """A request waits in the socket of a paused follower. A retry through the leader has succeeded meanwhile, and so has a later write.
     The follower continues when the outcome is forgotten. It may first read its sockets, or first call its timers."""
     world = world_of()
@@ -144,7 +141,7 @@ def test_57_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retr
 
 
 @pytest.mark.usefixtures("short_memory")
-def test_57_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_after_its_retry():
+def test_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_after_its_retry():
     """The port of a starting node is bound first. A request waits there until the outcome of its retry is forgotten."""
     world = world_of()
     elect(world, "n1")
@@ -165,9 +162,7 @@ def test_57_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_af
 
 @pytest.mark.parametrize(("has_begun", "pause_s"), [(False, SILENCE_S), (True, 1.1 * admission.LONG_PAUSE_S)])
 @pytest.mark.parametrize("target", ["/raft/restore", "/kv"])
-def test_57_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(
-    target, has_begun, pause_s
-):
+def test_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(target, has_begun, pause_s):
     """All of it, or its end, waits in the socket of the node. Clients repeat both through another node if one is silent: a short import
     after SILENCE_S."""
     world = world_of()
@@ -204,7 +199,7 @@ def test_57_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_
     ],
     ids=["put", "import"],
 )
-def test_57_a_request_that_waited_for_a_leader_in_a_paused_node_is_not_forwarded_after_its_retry(request_parts):
+def test_a_request_that_waited_for_a_leader_in_a_paused_node_is_not_forwarded_after_its_retry(request_parts):
     """A follower has lost its leader, and keeps a request until it knows one. Then it is paused. A retry through the leader has succeeded
     meanwhile, and so has a later write. The first message that the follower reads after the pause names the leader."""
     world = world_of()
@@ -231,7 +226,7 @@ def test_57_a_request_that_waited_for_a_leader_in_a_paused_node_is_not_forwarded
 
 
 @pytest.mark.usefixtures("short_memory")
-def test_57_a_retry_that_waited_in_a_paused_leader_is_not_applied_again():
+def test_a_retry_that_waited_in_a_paused_leader_is_not_applied_again():
     """The only node was paused after it had applied the first attempt, until it would forget the outcome."""
     world = cluster(voters=1)
     leader = world.process("n1")
@@ -249,9 +244,6 @@ def test_57_a_retry_that_waited_in_a_paused_leader_is_not_applied_again():
     check(world)
 
 
-# 56
-
-
 def lives(world, seconds):
     """Return whether the key "k" still exists on all nodes after that time."""
     world.run(seconds)
@@ -259,7 +251,7 @@ def lives(world, seconds):
 
 
 @pytest.mark.parametrize("event", [another_leader, restart_of_all])
-def test_56_a_key_has_the_rest_of_its_ttl_after_a_change_of_leader_and_a_restart(event):
+def test_a_key_has_the_rest_of_its_ttl_after_a_change_of_leader_and_a_restart(event):
     world = cluster()
     propose(world, Put("k", b"1", ttl_ms=2000))
     assert lives(world, 1.5)
@@ -269,7 +261,7 @@ def test_56_a_key_has_the_rest_of_its_ttl_after_a_change_of_leader_and_a_restart
     check(world)
 
 
-def test_56_a_leader_that_is_elected_again_expires_the_keys_that_were_due():
+def test_a_leader_that_is_elected_again_expires_the_keys_that_were_due():
     """A ttl runs out during a leadership transfer, so the Expire waits. The target loses its election, and the old leader wins the next."""
     world = cluster(election_timeout_ms=(250, 500), heartbeat_ms=50)
     traffic, leader = Traffic(world), world.process("n1")
@@ -286,7 +278,7 @@ def test_56_a_leader_that_is_elected_again_expires_the_keys_that_were_due():
     check(world)
 
 
-def test_56_a_key_that_is_renewed_does_not_expire_and_keeps_its_create_revision():
+def test_a_key_that_is_renewed_does_not_expire_and_keeps_its_create_revision():
     world = cluster()
     created = propose(world, Put("k", b"1", ttl_ms=400)).revision
     for _ in range(10):
@@ -298,16 +290,13 @@ def test_56_a_key_that_is_renewed_does_not_expire_and_keeps_its_create_revision(
     check(world)
 
 
-# 58
-
-
 def acquire(world, via=None, ttl_ms=500):
     """Take the lock "lock". Return its fence, or None if another client holds it."""
     outcome = propose(world, Put("lock", b"1", Precondition(exists=False), ttl_ms), via)
     return Fence("lock", outcome.revision) if isinstance(outcome, PutDone) else None
 
 
-def test_58_a_client_that_has_lost_its_lock_cannot_write():
+def test_a_client_that_has_lost_its_lock_cannot_write():
     world = cluster()
     first = acquire(world)
     assert acquire(world) is None
@@ -325,7 +314,7 @@ def test_58_a_client_that_has_lost_its_lock_cannot_write():
     check(world)
 
 
-def test_58_a_delayed_write_is_rejected_once_the_lock_has_a_new_holder():
+def test_a_delayed_write_is_rejected_once_the_lock_has_a_new_holder():
     """A leader that is cut off has the first holder's write in its log. The client sends it again to the next leader."""
     world = cluster()
     first = acquire(world, ttl_ms=300)

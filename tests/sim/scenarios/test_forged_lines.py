@@ -1,4 +1,4 @@
-"""Scenario 50: forged lines from an attacker who knows the cluster's secret."""
+"""Forged lines from an attacker who knows the cluster's secret."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def hear(world, source, target, line):
     return not end.is_open
 
 
-def test_50_an_unknown_command_closes_the_link_and_is_not_stored():
+def test_an_unknown_command_closes_the_link_and_is_not_stored():
     world = calm_cluster()
     raft = world.process("n2").raft
     index, term = raft.log.last_index, raft.current_term
@@ -47,7 +47,7 @@ def test_50_an_unknown_command_closes_the_link_and_is_not_stored():
 
 
 @pytest.mark.parametrize("name", CLOSES)
-def test_50_an_impossible_message_closes_the_link_and_stops_no_node(name):
+def test_an_impossible_message_closes_the_link_and_stops_no_node(name):
     world = calm_cluster()
     target, source = ("n1", "n2") if name in HARMLESS_TO_A_FOLLOWER else ("n2", "n1")
     assert hear(world, source, target, encode_message(forged_messages(world.process(target).raft)[name]))
@@ -55,7 +55,7 @@ def test_50_an_impossible_message_closes_the_link_and_stops_no_node(name):
     check(world)
 
 
-def test_50_a_forged_term_does_not_separate_the_nodes():
+def test_a_forged_term_does_not_separate_the_nodes():
     """Each node limits at random how far a term may jump, so the others accept that term sooner or later."""
     world = calm_cluster()
     for _ in range(20):
@@ -69,7 +69,7 @@ def test_50_a_forged_term_does_not_separate_the_nodes():
     check(world)
 
 
-def test_50_a_node_recovers_from_a_forged_commit_index():
+def test_a_node_recovers_from_a_forged_commit_index():
     """The node accepts it, because a follower that lacks a million entries would get the same. But no leader repeats it, so the node soon
     ignores it."""
     world = calm_cluster()
@@ -81,7 +81,7 @@ def test_50_a_node_recovers_from_a_forged_commit_index():
     check(world)
 
 
-def test_50_a_leader_closes_the_link_when_another_one_claims_its_term():
+def test_a_leader_closes_the_link_when_another_one_claims_its_term():
     world = calm_cluster()
     term = world.process("n1").raft.current_term
     assert hear(world, "n2", "n1", encode_message(Heartbeat(term, 0)))

@@ -12,7 +12,7 @@ from minicloud.service.participation import FORGET_S, LISTEN_S, PATIENCE_S
 from minicloud.wire.handshake import FORMAT
 from tests.sim.forks import acknowledging, dismiss, recover_on, write_to
 from tests.sim.process import CLUSTER_ID
-from tests.sim.scenarios.test_lost_disks import wait_until_rejoined
+from tests.sim.scenarios.damage import wait_until_rejoined
 from tests.sim.stage import ELECTION_S, ask, elect, leads, others, read, settle, world_of, write
 from tests.sim.world import World
 

@@ -1,4 +1,4 @@
-"""Scenarios 18 to 20: delayed, duplicated and early messages, and compacted logs."""
+"""Delayed, duplicated and early messages, and compacted logs."""
 
 from __future__ import annotations
 
@@ -26,10 +26,8 @@ from tests.sim.stage import (
 )
 from tests.support.stores import state_of
 
-# 18
 
-
-def test_18_delayed_repeated_and_reordered_appends_never_truncate_what_matches():
+def test_delayed_repeated_and_reordered_appends_never_truncate_what_matches():
     """A follower has five uncommitted entries. It gets the messages with these entries again, in any order.
 
     The leader may already count the fifth entry, so a message that ends earlier must not truncate it.
@@ -69,7 +67,7 @@ def test_18_delayed_repeated_and_reordered_appends_never_truncate_what_matches()
     check(world)
 
 
-def test_18_many_delayed_and_duplicated_lines_do_no_harm():
+def test_many_delayed_and_duplicated_lines_do_no_harm():
     """Half of the lines are duplicated or overtaken during writes. All invariants hold."""
     world = world_of(snapshot_entries=1000)
     elect(world)
@@ -84,9 +82,6 @@ def test_18_many_delayed_and_duplicated_lines_do_no_harm():
     assert counts.reordered > 100
     assert sum(call.status == "done" for call in calls) > 30
     check(world)
-
-
-# 19
 
 
 def divergent_follower():
@@ -119,7 +114,7 @@ def divergent_follower():
     return world, traffic, agreed, entries
 
 
-def test_19_a_heartbeat_does_not_commit_unverified_entries():
+def test_a_heartbeat_does_not_commit_unverified_entries():
     """The leader's commit index is higher than n3's last index. Still, heartbeats must not commit n3's conflicting entries."""
     world, _, agreed, entries = divergent_follower()
     assert world.process("n3").raft.commit_index == agreed
@@ -128,7 +123,7 @@ def test_19_a_heartbeat_does_not_commit_unverified_entries():
     check(world)
 
 
-def test_19_an_append_does_not_commit_entries_after_its_last_one():
+def test_an_append_does_not_commit_entries_after_its_last_one():
     """An AppendEntries ends before n3's conflicting entries, but its commit index is higher.
 
     The leader sends this if it does not know yet how far the logs match. The message does not confirm n3's later entries.
@@ -149,7 +144,7 @@ def test_19_an_append_does_not_commit_entries_after_its_last_one():
     check(world)
 
 
-def test_19_a_follower_that_lacks_entries_commits_the_others():
+def test_a_follower_that_lacks_entries_commits_the_others():
     """n3 gets delayed entries one by one, while heartbeats already have a newer commit index. It commits each entry when it arrives."""
     world = world_of(snapshot_entries=1000)
     leader = elect(world, "n1")
@@ -171,9 +166,6 @@ def test_19_a_follower_that_lacks_entries_commits_the_others():
     entries.end()
     settle(world)
     check(world)
-
-
-# 20
 
 
 def follower_behind(leads_since_before):
@@ -207,7 +199,7 @@ def check_catch_up(world, traffic):
     return messages[:first], messages[first:]
 
 
-def test_20_a_follower_behind_the_compacted_log_gets_a_snapshot_and_no_empty_append():
+def test_a_follower_behind_the_compacted_log_gets_a_snapshot_and_no_empty_append():
     """The leader knows n3's last index, so it sends a snapshot at once, and then the later entries."""
     world, traffic = follower_behind(leads_since_before=True)
     before, after = check_catch_up(world, traffic)
@@ -216,7 +208,7 @@ def test_20_a_follower_behind_the_compacted_log_gets_a_snapshot_and_no_empty_app
     check(world)
 
 
-def test_20_a_new_leader_probes_and_then_sends_a_snapshot():
+def test_a_new_leader_probes_and_then_sends_a_snapshot():
     """The new leader does not know n3's last index. n3 rejects a probe, and then gets a snapshot."""
     world, traffic = follower_behind(leads_since_before=False)
     before, _ = check_catch_up(world, traffic)

@@ -1,4 +1,4 @@
-"""Scenarios 43, 51 and 52: nodes with a lost disk or damaged data return to their cluster."""
+"""Nodes with a lost disk or damaged data return to their cluster."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from minicloud.storage.identity import IDENTITY_FILE
 from tests.sim.clients import Call
 from tests.sim.forks import dismiss
 from tests.sim.process import CLUSTER_ID, Process
-from tests.sim.scenarios.test_damaged_files import SEVERAL_SEGMENTS, counted_bytes, fill
+from tests.sim.scenarios.damage import SEVERAL_SEGMENTS, counted_bytes, fill, wait_until_rejoined
 from tests.sim.stage import (
     ELECTION_S,
     Traffic,
@@ -35,32 +35,11 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
-from tests.support.stores import state_of
-
-
-def wait_until_rejoined(world: World, old: Process) -> Process:
-    """Wait until a node is a voter again, as another instance and with all data."""
-    node_id = old.node_id
-
-    def is_back() -> bool:
-        process, member = world.machines[node_id].process, world.configuration.get(node_id)
-        return process is not None and member is not None and member.instance_id == process.instance_id
-
-    world.until(is_back, ELECTION_S, f"{node_id} is a member")
-    world.until(lambda: world.configuration.is_voter(node_id), ELECTION_S, f"{node_id} is a voter")
-    check(world)
-    new = world.process(node_id)
-    assert new.instance_id != old.instance_id
-    assert state_of(new.node.store) == state_of(leader_of(world).node.store)
-    return new
-
-
-# 43 and 52
 
 
 @pytest.mark.parametrize("harm", ["flipped", "cut short"])
 @pytest.mark.parametrize("of_leader", [False, True])
-def test_43_52_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm: str, of_leader: bool) -> None:
+def test_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm: str, of_leader: bool) -> None:
     """Each file of a stopped node is damaged in turn. The node returns as a new instance with all data, and keeps the damaged file.
     This works for leaders and followers."""
     world = world_of(has_join_url=True, **SEVERAL_SEGMENTS)
@@ -89,7 +68,7 @@ def test_43_52_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm:
         damaged += 1
 
 
-def test_52_a_damaged_node_needs_a_majority() -> None:
+def test_a_damaged_node_needs_a_majority() -> None:
     world = world_of(has_join_url=True)
     leader = elect(world)
     write(world)
@@ -110,7 +89,7 @@ def test_52_a_damaged_node_needs_a_majority() -> None:
     wait_until_rejoined(world, old)
 
 
-def test_52_at_most_three_damaged_folders_are_kept() -> None:
+def test_at_most_three_damaged_folders_are_kept() -> None:
     world = world_of(has_join_url=True)
     elect(world)
     node_id = some_follower(world)
@@ -128,7 +107,7 @@ def test_52_at_most_three_damaged_folders_are_kept() -> None:
     assert names == {"damaged-3", "damaged-4", "damaged-5"}
 
 
-def test_52_a_voter_that_lost_its_disk_does_not_help_to_elect_an_outdated_leader() -> None:
+def test_a_voter_that_lost_its_disk_does_not_help_to_elect_an_outdated_leader() -> None:
     world = world_of(has_join_url=True)
     leader = elect(world)
     behind, lost = others(world, leader.node_id)
@@ -145,9 +124,6 @@ def test_52_a_voter_that_lost_its_disk_does_not_help_to_elect_an_outdated_leader
     world.start(leader.node_id)
     wait_until_rejoined(world, old)
     assert read(world) == last.number
-
-
-# 51
 
 
 def lose_founder() -> tuple[World, Process]:
@@ -177,14 +153,14 @@ def start_others(world: World) -> None:
     world.start("n3")
 
 
-def test_51_a_founder_that_lost_its_disk_joins_its_cluster() -> None:
+def test_a_founder_that_lost_its_disk_joins_its_cluster() -> None:
     world, old = lose_founder()
     world.start("n1")
     assert wait_until_rejoined(world, old).storage.identity.cluster_id == CLUSTER_ID
     assert not world.counts["founded another"]
 
 
-def test_51_a_founder_that_lost_its_disk_waits_while_it_is_cut_off() -> None:
+def test_a_founder_that_lost_its_disk_waits_while_it_is_cut_off() -> None:
     world, old = lose_founder()
     for other in ("n2", "n3"):
         world.network.cut(other, "n1")
@@ -197,14 +173,14 @@ def test_51_a_founder_that_lost_its_disk_waits_while_it_is_cut_off() -> None:
     wait_until_rejoined(world, old)
 
 
-def test_51_a_founder_leaves_its_second_cluster_when_the_others_return() -> None:
+def test_a_founder_leaves_its_second_cluster_when_the_others_return() -> None:
     world, old = lose_founder()
     found_alone(world)
     start_others(world)
     assert wait_until_rejoined(world, old).storage.identity.cluster_id == CLUSTER_ID
 
 
-def test_51_a_founder_that_crashed_while_joining_leaves_its_second_cluster() -> None:
+def test_a_founder_that_crashed_while_joining_leaves_its_second_cluster() -> None:
     """The cluster has accepted the node, which does not know it yet. It starts again without the others, and founds a cluster."""
     world, old = lose_founder()
     joining = world.start("n1")
@@ -221,7 +197,7 @@ def test_51_a_founder_that_crashed_while_joining_leaves_its_second_cluster() -> 
     assert wait_until_rejoined(world, old).storage.identity.cluster_id == CLUSTER_ID
 
 
-def test_51_a_founder_that_lost_its_disk_does_not_lead_alone_while_it_catches_up() -> None:
+def test_a_founder_that_lost_its_disk_does_not_lead_alone_while_it_catches_up() -> None:
     """The cluster had only one node at first. That node loses its disk and joins again. It gets the beginning of the log, in which it is
     the only voter, and is then cut off. It must neither lead nor confirm reads, not even after a restart."""
     world = world_of(voters=1, snapshot_entries=1000, small_messages=True)
@@ -252,7 +228,7 @@ def test_51_a_founder_that_lost_its_disk_does_not_lead_alone_while_it_catches_up
     wait_until_rejoined(world, old)
 
 
-def test_51_the_second_cluster_does_not_accept_members_of_the_first() -> None:
+def test_the_second_cluster_does_not_accept_members_of_the_first() -> None:
     """The founder can leave its second cluster only while it is the only member. A member of the first may ask to join, because its
     address has changed, or because it was removed without knowing it."""
     world, old = lose_founder()
@@ -267,7 +243,7 @@ def test_51_the_second_cluster_does_not_accept_members_of_the_first() -> None:
     wait_until_rejoined(world, old)
 
 
-def test_51_a_founder_with_new_keys_is_suspended_when_the_others_return() -> None:
+def test_a_founder_with_new_keys_is_suspended_when_the_others_return() -> None:
     """It keeps its keys and shows instructions. When the operator has followed them, it is a member again."""
     world, old = lose_founder()
     found_alone(world)
@@ -301,7 +277,7 @@ def elect_without(world: World, forked: Process) -> None:
     world.until(lambda: world.leader not in (None, forked), ELECTION_S, "the old cluster has a leader")
 
 
-def test_51_a_founder_with_a_damaged_identity_returns_to_its_cluster() -> None:
+def test_a_founder_with_a_damaged_identity_returns_to_its_cluster() -> None:
     world = world_of(has_join_url=True)
     elect(world)
     write(world)

@@ -1,4 +1,4 @@
-"""Scenarios 25 to 28, 30, 31 and 35: membership changes."""
+"""Membership changes."""
 
 from __future__ import annotations
 
@@ -58,10 +58,7 @@ def pending(process: Process) -> list[int]:
     return [index for index, _ in process.raft.log._configurations if index > process.raft.commit_index]
 
 
-# 25
-
-
-def test_25_a_new_leader_delays_configuration_changes_until_it_has_committed_an_entry():
+def test_a_new_leader_delays_configuration_changes_until_it_has_committed_an_entry():
     """The bug in single-server changes that Ongaro corrected in July 2015. S1 makes n5 a voter, but only n5 gets the entry. Then S2
     is elected by S3 and S4, and is asked to remove S1. If it did so before committing an entry of its term, S2 and S3 would be a
     majority of the new configuration, while S1, S4 and n5 are one of the other."""
@@ -112,10 +109,7 @@ def settle_without(world: World, node_id: str) -> None:
     )
 
 
-# 26
-
-
-def test_26_a_second_change_while_one_is_pending_is_refused():
+def test_a_second_change_while_one_is_pending_is_refused():
     """A leader cannot commit the removal of a member. A second change waits for a moment, and then gets 409. It succeeds after the
     first one is committed."""
     world, traffic, leader = start()
@@ -141,10 +135,7 @@ def test_26_a_second_change_while_one_is_pending_is_refused():
     assert world.configuration.get(other) is not None
 
 
-# 27
-
-
-def test_27_an_uncommitted_configuration_is_in_force_at_once():
+def test_an_uncommitted_configuration_is_in_force_at_once():
     """One of two voters gets no more entries. A third node becomes a voter. The leader and the third node are a majority of the new
     configuration, so they can commit the change. With the old configuration, they could not."""
     world, traffic, leader = start(voters=2)
@@ -166,7 +157,7 @@ def test_27_an_uncommitted_configuration_is_in_force_at_once():
     check(world)
 
 
-def test_27_an_uncommitted_configuration_is_rolled_back_by_truncation():
+def test_an_uncommitted_configuration_is_rolled_back_by_truncation():
     """A leader removes a member, but is cut off before any other node gets that entry. The next leader replaces the entry, so the old
     leader counts the member again."""
     world, traffic, old = start()
@@ -193,7 +184,7 @@ def test_27_an_uncommitted_configuration_is_rolled_back_by_truncation():
     check(world)
 
 
-def test_27_a_restarted_node_accepts_a_leader_that_is_removed_only_in_its_own_log():
+def test_a_restarted_node_accepts_a_leader_that_is_removed_only_in_its_own_log():
     """A leader removes a member, but crashes before any other node gets that entry. The removed node becomes the leader. The old
     leader starts again. Its own log says that the new leader is not a member, but it must accept it."""
     world, traffic, old = start()
@@ -223,7 +214,7 @@ def replace_entries(world: World, traffic: Traffic, old: Process) -> None:
     world.run(0.1)
 
 
-def test_27_repeated_joins_fail_if_the_next_leader_replaces_the_entry():
+def test_repeated_joins_fail_if_the_next_leader_replaces_the_entry():
     """A leader adds a node, but is cut off before any other node gets that entry. A second request for the same node finds nothing to
     change, and waits for the commit. Then the next leader replaces the entry, so neither request succeeds."""
     world, traffic, old = start()
@@ -238,7 +229,7 @@ def test_27_repeated_joins_fail_if_the_next_leader_replaces_the_entry():
     check(world)
 
 
-def test_27_a_repeated_removal_fails_if_the_next_leader_replaces_the_entry():
+def test_a_repeated_removal_fails_if_the_next_leader_replaces_the_entry():
     """As above, with a removal. Until it is committed, a second request must not be told that the node is unknown."""
     world, traffic, old = start()
     removed, _ = others(world, old.node_id)
@@ -252,10 +243,7 @@ def test_27_a_repeated_removal_fails_if_the_next_leader_replaces_the_entry():
     check(world)
 
 
-# 28
-
-
-def test_28_a_leader_that_removes_itself_commits_without_counting_itself_and_steps_down():
+def test_a_leader_that_removes_itself_commits_without_counting_itself_and_steps_down():
     """The leader of three voters removes itself. Both other voters must have this entry. While one of them lacks it, the leader
     continues, but commits nothing. Then it steps down, and another node leads soon."""
     world, traffic, old = start()
@@ -283,7 +271,7 @@ def test_28_a_leader_that_removes_itself_commits_without_counting_itself_and_ste
 
 
 @pytest.mark.parametrize("voters", [2, 3])
-def test_28_a_leader_that_removed_itself_does_not_join_again_when_it_restarts(voters):
+def test_a_leader_that_removed_itself_does_not_join_again_when_it_restarts(voters):
     """Only its own log tells it that it was removed, and not that this is committed. Its join_url names the others."""
     world, _, old = start(voters=voters)
     old.machine.joins_through = tuple(others(world, old.node_id))
@@ -294,10 +282,7 @@ def test_28_a_leader_that_removed_itself_does_not_join_again_when_it_restarts(vo
     write(world)
 
 
-# 30
-
-
-def test_30_an_unreachable_new_node_does_not_change_the_quorum():
+def test_an_unreachable_new_node_does_not_change_the_quorum():
     """The leader adds a node that is unreachable. It never becomes a voter, so two of the three voters are still a majority."""
     world, _, leader = start()
     world.add_machine("n4")
@@ -315,7 +300,7 @@ def test_30_an_unreachable_new_node_does_not_change_the_quorum():
     check(world)
 
 
-def test_30_a_new_node_asks_again_if_the_others_do_not_know_of_its_addition():
+def test_a_new_node_asks_again_if_the_others_do_not_know_of_its_addition():
     """The leader adds a node and crashes. Only the new node has received that entry, and the next leader never contacts it."""
     world, traffic, leader = start()
     world.add_machine("n4").joins_through = (leader.node_id,)
@@ -330,7 +315,7 @@ def test_30_a_new_node_asks_again_if_the_others_do_not_know_of_its_addition():
     world.until(lambda: world.configuration.is_voter("n4"), 20.0, "it has joined")
 
 
-def test_30_a_learner_is_promoted_only_when_it_has_caught_up():
+def test_a_learner_is_promoted_only_when_it_has_caught_up():
     """A new node gets heartbeats, but no entries. It stays a learner. Then it gets entries, but its responses take longer than an
     election timeout, while clients write. It still stays a learner. It becomes a voter when its responses are fast."""
     world, traffic, leader = start(snapshot_entries=1000)
@@ -353,7 +338,7 @@ def test_30_a_learner_is_promoted_only_when_it_has_caught_up():
     check(world)
 
 
-def test_30_a_repeated_join_of_a_node_with_new_data_does_not_remove_it_again():
+def test_a_repeated_join_of_a_node_with_new_data_does_not_remove_it_again():
     """A node that has lost its data joins again. It asks twice, because a transfer delays both requests. The first request replaces
     the old instance and succeeds. The second one must not remove the new instance again."""
     world, traffic, leader = start()
@@ -383,10 +368,7 @@ def write_on(world: World, seconds: float) -> None:
         world.run(0.01)
 
 
-# 31
-
-
-def test_31_a_promoted_learner_votes_even_if_it_does_not_know_of_its_promotion():
+def test_a_promoted_learner_votes_even_if_it_does_not_know_of_its_promotion():
     """The leader of two voters and a learner makes the learner a voter. It crashes before the learner knows it. The other voter needs
     the learner's vote."""
     world, traffic, leader = start(voters=2)
@@ -411,10 +393,7 @@ def promotes_n3(sent: SentMessage) -> bool:
     return any(configuration.is_voter("n3") for configuration in configurations)
 
 
-# 35
-
-
-def test_35_a_frozen_node_does_not_count_as_healthy():
+def test_a_frozen_node_does_not_count_as_healthy():
     """One of three nodes freezes, and another one becomes the leader. The new leader has never heard the frozen node, so it must not
     count it as healthy. It rejects removing the third node, which it needs for a majority. After the frozen node continues, it counts
     as healthy."""

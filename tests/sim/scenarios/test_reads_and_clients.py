@@ -1,4 +1,4 @@
-"""Scenarios 11 to 15, 17, 53 and 54: reads, and the outcomes of writes."""
+"""Reads, and the outcomes of writes."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from minicloud.raft.messages import (
     ReadIndexRequest,
 )
 from minicloud.raft.role import Role
+from tests.sim.scenarios.reading import read_after_a_pause, read_from_a_deposed_leader
 from tests.sim.stage import (
     ELECTION_S,
     Traffic,
-    ask,
     check,
     elect,
     leader_of,
@@ -30,8 +30,6 @@ from tests.sim.stage import (
 )
 from tests.sim.world import World
 from tests.support.world import RealWorld
-
-# 11
 
 
 def leader_whose_no_op_waits():
@@ -55,7 +53,7 @@ def leader_whose_no_op_waits():
     return world, old, new, no_op
 
 
-def test_11_a_read_waits_for_the_new_leaders_no_op():
+def test_a_read_waits_for_the_new_leaders_no_op():
     """The leader's commit index may be too low for an acknowledged write. The same holds for reads through a follower."""
     world, old, new, no_op = leader_whose_no_op_waits()
     reads = [world.clients.get("k", via) for via in ("n2", "n3")]
@@ -68,7 +66,7 @@ def test_11_a_read_waits_for_the_new_leaders_no_op():
     check(world)
 
 
-def test_11_a_read_fails_if_the_no_op_does_not_commit_in_time():
+def test_a_read_fails_if_the_no_op_does_not_commit_in_time():
     """The same, but the no-op never commits. The reads fail."""
     world, _, _, _ = leader_whose_no_op_waits()
     reads = [world.clients.get("k", via) for via in ("n2", "n3")]
@@ -78,10 +76,7 @@ def test_11_a_read_fails_if_the_no_op_does_not_commit_in_time():
     check(world)
 
 
-# 12
-
-
-def test_12_a_repeated_read_request_gets_a_new_read_index():
+def test_a_repeated_read_request_gets_a_new_read_index():
     """The leader's response to a follower's read request is late, so the follower asks again. Another read waits by then.
 
     A write has succeeded in the meantime, so the late response is too old for the second read. It must not complete any read.
@@ -109,9 +104,6 @@ def test_12_a_repeated_read_request_gets_a_new_read_index():
     traffic.release(replies, behind)
     assert [succeeded(world, call).value for call in (first, second)] == [two.number, two.number]
     check(world)
-
-
-# 13
 
 
 def deposed_leader():
@@ -144,7 +136,7 @@ def deposed_leader():
     return world, traffic, (one, two), (early, late), confirmations.held, rest
 
 
-def test_13_a_deposed_leader_does_not_serve_its_waiting_reads():
+def test_a_deposed_leader_does_not_serve_its_waiting_reads():
     """n1 learns the new term before it gets the confirmations. Both reads succeed through the new leader."""
     world, traffic, (_, two), reads, confirmations, rest = deposed_leader()
     old = world.process("n1")
@@ -161,7 +153,7 @@ def test_13_a_deposed_leader_does_not_serve_its_waiting_reads():
     check(world)
 
 
-def test_13_a_round_does_not_confirm_later_reads():
+def test_a_round_does_not_confirm_later_reads():
     """n1 gets the confirmations first. They must not confirm reads that came later or were requested again."""
     world, traffic, (_, two), reads, confirmations, rest = deposed_leader()
     old = world.process("n1").raft
@@ -176,10 +168,7 @@ def test_13_a_round_does_not_confirm_later_reads():
     check(world)
 
 
-# 14
-
-
-def test_14_a_restarted_node_serves_reads_after_applying_its_log():
+def test_a_restarted_node_serves_reads_after_applying_its_log():
     """A restarted follower has its log, but has not applied it, because it does not know the commit index yet. Reads wait."""
     world = world_of(snapshot_entries=1000)
     elect(world, "n1")
@@ -203,7 +192,7 @@ def test_14_a_restarted_node_serves_reads_after_applying_its_log():
 
 
 @pytest.mark.parametrize("end", [World.kill, World.cut_power])
-def test_14_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
+def test_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     """n3 requests a read, and restarts. Meanwhile a write succeeds, which n3 does not get. The new process requests a read, and only
     then does the leader get the confirmations for the first one. If the machine has restarted, too, its clock began again."""
     world = world_of(snapshot_entries=1000)
@@ -236,7 +225,7 @@ def test_14_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
 
 
 @pytest.mark.parametrize("voters", [1, 3])
-def test_14_a_restarted_cluster_returns_its_data(voters):
+def test_a_restarted_cluster_returns_its_data(voters):
     """All nodes lose power and start again. Each gets a read at once, while it still applies its log."""
     world = world_of(voters, snapshot_entries=1000)
     elect(world)
@@ -254,9 +243,6 @@ def test_14_a_restarted_cluster_returns_its_data(voters):
     check(world)
 
 
-# 15
-
-
 def commands_for(world, key):
     """Return all commands in the leader's log for a key."""
     log = leader_of(world).raft.log
@@ -267,7 +253,7 @@ def commands_for(world, key):
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("is_reset", [True, False])
-def test_15_a_forwarded_write_with_a_lost_response_is_not_repeated(method, is_reset):
+def test_a_forwarded_write_with_a_lost_response_is_not_repeated(method, is_reset):
     """A follower forwards a write. The leader applies it, but the response is lost, with or without the connection.
 
     The connection was used before, so Twisted would repeat a DELETE on its own.
@@ -296,10 +282,7 @@ def test_15_a_forwarded_write_with_a_lost_response_is_not_repeated(method, is_re
     check(world)
 
 
-# 17
-
-
-def test_17_a_forwarded_request_is_not_forwarded_again():
+def test_a_forwarded_request_is_not_forwarded_again():
     """n1 forwards a request to the leader n2. Then n1 becomes the leader before the request arrives. n2 does not forward it again."""
     world = world_of(snapshot_entries=1000)
     elect(world, "n2")
@@ -318,61 +301,9 @@ def test_17_a_forwarded_request_is_not_forwarded_again():
     check(world)
 
 
-# 53
+def test_a_read_index_from_before_a_pause_does_not_count_for_later_reads():
+    read_after_a_pause()
 
 
-def test_53_a_read_index_from_before_a_pause_does_not_count_for_later_reads():
-    """A follower requests a read index, and freezes before it gets the response. The leader changes, a write succeeds, and the
-    follower gets another read. When it continues, it requests both reads again, and only then gets the old response."""
-    world = world_of()
-    old = elect(world, "n1")
-    write(world)
-    settle(world)
-    traffic, reader = Traffic(world), world.process("n3")
-    messages = traffic.hold(target="n3")
-    world.clients.get("k", "n3")
-    world.until(lambda: traffic.messages(ReadIndexReply), 0.1, "the response")
-    reply = traffic.messages(ReadIndexReply)[0]
-    reader.stop_acting()
-    ask(old, lambda: old.node.transfer("n2", 2.0))
-    world.until(lambda: leads(world.process("n2")), ELECTION_S, "n2 leads")
-    two = write(world, via="n2")
-    late = world.clients.get("k", "n3")
-    world.run(reader.node._driver.reads._retry_s)
-    reader.act_again()
-    world.run(0.02)
-    traffic.deliver(reply)
-    world.run(0.02)
-    assert late.status == "under way"
-    traffic.release(messages)
-    assert succeeded(world, late).value == two.number
-    check(world)
-
-
-# 54
-
-
-def test_54_a_deposed_leader_does_not_serve_an_unconfirmed_read():
-    """A leader freezes, another node is elected, and a write succeeds. The old leader continues and begins to confirm a read. Then it
-    learns the new term."""
-    world = world_of()
-    old = elect(world, "n1")
-    write(world)
-    settle(world)
-    traffic = Traffic(world)
-    messages = traffic.hold(target="n1")
-    old.stop_acting()
-    traffic.only_candidate("n2")
-    world.until(lambda: leads(world.process("n2")), ELECTION_S, "n2 leads")
-    two = write(world, via="n2")
-    old.act_again()
-    late = world.clients.get("k", "n1")
-    world.run(0.002)
-    assert [read.round > 0 for read in old.raft.leading.reads] == [True]
-    traffic.deliver(next(sent for sent in messages.held if isinstance(sent.message, AppendEntries)))
-    world.run(0.02)
-    assert not leads(old)
-    assert late.status == "under way"
-    traffic.release(messages)
-    assert succeeded(world, late).value == two.number
-    check(world)
+def test_a_deposed_leader_does_not_serve_an_unconfirmed_read():
+    read_from_a_deposed_leader()

@@ -1,4 +1,4 @@
-"""Scenario 59: crashes during a restore. All nodes end with the old store, or all with the new one."""
+"""Crashes during a restore. All nodes end with the old store, or all with the new one."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def run_checked(world, seconds):
 
 @pytest.mark.parametrize("crash", ["leader", "follower", "power of all"])
 @pytest.mark.parametrize("turns", range(4))
-def test_59_a_crash_in_the_middle_of_a_restore_leaves_the_old_store_or_the_new_one(crash, turns):
+def test_a_crash_in_the_middle_of_a_restore_leaves_the_old_store_or_the_new_one(crash, turns):
     """The crash comes while the last part is staged, or while the Restore is replicated or applied."""
     world = start()
     for part in PARTS[:-1]:
@@ -91,7 +91,7 @@ def test_59_a_crash_in_the_middle_of_a_restore_leaves_the_old_store_or_the_new_o
     check(world)
 
 
-def test_59_a_restore_continues_under_a_new_leader_and_after_a_snapshot():
+def test_a_restore_continues_under_a_new_leader_and_after_a_snapshot():
     world = start()
     for part in PARTS[:3]:
         propose(world, part)
@@ -108,7 +108,7 @@ def test_59_a_restore_continues_under_a_new_leader_and_after_a_snapshot():
     check(world)
 
 
-def test_59_watchers_on_all_nodes_must_start_over_after_a_restore():
+def test_watchers_on_all_nodes_must_start_over_after_a_restore():
     world = start()
     for part in PARTS:
         propose(world, part)
@@ -125,7 +125,7 @@ def test_59_watchers_on_all_nodes_must_start_over_after_a_restore():
     check(world)
 
 
-def test_59_the_keys_of_an_abandoned_restore_are_dropped(monkeypatch):
+def test_the_keys_of_an_abandoned_restore_are_dropped(monkeypatch):
     monkeypatch.setattr(expiry, "SILENCE_S", 1.0)
     world = start()
     for part in PARTS[:3]:

@@ -1,4 +1,4 @@
-"""Scenario 49: large values over slow links. They take long, but cause no election, delay no reads, and are sent only once."""
+"""Large values over slow links. They take long, but cause no election, delay no reads, and are sent only once."""
 
 import pytest
 
@@ -13,7 +13,7 @@ MBIT = 1_000_000 / 8
     ("values", "value_bytes", "bytes_per_s"),
     [(1, 1_000_000, 2 * MBIT), (2, 8_000_000, 20 * MBIT)],
 )
-def test_49_large_values_commit_over_a_slow_link_without_an_election(values, value_bytes, bytes_per_s):
+def test_large_values_commit_over_a_slow_link_without_an_election(values, value_bytes, bytes_per_s):
     """Each follower gets each value once, over a link that needs five seconds for it. Meanwhile, the leader keeps leading and serves
     reads."""
     world = world_of()
@@ -42,7 +42,7 @@ def test_49_large_values_commit_over_a_slow_link_without_an_election(values, val
     check(world)
 
 
-def test_49_consecutive_large_values_are_sent_only_once():
+def test_consecutive_large_values_are_sent_only_once():
     """The first byte of the second value arrives after more than an election timeout."""
     world = world_of()
     leader = elect(world)

@@ -1,4 +1,4 @@
-"""Scenario 21: crashes while a snapshot is taken or installed."""
+"""Crashes while a snapshot is taken or installed."""
 
 from __future__ import annotations
 
@@ -203,7 +203,7 @@ INSTALLING = TAKING | {
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_power_loss", [False, True])
 @pytest.mark.parametrize("role", ["follower", "leader"])
-def test_21_a_node_recovers_from_a_crash_at_every_step_of_taking_a_snapshot(role, is_power_loss):
+def test_a_node_recovers_from_a_crash_at_every_step_of_taking_a_snapshot(role, is_power_loss):
     """A node writes, syncs and renames a snapshot, and removes old files. Whenever it crashes, it starts with the old state or the
     new one."""
     world = world_of(seed=2, **SMALL)
@@ -214,7 +214,7 @@ def test_21_a_node_recovers_from_a_crash_at_every_step_of_taking_a_snapshot(role
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_power_loss", [False, True])
-def test_21_a_follower_recovers_from_a_crash_at_every_step_of_installing_a_snapshot(is_power_loss):
+def test_a_follower_recovers_from_a_crash_at_every_step_of_installing_a_snapshot(is_power_loss):
     """A follower installs a snapshot of several chunks, which replaces its log and its store. Whenever it crashes, it starts with its
     old log or with the snapshot, and catches up."""
     world = world_of(seed=4, **SMALL)

@@ -1,4 +1,4 @@
-"""Scenarios 22 and 24: transfers of snapshots, and their contents."""
+"""Transfers of snapshots, and their contents."""
 
 from __future__ import annotations
 
@@ -46,10 +46,7 @@ def start(**settings: Any) -> tuple[World, Traffic]:
     return world, Traffic(world)
 
 
-# 22
-
-
-def test_22_a_follower_installs_two_snapshots_in_a_row():
+def test_a_follower_installs_two_snapshots_in_a_row():
     """While a follower receives a snapshot, the leader takes another one and compacts its log beyond the first. The follower installs
     both, in order."""
     world, traffic = start(**SMALL)
@@ -69,7 +66,7 @@ def test_22_a_follower_installs_two_snapshots_in_a_row():
     check(world)
 
 
-def test_47_a_leader_without_a_file_descriptor_sends_its_snapshot_later(monkeypatch: pytest.MonkeyPatch):
+def test_a_leader_without_a_file_descriptor_sends_its_snapshot_later(monkeypatch: pytest.MonkeyPatch):
     world, traffic = start(**SMALL)
     leader, late = leader_of(world), world.process(some_follower(world))
     attempts = []
@@ -99,7 +96,7 @@ def snapshots_until(world: World, process: Process, condition: Callable[[], bool
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_22_an_old_snapshot_does_not_replace_newer_entries(is_restarted):
+def test_an_old_snapshot_does_not_replace_newer_entries(is_restarted):
     """A follower has installed a snapshot, and has newer entries. Then the same snapshot arrives again."""
     world, traffic = start(**SMALL)
     late = some_follower(world)
@@ -123,7 +120,7 @@ def test_22_an_old_snapshot_does_not_replace_newer_entries(is_restarted):
     check(world)
 
 
-def test_22_a_snapshot_of_a_part_of_the_log_keeps_the_later_entries():
+def test_a_snapshot_of_a_part_of_the_log_keeps_the_later_entries():
     """A restarted follower has a long log, but does not know its commit index. It gets a snapshot that covers a part of its log. The
     later entries were acknowledged, so they must stay (paper, figure 13, step 6)."""
     world, traffic = start(**SMALL)
@@ -147,7 +144,7 @@ def test_22_a_snapshot_of_a_part_of_the_log_keeps_the_later_entries():
     check(world)
 
 
-def test_22_a_partial_snapshot_of_a_former_leader_is_removed():
+def test_a_partial_snapshot_of_a_former_leader_is_removed():
     """A leader is cut off after half of a snapshot. The next leader still has all entries, and sends these. The partial snapshot must
     be removed, because no node will send the rest."""
     world, traffic = start(**SMALL)
@@ -172,7 +169,7 @@ def test_22_a_partial_snapshot_of_a_former_leader_is_removed():
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_removed", [False, True])
-def test_22_a_partial_snapshot_is_removed_when_the_transfer_stops(is_removed: bool):
+def test_a_partial_snapshot_is_removed_when_the_transfer_stops(is_removed: bool):
     """A follower gets half of a snapshot, and then only heartbeats, because its leader has a bug. Or it is removed and gets nothing.
     The partial snapshot must be removed in both cases."""
     world, traffic = start(**SMALL)
@@ -192,7 +189,7 @@ def test_22_a_partial_snapshot_is_removed_when_the_transfer_stops(is_removed: bo
     check(world)
 
 
-def test_22_the_leader_keeps_the_entries_that_follow_a_snapshot_in_transfer():
+def test_the_leader_keeps_the_entries_that_follow_a_snapshot_in_transfer():
     """While a follower receives a snapshot, clients write and the leader takes another one. The follower must be able to continue
     from the first."""
     world, traffic = start(**SMALL)
@@ -220,10 +217,7 @@ def refuse_snapshots(process: Process) -> None:
     process.disk.files.before_step = before_step
 
 
-# 24
-
-
-def test_24_a_snapshot_carries_configuration_and_cluster_id():
+def test_a_snapshot_carries_configuration_and_cluster_id():
     """A new node gets a snapshot instead of the entries with the configuration. It learns the members and the cluster from the
     snapshot, and still knows them after a power loss."""
     world, traffic = start(**SMALL)
@@ -272,7 +266,7 @@ def restart_all(world: World) -> None:
         world.start(node_id)
 
 
-def test_24_a_snapshot_of_another_cluster_is_not_installed():
+def test_a_snapshot_of_another_cluster_is_not_installed():
     """A follower gets a snapshot that belongs to another cluster. It discards it, and installs the right one later."""
     world, traffic = start(**SMALL)
     late = world.process(some_follower(world))
@@ -303,7 +297,7 @@ def of_cluster(cluster_id: str, meta: SnapshotMeta, own: bytes) -> bytes:
     return data
 
 
-def test_24_a_folder_with_a_snapshot_of_another_cluster_is_refused():
+def test_a_folder_with_a_snapshot_of_another_cluster_is_refused():
     """A data folder has the snapshot of another cluster. The node refuses to start."""
     world, _ = start(**SMALL)
     node_id = some_follower(world)

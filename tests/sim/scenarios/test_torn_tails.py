@@ -1,4 +1,4 @@
-"""Scenario 42: a power loss leaves an incomplete record at the end of the log."""
+"""A power loss leaves an incomplete record at the end of the log."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def opened(world: World, node_id: str, files: MemoryFiles) -> Storage | StorageE
 
 
 @pytest.mark.parametrize("is_carried", [False, True])
-def test_42_a_torn_tail_of_any_length_is_removed(is_carried):
+def test_a_torn_tail_of_any_length_is_removed(is_carried):
     """After a power loss, only the first bytes of the newest segment are left. Complete records are kept. An incomplete one is
     removed, with a note. If a synced part is missing, the storage is damaged."""
     world, node_id = with_segments(is_carried)
@@ -138,7 +138,7 @@ def begin_segment(world: World, node_id: str, is_carried: bool) -> None:
 
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("is_carried", "every"), [(False, EVERY_NTH_BYTE), (True, 2 * EVERY_NTH_BYTE)])
-def test_42_a_node_with_a_torn_tail_catches_up(is_carried, every, notes):
+def test_a_node_with_a_torn_tail_catches_up(is_carried, every, notes):
     """The same with whole nodes: the node starts, logs what it has removed, and gets the missing entries from the leader."""
     world, node_id = with_segments(is_carried)
     tail = crash_before_sync(world, node_id)

@@ -1,4 +1,4 @@
-"""Scenario 36: leadership transfers."""
+"""Leadership transfers."""
 
 import itertools
 
@@ -12,7 +12,7 @@ ELECTION_TIMEOUT_S = 0.25
 """The shortest election timeout of the simulation."""
 
 
-def test_36_a_leadership_transfer_leaves_a_short_gap_in_writes():
+def test_a_leadership_transfer_leaves_a_short_gap_in_writes():
     """Clients write through the current leader while the leadership is transferred. All writes succeed, and the gaps between them are
     much shorter than an election timeout."""
     world = world_of()
@@ -41,7 +41,7 @@ def test_36_a_leadership_transfer_leaves_a_short_gap_in_writes():
 
 
 @pytest.mark.parametrize("what", [TimeoutNow, AppendEntries])
-def test_36_a_leadership_transfer_is_aborted_after_one_election_timeout(what):
+def test_a_leadership_transfer_is_aborted_after_one_election_timeout(what):
     """The target never gets the message to begin an election, or lacks entries. Writes wait. After one election timeout, the old
     leader accepts them again, in the same term."""
     world = world_of()

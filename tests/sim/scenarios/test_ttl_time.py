@@ -7,6 +7,7 @@ import pytest
 from minicloud.kv.commands import Expire, Put
 from minicloud.node import ttl_time
 from minicloud.wire.handshake import COMMANDS_FORMAT
+from tests.sim.scenarios.expiring import cluster_with_key, exists, expire_despite_elections, transfer
 from tests.sim.stage import (
     SMALL,
     Traffic,
@@ -18,7 +19,6 @@ from tests.sim.stage import (
     others,
     propose,
     rejoin,
-    result,
     settle,
     world_of,
 )
@@ -26,25 +26,9 @@ from tests.sim.stage import (
 HOUR_S = 3600
 
 
-def cluster_with_key(ttl_s, **settings):
-    world = world_of(all_operations=True, **settings)
-    elect(world, "n1")
-    propose(world, Put("lock", b"1", ttl_ms=int(ttl_s * 1000)))
-    return world
-
-
-def exists(world):
-    return leader_of(world).node.store.get("lock") is not None
-
-
 def used_s(world, key="lock"):
     """Return how much of its hour a key has used up, as each node reports it."""
     return [HOUR_S - each.node.expires_in(key, each.node.store.get(key)) for each in world.up]
-
-
-def transfer(world):
-    leader = leader_of(world)
-    result(world, leader.node.transfer(others(world, leader.node_id)[0], 5.0))
 
 
 def kill_leader(world):
@@ -84,14 +68,7 @@ def test_a_key_expires_although_no_leader_lasts_until_a_regular_checkpoint():
 
 @pytest.mark.thorough
 def test_the_simulator_sees_a_key_expire_in_time_despite_elections():
-    """The invariant judges this run. It counts time only while entries are committed."""
-    world = cluster_with_key(4)
-    for step in range(40):
-        world.run(0.2)
-        propose(world, Put("other", b"1"))
-        if step == 16:
-            transfer(world)
-    assert not exists(world)
+    expire_despite_elections()
 
 
 def test_time_without_a_leader_does_not_count():

@@ -1,4 +1,4 @@
-"""Scenario 55: watchers get every change of their keys once and in order, or must start over."""
+"""Watchers get every change of their keys once and in order, or must start over."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def snapshot_for_a_follower(world):
         (snapshot_for_a_follower, True),
     ],
 )
-def test_55_a_watcher_sees_every_change_once_and_in_order(event, begins_anew):
+def test_a_watcher_sees_every_change_once_and_in_order(event, begins_anew):
     world = world_of(all_operations=True, **(SMALL if begins_anew else {}))
     elect(world, "n1")
     watchers = [Watcher(world, WatchedKeys("k", is_prefix=True), number, Random(number)) for number in range(6)]

@@ -6,40 +6,16 @@ from contextlib import nullcontext, redirect_stdout
 from typing import Any
 
 import pytest
-from attrs import frozen
 from twisted.internet.defer import ensureDeferred, maybeDeferred
 
 from minicloud.cli import command, session
 from minicloud.cli.options import SharedOptions
 from minicloud.client import TwistedClient
 from tests.support.scripted_servers import STEP_S, Network
-
-SERVER = "127.0.0.1:9001"
-"""The server that ``cloudctl`` uses by default."""
+from tests.unit.cli.in_process import Cloudctl, Result, Terminal
 
 WORK_S = 5.0
 """Time that a command may take in addition to its timeout."""
-
-
-@frozen
-class Result:
-    """The result of a command."""
-
-    status: int
-    out: bytes
-    err: str
-
-
-Cloudctl = Callable[..., Result]
-
-
-class Terminal(io.StringIO):
-    """A terminal that records its output."""
-
-    encoding = "utf-8"
-
-    def isatty(self) -> bool:
-        return True
 
 
 @pytest.fixture

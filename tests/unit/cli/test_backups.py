@@ -13,7 +13,7 @@ import pytest
 from minicloud.cli.files import open_output
 from minicloud.client.uploads import PIECE_BYTES
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 
 LINES = (
     b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":7,"keys":2,"time":"2026-01-31T12:00:00Z"}\n'

@@ -18,9 +18,9 @@ from minicloud.cli.session import Session
 from minicloud.client import ClientError
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, TOP, environment
 from tests.support.scripted_servers import STEP_S, Network, silence
-from tests.unit.cli.conftest import SERVER
+from tests.unit.cli.bench_server import Store
 from tests.unit.cli.fake_node import fake_node
-from tests.unit.cli.test_bench import Store
+from tests.unit.cli.in_process import SERVER
 
 END_LIMIT_S = DELETE_AFTER_INTERRUPT_S + 2 * STEP_S
 PLAN = Plan("put", 4, 10, 20, 0.5, 80.0, "bench/x/", False)

@@ -12,7 +12,7 @@ from attrs import define, field
 from twisted.web.server import NOT_DONE_YET
 
 from tests.support.scripted_servers import STEP_S, Network, document, found
-from tests.unit.cli.conftest import SERVER, Cloudctl
+from tests.unit.cli.in_process import SERVER, Cloudctl
 
 KEYS = 20
 SECONDS = 4.0

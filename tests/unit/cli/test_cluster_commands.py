@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.cli import exits, output
 from tests.support.scripted_servers import Network, document, member, members, problem, raw
-from tests.unit.cli.conftest import SERVER, Cloudctl
+from tests.unit.cli.in_process import SERVER, Cloudctl
 
 LISTED = members(
     member("node1", SERVER, is_leader=True, lag_entries=0, last_contact_ms=0),

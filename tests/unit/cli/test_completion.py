@@ -14,8 +14,8 @@ import pytest
 from minicloud.cli.command import cli
 from minicloud.cli.completion import SHELLS, VARIABLE
 from tests.support.document import read
-from tests.unit.cli.conftest import Cloudctl
 from tests.unit.cli.fake_node import fake_node
+from tests.unit.cli.in_process import Cloudctl
 
 TOP = Path(__file__).parents[3]
 COMMANDS = sorted(cli.commands)

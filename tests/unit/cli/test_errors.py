@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, members, problem, raw, redirect, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl
+from tests.unit.cli.in_process import SERVER, Cloudctl
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ import pytest
 from minicloud.cli import output, shell
 from tests.support.saved_files import SAVED, powershell
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl
-from tests.unit.cli.test_list import item, page
+from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.pages import item, page
 
 PUT = document({"key": "k", "revision": 4, "created": True})
 

@@ -16,7 +16,7 @@ from minicloud.cli.import_files import KeyFile
 from minicloud.inputs.text import BadInput, TextFile
 from tests.support.saved_files import SAVED, powershell, random_text
 from tests.support.scripted_servers import Network, document, problem
-from tests.unit.cli.conftest import SERVER, Cloudctl, Result
+from tests.unit.cli.in_process import SERVER, Cloudctl, Result
 
 EXPORT = '{"key":"db/name","value":"Größe","revision":4}\n{"key":"db/port","value":"5432","expires_in":null}\n'
 KEYS = {"db/name": "Größe".encode(), "db/port": b"5432"}

@@ -9,7 +9,7 @@ import pytest
 
 from minicloud.cli import keys, output
 from tests.support.scripted_servers import Network, document, found, problem
-from tests.unit.cli.conftest import SERVER, Cloudctl
+from tests.unit.cli.in_process import SERVER, Cloudctl
 
 CREATED = document({"key": "foo", "revision": 12, "created": True})
 

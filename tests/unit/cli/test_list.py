@@ -2,22 +2,12 @@
 
 import io
 import json
-from typing import Any
 
 import pytest
 
-from tests.support.scripted_servers import Network, problem, raw, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl, Terminal
-
-
-def item(key: str, value: bytes | None = None, revision: int = 7) -> dict[str, Any]:
-    known = {"key": key, "revision": revision, "create_revision": revision, "version": 1, "size_bytes": 3}
-    return known if value is None else known | {"value": value.decode()}
-
-
-def page(*items: dict[str, Any], then: str = "", revision: int = 40, **headers: str) -> Any:
-    content = {"items": list(items), "revision": revision, "next_cursor": then}
-    return raw(200, json.dumps(content).encode(), content_type="application/json", **headers)
+from tests.support.scripted_servers import Network, problem, silence
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.pages import item, page
 
 
 def queries(network: Network) -> list[str]:

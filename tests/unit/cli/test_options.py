@@ -9,7 +9,7 @@ from minicloud.cli import command
 from minicloud.client.routing import RESPONSE_MARGIN_S
 from minicloud.limits import MAX_TOKEN_BYTES
 from tests.support.scripted_servers import Network, found
-from tests.unit.cli.conftest import Cloudctl
+from tests.unit.cli.in_process import Cloudctl
 
 A, B = "127.0.0.1:9001", "127.0.0.1:9002"
 

@@ -15,9 +15,9 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.threads import deferToThread
 from twisted.web.server import Site
 
+from tests.support.name_server import SILENT_NAME_SERVER
 from tests.support.processes import START_LIMIT_S, run
 from tests.support.scripted_servers import Network, Scripted, document, found, silence
-from tests.unit.service.test_names import SILENT_NAME_SERVER
 
 ROOT = Path(__file__).resolve().parents[3]
 

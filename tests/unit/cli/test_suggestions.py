@@ -6,7 +6,7 @@ from click.shell_completion import ShellComplete
 from minicloud.cli.completion import VARIABLE
 from minicloud.cli.group import cli
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, member, members, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl
+from tests.unit.cli.in_process import SERVER, Cloudctl
 
 OTHER = "127.0.0.1:9002"
 

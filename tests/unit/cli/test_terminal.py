@@ -7,8 +7,8 @@ import re
 import pytest
 
 from tests.support.scripted_servers import Network, document, member, members
-from tests.unit.cli.conftest import SERVER, Cloudctl, Terminal
-from tests.unit.cli.test_bench import Store
+from tests.unit.cli.bench_server import Store
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 
 LISTED = members(
     member("node1", SERVER, is_leader=True), member("node2", "127.0.0.1:9002", lag_entries=4, healthy=False)

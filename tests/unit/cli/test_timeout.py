@@ -8,8 +8,8 @@ import pytest
 from minicloud.client.routing import RESPONSE_MARGIN_S
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, found, member, members, raw, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl
-from tests.unit.cli.test_list import page
+from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.pages import page
 
 TIMEOUT_S = 3.0
 STEPS_S = 0.1

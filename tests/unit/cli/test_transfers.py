@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.cli import transfers
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, problem, raw, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 
 LINES = b'{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n'
 COUNT = document({"count": 2})

@@ -3,7 +3,7 @@
 import json
 
 from tests.support.scripted_servers import Network, problem, raw, silence
-from tests.unit.cli.conftest import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 
 DATA = {"key": "a\u202eb", "value_base64": "/w==", "revision": 8, "previous_revision": None, "expires_in": None}
 EVENT = raw(200, f"event: put\nid: 8\ndata: {json.dumps(DATA)}\n\n".encode())

@@ -7,39 +7,19 @@ import weakref
 
 import pytest
 import pytest_twisted
-from twisted.internet import reactor
-from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred
+from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.threads import deferToThread
 
 from minicloud.config.settings import TlsSettings
 from minicloud.http import limits
 from minicloud.http.messages import Response, StreamedResponse
-from minicloud.http.server import Server
-from minicloud.http.sockets import listen
-from minicloud.service.https import HttpsAcceptor, server_tls
+from minicloud.service.https import server_tls
 from tests.support.certificates import Authority
+from tests.support.http_port import LARGE, Port
 from tests.support.memory_http import encode_request, parse_responses
 from tests.support.turns import turns, until
-from tests.unit.http.stage import Echo
 
-LARGE = bytes(range(256)) * 16384
 FOREVER_S = 3600.0
-
-
-class Port:
-    """A server on a free port."""
-
-    def __init__(self, tls=None):
-        self.echo = Echo()
-        self.echo.routes[b"/large"] = lambda request: Response(200, LARGE)
-        self.server = Server(self.echo, reactor, request_id_prefix="test")
-        factory = self.server if tls is None else HttpsAcceptor(tls, False, self.server)
-        self.listening = listen(reactor, 0, factory, 50, "127.0.0.1")
-        self.address = ("127.0.0.1", self.listening.getHost().port)
-
-    async def stop(self):
-        await maybeDeferred(self.listening.stopListening)
-        await self.server.shut_down(0.1)
 
 
 @pytest.fixture(params=["plain", "tls"])
@@ -211,7 +191,7 @@ async def test_a_request_on_a_connection_that_is_closed_for_a_new_client_gets_a_
 
 
 @pytest_twisted.ensureDeferred
-async def test_46_a_request_to_a_stopping_server_gets_a_retryable_error(port, monkeypatch):
+async def test_a_request_to_a_stopping_server_gets_a_retryable_error(port, monkeypatch):
     """The client uses its connection again after the server has closed its side."""
     monkeypatch.setattr(limits, "STOP_LINGER_S", 0.0)
     client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))

@@ -230,14 +230,14 @@ def test_a_proof_is_hmac_sha256_and_compared_in_constant_time(monkeypatch):
     assert all(isinstance(side, bytes) and len(side) == 64 for pair in compared for side in pair)
 
 
-def test_scenario_34_a_peer_of_another_cluster_is_rejected():
+def test_a_peer_of_another_cluster_is_rejected():
     ours, theirs, lines = shake(dialler(cluster_id="c1"), acceptor(cluster_id="c2"))
     assert theirs.cause is Cause.WRONG_CLUSTER and "c2" in theirs.detail
     assert ours.cause is Cause.REJECTED and ours.rejection.code == "wrong_cluster"
     assert [type(line) for line in lines] == [Hello, Rejection]
 
 
-def test_scenario_34_the_dialler_rejects_a_challenge_of_another_cluster():
+def test_the_dialler_rejects_a_challenge_of_another_cluster():
     ours = dialler()
     unproved = Challenge("c2", "n2-disk", nonce(), "")
     proof = prove(SECRET, ACCEPTOR, ours.hello, unproved)
@@ -257,7 +257,7 @@ def test_an_acceptor_without_a_cluster_accepts_the_diallers():
     assert asked == [remote("n1", index=3)]
 
 
-def test_scenario_33_the_dialler_rejects_another_instance_and_reports_it():
+def test_the_dialler_rejects_another_instance_and_reports_it():
     ours, theirs, _ = shake(dialler(instance_id="old-disk"), acceptor())
     assert ours.cause is Cause.WRONG_INSTANCE
     assert ours.remote == remote("n2")
@@ -268,7 +268,7 @@ def test_the_dialler_accepts_the_instance_that_it_expects():
     assert isinstance(shake(dialler(instance_id="n2-disk"), acceptor())[0], Complete)
 
 
-def test_scenario_29_a_rejected_dialler_gets_the_reason_from_an_authenticated_acceptor():
+def test_a_rejected_dialler_gets_the_reason_from_an_authenticated_acceptor():
     reason = RejectionReason(Cause.NOT_MEMBER, "no member", 12)
     ours, theirs, _ = shake(dialler(), acceptor(admit=lambda remote: reason))
     assert theirs.cause is Cause.NOT_MEMBER and theirs.remote.node_id == "n1"

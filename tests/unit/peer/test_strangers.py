@@ -244,7 +244,7 @@ def test_a_peer_with_another_secret_is_rejected_and_logged_once_a_minute(world):
     assert any("more times since" in text for text in n1.warnings())
 
 
-def test_scenario_34_a_peer_of_another_cluster_gets_no_link(world):
+def test_a_peer_of_another_cluster_gets_no_link(world):
     n1, n2 = world.node("n1", cluster_id="c1"), world.node("n2", cluster_id="c2")
     n1.knows(n2)
     n2.knows(n1)
@@ -256,7 +256,7 @@ def test_scenario_34_a_peer_of_another_cluster_gets_no_link(world):
     assert any("wrong_cluster" in text for text in n1.warnings())
 
 
-def test_scenario_33_a_member_with_an_empty_data_folder_gets_no_link(world):
+def test_a_member_with_an_empty_data_folder_gets_no_link(world):
     n1, n2 = world.node("n1"), world.node("n2", instance_id="new-disk", cluster_id="", index=0)
     n1.knows(n2=PeerAddress("n2:1", "old-disk"))
     world.advance(5)
@@ -267,7 +267,7 @@ def test_scenario_33_a_member_with_an_empty_data_folder_gets_no_link(world):
     assert len(n1.warnings()) == 1
 
 
-def test_scenario_33_a_member_with_another_data_folder_gets_no_link(world):
+def test_a_member_with_another_data_folder_gets_no_link(world):
     n1, n2 = world.node("n1"), world.node("n2", instance_id="other-disk")
     n1.knows(n2=PeerAddress("nowhere:1", "its-disk"))
     n2.knows(n1)
@@ -326,7 +326,7 @@ def test_a_leader_with_a_new_data_folder_gets_a_link_once_a_member_confirms_it(w
     assert late.driver.count("up", "n2") == 0
 
 
-def test_scenario_29_a_removed_node_learns_that_and_the_index_of_the_configuration(world):
+def test_a_removed_node_learns_that_and_the_index_of_the_configuration(world):
     n1, n2 = world.pair()
     n1.index = 7
     n1.knows(committed=7)

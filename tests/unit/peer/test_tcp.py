@@ -119,7 +119,7 @@ class SlowLine(Protocol):
 
 
 @pytest_twisted.ensureDeferred
-async def test_49_heartbeats_overtake_a_large_value_on_a_slow_link():
+async def test_heartbeats_overtake_a_large_value_on_a_slow_link():
     one, other = await TcpNode("n1").listen(), await TcpNode("n2").listen()
     lines = []
 

@@ -50,7 +50,7 @@ def give_log(network: Network, node_id: str, term: int, *terms: int, voted_for: 
 
 
 @pytest.mark.parametrize("point", CRASH_POINTS)
-def test_scenario_01_a_crash_during_a_vote_never_leads_to_two_votes_in_a_term(point: str) -> None:
+def test_a_crash_during_a_vote_never_leads_to_two_votes_in_a_term(point: str) -> None:
     """Paper, figure 2 and section 5.4: the reply is sent only after the vote is on disk."""
     network = Network()
     network.crash_point = lambda server, here: server.node_id == "a" and here == point
@@ -64,7 +64,7 @@ def test_scenario_01_a_crash_during_a_vote_never_leads_to_two_votes_in_a_term(po
     assert reply == VoteReply(2, not was_durable)
 
 
-def test_scenario_01_a_candidate_that_crashes_before_its_own_vote_is_durable_has_requested_no_votes() -> None:
+def test_a_candidate_that_crashes_before_its_own_vote_is_durable_has_requested_no_votes() -> None:
     """Paper, section 5.4: a candidate's own vote must be durable, too."""
     network = Network()
     network.crash_point = lambda server, point: server.raft.role is Role.CANDIDATE and point == "before hard state"
@@ -74,7 +74,7 @@ def test_scenario_01_a_candidate_that_crashes_before_its_own_vote_is_durable_has
     assert not any(isinstance(packet.message, VoteRequest) for packet in network.sent)
 
 
-def test_scenario_01_a_candidate_becomes_leader_only_once_its_own_vote_is_durable() -> None:
+def test_a_candidate_becomes_leader_only_once_its_own_vote_is_durable() -> None:
     """Paper, section 5.4: no server leads in a term that it could forget."""
     raft = Network("abcde")["a"]
     raft.step("b", TimeoutNow(1))
@@ -86,7 +86,7 @@ def test_scenario_01_a_candidate_becomes_leader_only_once_its_own_vote_is_durabl
     assert raft.role is Role.LEADER
 
 
-def test_scenario_02_a_delayed_vote_of_an_older_term_does_not_count() -> None:
+def test_a_delayed_vote_of_an_older_term_does_not_count() -> None:
     """Paper, section 5.1: "If a server receives a request with a stale term number, it rejects". The same holds for replies."""
     network = Network()
     network.holding = lambda packet: isinstance(packet.message, VoteReply)
@@ -103,7 +103,7 @@ def test_scenario_02_a_delayed_vote_of_an_older_term_does_not_count() -> None:
     assert network["a"].role is Role.CANDIDATE
 
 
-def test_scenario_03_figure_8_entries_of_earlier_terms_are_committed_only_with_one_of_the_current_term() -> None:
+def test_figure_8_entries_of_earlier_terms_are_committed_only_with_one_of_the_current_term() -> None:
     """Paper, section 5.4.2 and figure 8, situations (a) to (e)."""
     network = Network("abcde")
     # (a) S1 leads term 2 and replicates its entry only to S2.
@@ -135,7 +135,7 @@ def test_scenario_03_figure_8_entries_of_earlier_terms_are_committed_only_with_o
     assert network["e"].role is not Role.LEADER, "S5 can no longer be elected"
 
 
-def test_scenario_03_figure_8_uncommitted_entries_may_be_overwritten() -> None:
+def test_figure_8_uncommitted_entries_may_be_overwritten() -> None:
     """Paper, figure 8, situation (d)."""
     network = Network("abcde")
     for node_id in "abc":
@@ -149,7 +149,7 @@ def test_scenario_03_figure_8_uncommitted_entries_may_be_overwritten() -> None:
     assert {network.servers[node_id].state for node_id in "abcde"} == {((2, b"3"),)}
 
 
-def test_scenario_04_an_isolated_follower_returns_without_a_new_term_or_an_election() -> None:
+def test_an_isolated_follower_returns_without_a_new_term_or_an_election() -> None:
     """Thesis, section 9.6: pre-vote."""
     network = led()
     term = network["a"].current_term
@@ -164,7 +164,7 @@ def test_scenario_04_an_isolated_follower_returns_without_a_new_term_or_an_elect
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_scenario_05_a_leader_is_elected_though_the_only_candidate_has_the_older_term(seed: int) -> None:
+def test_a_leader_is_elected_though_the_only_candidate_has_the_older_term(seed: int) -> None:
     """Thesis, section 9.6: a rejected pre-vote carries the voter's term, so that the candidate can catch up."""
     network = Network("abc", seed)
     give_log(network, "a", 9)
@@ -178,7 +178,7 @@ def test_scenario_05_a_leader_is_elected_though_the_only_candidate_has_the_older
     assert network["c"].commit_index == network["b"].commit_index > 0
 
 
-def test_scenario_06_a_leader_without_its_quorum_steps_down_within_one_election_timeout() -> None:
+def test_a_leader_without_its_quorum_steps_down_within_one_election_timeout() -> None:
     """Thesis, section 6.2. From then on it rejects proposals."""
     network = led("abcde")
     network.isolate("a", "b")

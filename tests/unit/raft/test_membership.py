@@ -53,7 +53,7 @@ def test_a_change_of_more_than_one_voter_is_rejected(node_ids: str) -> None:
         led()["a"].change_configuration(voters(node_ids))
 
 
-def test_scenario_25_a_new_leader_rejects_changes_until_it_has_committed_an_entry_of_its_term() -> None:
+def test_a_new_leader_rejects_changes_until_it_has_committed_an_entry_of_its_term() -> None:
     """Ongaro's correction of July 2015 to section 4.1."""
     network = led(spare="d")
     network.change(network["a"].configuration.with_member(learner("d")))
@@ -69,7 +69,7 @@ def test_scenario_25_a_new_leader_rejects_changes_until_it_has_committed_an_entr
     assert network["a"].configuration == voters("ab")
 
 
-def test_scenario_26_a_second_change_is_rejected_while_one_is_pending() -> None:
+def test_a_second_change_is_rejected_while_one_is_pending() -> None:
     """Section 4.1."""
     network = led("abcd")
     network.holding = is_ack
@@ -82,7 +82,7 @@ def test_scenario_26_a_second_change_is_rejected_while_one_is_pending() -> None:
     network.change(voters("ab"))
 
 
-def test_scenario_27_an_uncommitted_configuration_counts_at_once_and_is_undone_with_its_entry() -> None:
+def test_an_uncommitted_configuration_counts_at_once_and_is_undone_with_its_entry() -> None:
     """Section 4.1: a server uses the latest configuration in its log, committed or not."""
     network = led()
     network.isolate("a", "c")
@@ -103,7 +103,7 @@ def test_scenario_27_an_uncommitted_configuration_counts_at_once_and_is_undone_w
     assert network.servers["a"].commands == [b"x"]
 
 
-def test_scenario_27_the_new_quorum_counts_from_the_entry_on() -> None:
+def test_the_new_quorum_counts_from_the_entry_on() -> None:
     """Section 4.1: with two voters, both are needed."""
     network = Network("a", spare="b")
     network.tick()
@@ -114,7 +114,7 @@ def test_scenario_27_the_new_quorum_counts_from_the_entry_on() -> None:
     network.wait_for(lambda: network["a"].commit_index == index, LONG_ELECTION_TICKS)
 
 
-def test_scenario_28_a_leader_that_removes_itself_does_not_count_itself_and_then_steps_down() -> None:
+def test_a_leader_that_removes_itself_does_not_count_itself_and_then_steps_down() -> None:
     """Section 4.2.2."""
     network = led()
     network.holding = lambda packet: packet.sender == "c" and is_ack(packet)
@@ -149,7 +149,7 @@ def test_a_server_that_alone_knows_of_its_removal_still_starts_elections(restart
     assert network["a"].role is Role.FOLLOWER and network["b"].role is Role.LEADER
 
 
-def test_scenario_28_a_leader_that_makes_itself_a_learner_steps_down_too() -> None:
+def test_a_leader_that_makes_itself_a_learner_steps_down_too() -> None:
     """Section 4.2.2."""
     network = led()
     network.change(network["a"].configuration.with_member(learner("a")))
@@ -175,7 +175,7 @@ def test_a_leader_that_removed_itself_transfers_leadership_to_no_lagging_server(
     assert not any(isinstance(packet.message, TimeoutNow) for packet in network.sent[before:])
 
 
-def test_scenario_30_an_unreachable_new_server_does_not_change_the_quorum() -> None:
+def test_an_unreachable_new_server_does_not_change_the_quorum() -> None:
     """Section 4.2.1: a learner does not count, and becomes a voter only once it has caught up."""
     network = led("ab", spare="c")
     network.isolate("c")
@@ -189,7 +189,7 @@ def test_scenario_30_an_unreachable_new_server_does_not_change_the_quorum() -> N
     assert network.servers["c"].disk.last_index == leader.log.last_index
 
 
-def test_scenario_30_a_learner_that_lags_is_not_promoted() -> None:
+def test_a_learner_that_lags_is_not_promoted() -> None:
     """Section 4.2.1: a round that takes longer than an election timeout is too slow."""
     network = led("ab", spare="c")
     leader = network.elected()
@@ -274,7 +274,7 @@ def test_a_learner_forgets_a_dead_leader(sees_links_close: bool) -> None:
     assert network["c"].leader_id == "a"
 
 
-def test_scenario_31_a_promoted_learner_votes_before_it_knows_of_its_promotion() -> None:
+def test_a_promoted_learner_votes_before_it_knows_of_its_promotion() -> None:
     """Section 4.2.1 (and 4.1): a server votes for any candidate, whatever its own configuration says."""
     network = led("ab", spare="c")
     network.change(network["a"].configuration.with_member(learner("c")))

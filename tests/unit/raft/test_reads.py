@@ -93,7 +93,7 @@ def test_an_acknowledged_append_also_confirms_leadership() -> None:
     assert read in network.servers["a"].reads_done
 
 
-def test_scenario_11_a_read_waits_until_the_new_leaders_no_op_is_committed() -> None:
+def test_a_read_waits_until_the_new_leaders_no_op_is_committed() -> None:
     """Thesis, section 6.4, step 1: before that, the leader may not know the latest commit index."""
     network = led()
     network.holding = lambda packet: (
@@ -111,7 +111,7 @@ def test_scenario_11_a_read_waits_until_the_new_leaders_no_op_is_committed() -> 
     assert network.servers["b"].reads_done[read] > index
 
 
-def test_scenario_11_a_leader_that_commits_nothing_serves_no_read() -> None:
+def test_a_leader_that_commits_nothing_serves_no_read() -> None:
     """Thesis, section 6.4, step 1."""
     network = led()
     network.holding = lambda packet: isinstance(packet.message, AppendEntries)
@@ -121,7 +121,7 @@ def test_scenario_11_a_leader_that_commits_nothing_serves_no_read() -> None:
     assert leader.role is Role.LEADER and not network.servers["b"].reads_done
 
 
-def test_scenario_12_a_repeated_read_gets_a_new_read_index() -> None:
+def test_a_repeated_read_gets_a_new_read_index() -> None:
     """Thesis, section 6.4: the late response to the first attempt is ignored."""
     network = led()
     network.holding = lambda packet: isinstance(packet.message, ReadIndexReply)
@@ -136,7 +136,7 @@ def test_scenario_12_a_repeated_read_gets_a_new_read_index() -> None:
     assert network.servers["b"].reads_done == {second: index}
 
 
-def test_scenario_13_a_deposed_leader_serves_none_of_its_waiting_reads() -> None:
+def test_a_deposed_leader_serves_none_of_its_waiting_reads() -> None:
     """Thesis, section 6.4: a new leader may have committed more."""
     network = led()
     network.isolate("a")
@@ -151,7 +151,7 @@ def test_scenario_13_a_deposed_leader_serves_none_of_its_waiting_reads() -> None
     assert network.servers["a"].reads_aborted == reads and not network.servers["a"].reads_done
 
 
-def test_scenario_13_a_leader_without_a_majority_serves_no_reads() -> None:
+def test_a_leader_without_a_majority_serves_no_reads() -> None:
     """Thesis, section 6.2 and 6.4."""
     network = led()
     network.isolate("a")
@@ -160,7 +160,7 @@ def test_scenario_13_a_leader_without_a_majority_serves_no_reads() -> None:
     assert network.servers["a"].reads_aborted == {read} and network.read("a") is None
 
 
-def test_scenario_14_a_restarted_node_serves_reads_only_after_it_has_replayed_its_log() -> None:
+def test_a_restarted_node_serves_reads_only_after_it_has_replayed_its_log() -> None:
     """Thesis, section 6.4, step 4: a read waits until the store has applied its read index."""
     network = led()
     for number in range(5):

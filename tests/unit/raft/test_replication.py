@@ -37,7 +37,7 @@ def test_only_the_leader_accepts_proposals() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_scenario_18_late_repeated_and_reordered_appends_never_truncate_matching_entries(seed: int) -> None:
+def test_late_repeated_and_reordered_appends_never_truncate_matching_entries(seed: int) -> None:
     """Paper, figure 2, step 3: only "if an existing entry conflicts with a new one"."""
     network = led()
     log = entries(3, 6)
@@ -57,7 +57,7 @@ def test_scenario_18_late_repeated_and_reordered_appends_never_truncate_matching
     assert network["b"].commit_index == 8
 
 
-def test_scenario_18_an_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
+def test_an_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
     """Paper, section 5.3: committed entries are known to match, even after they were compacted."""
     network = led()
     for number in range(4):
@@ -70,7 +70,7 @@ def test_scenario_18_an_append_before_the_commit_index_is_acknowledged_up_to_it(
     assert network["b"].log.last_index == 7
 
 
-def test_scenario_19_a_heartbeat_that_commits_missing_entries_violates_the_protocol() -> None:
+def test_a_heartbeat_that_commits_missing_entries_violates_the_protocol() -> None:
     """Paper, figure 2, step 5. No leader sends one: see ``reads.send_heartbeat``."""
     network = led()
     with pytest.raises(ProtocolViolation, match="commits entry 99"):
@@ -78,7 +78,7 @@ def test_scenario_19_a_heartbeat_that_commits_missing_entries_violates_the_proto
     assert network["b"].commit_index == network["b"].log.last_index == 2
 
 
-def test_scenario_19_a_heartbeat_commits_only_entries_that_the_follower_has() -> None:
+def test_a_heartbeat_commits_only_entries_that_the_follower_has() -> None:
     """Thesis, section 3.5: a heartbeat does not verify the log, so the leader names only verified entries."""
     network = led()
     network.holding = lambda packet: packet.to == "c" and is_append(packet)
@@ -93,7 +93,7 @@ def test_scenario_19_a_heartbeat_commits_only_entries_that_the_follower_has() ->
     assert network["c"].commit_index == 2
 
 
-def test_scenario_19_an_append_commits_only_entries_that_it_verifies() -> None:
+def test_an_append_commits_only_entries_that_it_verifies() -> None:
     """Paper, figure 2, step 5: later entries of another leader stay uncommitted."""
     network = Network()
     disk = network.servers["a"].disk

@@ -34,7 +34,7 @@ def catch_up(network: Network, limit: int = 4 * LONG_ELECTION_TICKS) -> None:
     network.heartbeat()
 
 
-def test_scenario_20_a_follower_that_needs_compacted_entries_gets_a_snapshot() -> None:
+def test_a_follower_that_needs_compacted_entries_gets_a_snapshot() -> None:
     """Section 7. It never gets an AppendEntries that skips the compacted entries."""
     network = lagging_follower()
     before = len(network.sent)

@@ -19,7 +19,7 @@ def led(node_ids: str = "abc", spare: str = "") -> Network:
     return network
 
 
-def test_scenario_36_leadership_is_transferred_without_a_timeout() -> None:
+def test_leadership_is_transferred_without_a_timeout() -> None:
     """Section 3.10: this takes a few messages, and not a single tick."""
     network = led()
     network.propose(b"before")
@@ -33,7 +33,7 @@ def test_scenario_36_leadership_is_transferred_without_a_timeout() -> None:
     assert network.servers["c"].commands == [b"before", b"after"]
 
 
-def test_scenario_36_the_target_first_gets_all_missing_entries() -> None:
+def test_the_target_first_gets_all_missing_entries() -> None:
     """Section 3.10, step 2."""
     network = led()
     network.holding = lambda packet: packet.to == "b" and isinstance(packet.message, AppendEntries)
@@ -47,7 +47,7 @@ def test_scenario_36_the_target_first_gets_all_missing_entries() -> None:
 
 
 @pytest.mark.parametrize("lost", [TimeoutNow, AppendReply])
-def test_scenario_36_a_transfer_is_given_up_after_one_election_timeout(lost: type) -> None:
+def test_a_transfer_is_given_up_after_one_election_timeout(lost: type) -> None:
     """Section 3.10: then the old leader accepts proposals again."""
     network = led()
     network.holding = lambda packet: packet.to == "b" and isinstance(packet.message, AppendEntries)

@@ -63,7 +63,7 @@ def test_a_node_with_bootstrap_does_not_wait_to_be_added(captured_log) -> None:
     assert captured_log("minicloud.service.joining") == []
 
 
-def test_51_a_node_with_bootstrap_that_lost_its_disk_joins_its_old_cluster() -> None:
+def test_a_node_with_bootstrap_that_lost_its_disk_joins_its_old_cluster() -> None:
     startup = bootstrapping()
     startup.others.status, startup.others.join = {B: LISTS_US}, {B: ADDED}
     startup.start().advance(5)

@@ -112,7 +112,7 @@ def renewals(node: Node, held: dict[str, Any]) -> int:
     return now["version"] - held["version"]
 
 
-def test_58_cloudctl_keeps_its_lock_when_the_wall_clock_is_set_back(tmp_path: Path) -> None:
+def test_cloudctl_keeps_its_lock_when_the_wall_clock_is_set_back(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(WALL_CLOCK_THAT_STEPS)
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n", bootstrap_expect=1).start().wait_ready()
@@ -132,7 +132,7 @@ def test_58_cloudctl_keeps_its_lock_when_the_wall_clock_is_set_back(tmp_path: Pa
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("step_s", [3600, -3600])
-def test_08_a_node_keeps_working_when_the_wall_clock_steps_by_an_hour(tmp_path: Path, step_s: int) -> None:
+def test_a_node_keeps_working_when_the_wall_clock_steps_by_an_hour(tmp_path: Path, step_s: int) -> None:
     (tmp_path / "sitecustomize.py").write_text(WALL_CLOCK_THAT_STEPS)
     with nodes_in(tmp_path) as nodes:
         path = os.pathsep.join([str(tmp_path), str(TOP)])

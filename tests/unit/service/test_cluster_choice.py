@@ -29,7 +29,7 @@ def test_a_node_creates_a_cluster_if_no_other_node_has_one(reports: tuple[Member
     assert choice(EMPTY, *reports) is Action.CREATE
 
 
-def test_51_a_node_joins_the_cluster_that_any_other_node_reports() -> None:
+def test_a_node_joins_the_cluster_that_any_other_node_reports() -> None:
     for reports in itertools.permutations((ABSENT, SILENT, BLANK, MEMBER)):
         assert choice(EMPTY, *reports) is Action.TAKE_PART
 
@@ -116,7 +116,7 @@ def test_a_member_stays_in_its_cluster_unless_another_one_is_reported(report: Me
     assert choice(OURS, report) is Action.TAKE_PART
 
 
-def test_51_a_node_leaves_its_own_cluster_for_another_only_if_it_stored_nothing() -> None:
+def test_a_node_leaves_its_own_cluster_for_another_only_if_it_stored_nothing() -> None:
     alone = evolve(OURS, has_stored=False, members=frozenset({OURS.node_id}))
     left = decide(alone, (MEMBER,))
     assert left.action is Action.LEAVE

@@ -29,7 +29,7 @@ from tests.unit.service.startup import (
 )
 
 
-def test_51_a_paused_node_asks_the_others_again_before_it_creates_a_cluster() -> None:
+def test_a_paused_node_asks_the_others_again_before_it_creates_a_cluster() -> None:
     """The others did not run when it asked first, but they run when it continues."""
     startup = bootstrapping()
     late_status: Deferred[object] = Deferred()
@@ -41,7 +41,7 @@ def test_51_a_paused_node_asks_the_others_again_before_it_creates_a_cluster() ->
     assert startup.storage.identity.cluster_id == ""
 
 
-def test_51_a_node_without_data_joins_the_cluster_that_claims_it() -> None:
+def test_a_node_without_data_joins_the_cluster_that_claims_it() -> None:
     startup = after_bootstrap(has_data=False)
     startup.others.status, startup.others.join = {A: LISTS_US}, {A: ADDED}
     startup.node.claimed("node2", "theirs")
@@ -54,7 +54,7 @@ def test_51_a_node_without_data_joins_the_cluster_that_claims_it() -> None:
     assert startup.node.cluster_offered("theirs")
 
 
-def test_51_a_founder_that_lost_its_disk_does_not_leave_its_cluster_while_it_catches_up() -> None:
+def test_a_founder_that_lost_its_disk_does_not_leave_its_cluster_while_it_catches_up() -> None:
     """It has only the first entry, in which its previous instance is the only member. It may have voted."""
     startup = Startup().open()
     startup.storage.set_cluster("ours")
@@ -68,7 +68,7 @@ def test_51_a_founder_that_lost_its_disk_does_not_leave_its_cluster_while_it_cat
     assert again.storage.identity.cluster_id == "ours"
 
 
-def test_51_a_node_with_data_that_another_cluster_claims_stops_serving_and_keeps_its_data() -> None:
+def test_a_node_with_data_that_another_cluster_claims_stops_serving_and_keeps_its_data() -> None:
     startup = after_bootstrap(has_data=True)
     results: list[object] = []
     startup.node.propose(Put("pending", b"v"), 1.0).addErrback(lambda failure: results.append(failure.value))
@@ -88,7 +88,7 @@ def test_51_a_node_with_data_that_another_cluster_claims_stops_serving_and_keeps
     assert startup.others.join_attempts == [], "it does not ask to join"
 
 
-def test_51_a_claimed_node_with_data_acknowledges_nothing_after_a_restart() -> None:
+def test_a_claimed_node_with_data_acknowledges_nothing_after_a_restart() -> None:
     files = after_bootstrap(has_data=True).files.kill()
     again = bootstrapping(files=files)
     again.others.status = {A: LISTS_US}

@@ -13,7 +13,7 @@ from minicloud.service import health
 from minicloud.service.health import main
 from minicloud.service.https import server_tls
 from tests.support.certificates import Authority
-from tests.unit.http.test_tcp import Port
+from tests.support.http_port import Port
 
 
 @pytest.fixture

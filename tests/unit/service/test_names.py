@@ -4,18 +4,8 @@ import os
 from pathlib import Path
 
 from tests.support.cluster import nodes_in
+from tests.support.name_server import SILENT_NAME_SERVER
 from tests.support.processes import TOP
-
-SILENT_NAME_SERVER = """
-import socket, time
-look_up = socket.getaddrinfo
-def getaddrinfo(host, *rest, **options):
-    if host == "silent.invalid":
-        open("asked", "w").close()
-        time.sleep(60)
-    return look_up(host, *rest, **options)
-socket.getaddrinfo = getaddrinfo
-"""
 
 
 def test_a_node_stops_at_once_while_a_name_server_does_not_respond(tmp_path: Path) -> None:

@@ -148,7 +148,7 @@ async def _read(client: socket.socket) -> bytes:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can keep new clients waiting")
 @pytest_twisted.ensureDeferred
-async def test_46_a_closing_port_accepts_waiting_connections_and_resets_none() -> None:
+async def test_a_closing_port_accepts_waiting_connections_and_resets_none() -> None:
     address = Address("127.0.0.1", *free_ports(1))
     port, site = HttpPort(reactor, address, None), RecordingFactory()
     port.serve(site)

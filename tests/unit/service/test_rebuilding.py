@@ -28,7 +28,7 @@ def begin_rebuilding(startup: Startup, damage: Damaged) -> list[object]:
     return results
 
 
-def test_52_a_damaged_data_folder_is_replaced_once_the_cluster_has_added_the_node_as_a_new_instance() -> None:
+def test_a_damaged_data_folder_is_replaced_once_the_cluster_has_added_the_node_as_a_new_instance() -> None:
     startup, damage = damaged()
     startup.others.status, startup.others.join = {A: status("a-cluster")}, {A: 503}
     before = startup.files.fingerprint()
@@ -59,7 +59,7 @@ def test_only_a_member_of_an_older_version_is_asked_again_without_the_limit(resp
 
 
 @pytest.mark.parametrize("response", [connection_refused(), status(), status("a-cluster"), "silence"])
-def test_52_a_damaged_data_folder_is_not_changed_if_no_member_adds_the_node(response: object) -> None:
+def test_a_damaged_data_folder_is_not_changed_if_no_member_adds_the_node(response: object) -> None:
     startup, damage = damaged()
     startup.others.status = {A: NoResponse("no response") if response == "silence" else response}
     before = startup.files.fingerprint()

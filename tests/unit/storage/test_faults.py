@@ -1,4 +1,4 @@
-"""Scenarios 39 and 40: a failed disk stops the node for good; a full disk only until there is room."""
+"""A failed disk stops the node for good; a full disk only until there is room."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from tests.support.storage import (
     take_snapshot,
 )
 from tests.unit.storage.model import Pair
-from tests.unit.storage.test_crash_points import MAX_STEPS, SCRIPTS
+from tests.unit.storage.scripts import MAX_STEPS, SCRIPTS
 
 SEEDS = range(3)
 
 
-def test_39_nothing_is_written_after_a_failed_sync():
+def test_nothing_is_written_after_a_failed_sync():
     files = MemoryFiles()
     storage = open_in_cluster(files)
     append_synced(storage, entries(1, 6))
@@ -73,7 +73,7 @@ def test_39_nothing_is_written_after_a_failed_sync():
     assert found.snapshot == meta(2)
 
 
-def test_39_a_cluster_id_counts_only_once_it_is_saved():
+def test_a_cluster_id_counts_only_once_it_is_saved():
     files = MemoryFiles()
     storage = open_storage(files)
     files.fail_sync()
@@ -86,7 +86,7 @@ def test_39_a_cluster_id_counts_only_once_it_is_saved():
 @pytest.mark.thorough(but_first=5)
 @pytest.mark.parametrize("script", SCRIPTS)
 @pytest.mark.parametrize("operations", [{"sync", "sync_dir"}, CHANGES])
-def test_39_any_disk_error_stops_the_node_and_loses_nothing(script, operations):
+def test_any_disk_error_stops_the_node_and_loses_nothing(script, operations):
     """A failed sync also loses its data without a sign: it can still be read, but is not on disk."""
     for step in range(MAX_STEPS):
         files = MemoryFiles()
@@ -137,7 +137,7 @@ def _assert_stopped(pair):
         pair.storage.close()
 
 
-def test_40_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(thorough):
+def test_a_write_to_a_full_disk_changes_nothing_and_works_once_there_is_room(thorough):
     files = MemoryFiles()
     pair = Pair(files)
     pair.open()
@@ -202,7 +202,7 @@ def _assert_has_room_again(pair, survivor):
     successor.open()
 
 
-def test_40_the_same_storage_continues_once_there_is_room():
+def test_the_same_storage_continues_once_there_is_room():
     files = MemoryFiles()
     storage = open_in_cluster(files)
     append_synced(storage, entries(1, 3))
@@ -229,7 +229,7 @@ def test_40_the_same_storage_continues_once_there_is_room():
 
 
 @pytest.mark.parametrize("number", [errno.EMFILE, errno.ENFILE])
-def test_47_too_many_open_files_do_not_count_as_a_failed_disk(number):
+def test_too_many_open_files_do_not_count_as_a_failed_disk(number):
     files = MemoryFiles()
     storage = open_in_cluster(files)
     append_synced(storage, entries(1, 3))
@@ -248,7 +248,7 @@ def test_47_too_many_open_files_do_not_count_as_a_failed_disk(number):
     assert open_storage(files.crash(KeepNothing())).recovered.hard_state == HardState(3, "n2")
 
 
-def test_40_the_old_segment_grows_if_there_is_no_room_for_a_new_one():
+def test_the_old_segment_grows_if_there_is_no_room_for_a_new_one():
     files = MemoryFiles()
     storage = open_storage(files, segment_bytes=400)
     append_synced(storage, entries(1, 3))
@@ -275,7 +275,7 @@ def test_40_the_old_segment_grows_if_there_is_no_room_for_a_new_one():
     ],
     ids=["an entry", "a vote", "a received snapshot"],
 )
-def test_40_obsolete_files_make_room_on_a_full_disk(write):
+def test_obsolete_files_make_room_on_a_full_disk(write):
     """Usually, syncs remove them. But a node that has no room to write, or only receives snapshots, does not sync."""
     files = MemoryFiles()
     storage = open_in_cluster(files)
@@ -286,7 +286,7 @@ def test_40_obsolete_files_make_room_on_a_full_disk(write):
     write(storage)
 
 
-def test_40_a_received_snapshot_without_room_is_dropped_and_can_be_sent_again():
+def test_a_received_snapshot_without_room_is_dropped_and_can_be_sent_again():
     files = MemoryFiles()
     storage = open_in_cluster(files)
     append_synced(storage, entries(1, 3))
@@ -306,7 +306,7 @@ def test_40_a_received_snapshot_without_room_is_dropped_and_can_be_sent_again():
     assert oldest_index(storage) == 21
 
 
-def test_40_a_folder_that_could_not_be_created_without_room_is_still_new():
+def test_a_folder_that_could_not_be_created_without_room_is_still_new():
     for capacity in range(0, 600, 20):
         files = MemoryFiles()
         files.capacity = capacity
@@ -321,7 +321,7 @@ def test_40_a_folder_that_could_not_be_created_without_room_is_still_new():
 
 
 @pytest.mark.parametrize("operation", ["make_dir", "lock", "create", "sync", "rename"])
-def test_40_a_full_disk_is_reported_whichever_operation_fails(operation):
+def test_a_full_disk_is_reported_whichever_operation_fails(operation):
     """Some file systems report it only at a sync."""
     files = MemoryFiles()
 
@@ -416,7 +416,7 @@ def test_a_read_error_is_reported_and_releases_the_lock():
     assert open_storage(files).snapshot == meta(2), "the lock was released"
 
 
-def test_39_the_log_can_be_closed_although_its_end_mark_cannot_be_synced():
+def test_the_log_can_be_closed_although_its_end_mark_cannot_be_synced():
     files = MemoryFiles()
     storage = open_storage(files)
     append_synced(storage, entries(1, 3))

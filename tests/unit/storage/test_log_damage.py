@@ -1,4 +1,4 @@
-"""Scenarios 42 and 43: damaged data is truncated or rejected, never served."""
+"""Damaged data is truncated or rejected, never served."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def opened(files):
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_42_a_log_truncated_at_any_byte_opens_with_a_prefix_or_is_rejected(is_closed):
+def test_a_log_truncated_at_any_byte_opens_with_a_prefix_or_is_rejected(is_closed):
     files, written = several_segments(is_closed)
     newest = log_files(files)[-1]
     prefixes, without_note = set(), set()
@@ -92,7 +92,7 @@ def _record_boundaries(files, path):
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_closed", [False, True])
 @pytest.mark.parametrize("mask", MASKS)
-def test_43_a_log_with_a_flipped_byte_is_rejected_or_loses_only_its_last_record(mask, is_closed):
+def test_a_log_with_a_flipped_byte_is_rejected_or_loses_only_its_last_record(mask, is_closed):
     files, written = several_segments(is_closed)
     newest = log_files(files)[-1]
     for path in log_files(files):
@@ -112,7 +112,7 @@ def test_43_a_log_with_a_flipped_byte_is_rejected_or_loses_only_its_last_record(
 
 @pytest.mark.parametrize("mask", MASKS)
 @pytest.mark.parametrize("path", ["identity.json", "hard_state", "snapshot"])
-def test_43_a_flipped_byte_in_any_other_file_is_rejected(path, mask):
+def test_a_flipped_byte_in_any_other_file_is_rejected(path, mask):
     files = _with_all_files()
     path = _snapshot_path(files) if path == "snapshot" else path
     for offset in range(len(files.content(path))):
@@ -127,7 +127,7 @@ def test_43_a_flipped_byte_in_any_other_file_is_rejected(path, mask):
 
 
 @pytest.mark.parametrize("path", ["identity.json", "hard_state", "snapshot"])
-def test_42_any_other_file_truncated_at_any_byte_is_rejected(path):
+def test_any_other_file_truncated_at_any_byte_is_rejected(path):
     files = _with_all_files()
     path = _snapshot_path(files) if path == "snapshot" else path
     content = files.content(path)
@@ -255,7 +255,7 @@ def test_a_gap_between_entries_is_rejected():
         open_storage(files.kill())
 
 
-def test_42_43_the_same_holds_on_a_real_disk(tmp_path):
+def test_the_same_holds_on_a_real_disk(tmp_path):
     files = RealFiles(tmp_path / "n1")
     storage = open_storage(files, segment_bytes=250)
     append_synced(storage, entries(1, 8))

@@ -109,7 +109,7 @@ def test_only_the_owner_can_read_the_data_folder(tmp_path):
         assert stat.S_IMODE(path.stat().st_mode) == (0o700 if path.is_dir() else 0o600), path
 
 
-def test_44_a_second_process_cannot_open_the_same_folder(tmp_path):
+def test_a_second_process_cannot_open_the_same_folder(tmp_path):
     storage = open_storage(RealFiles(tmp_path / "n1"))
     other = child(tmp_path / "n1")
     output, _ = other.communicate(timeout=PROCESS_TIMEOUT_S)
@@ -119,7 +119,7 @@ def test_44_a_second_process_cannot_open_the_same_folder(tmp_path):
     storage.close()
 
 
-def test_44_a_killed_process_releases_the_lock(tmp_path):
+def test_a_killed_process_releases_the_lock(tmp_path):
     other = child(tmp_path / "n1")
     try:
         assert other.stdout.readline() == "open\n"
@@ -278,7 +278,7 @@ while True:
 """
 
 
-def test_37_synced_entries_survive_when_the_process_is_killed(tmp_path):
+def test_synced_entries_survive_when_the_process_is_killed(tmp_path):
     synced_index = 0
     for round_number in range(3):
         writer = subprocess.Popen(
@@ -340,7 +340,7 @@ for index in range(1, 50):
 
 
 @needs_posix
-def test_47_storage_works_although_all_file_descriptors_are_in_use(tmp_path):
+def test_storage_works_although_all_file_descriptors_are_in_use(tmp_path):
     command = [sys.executable, "-c", WITHOUT_DESCRIPTORS, str(tmp_path / "data")]
     ended = subprocess.run(command, capture_output=True, text=True, cwd=Path(__file__).parents[3], check=False)
     assert (ended.returncode, ended.stderr) == (0, "")
@@ -349,7 +349,7 @@ def test_47_storage_works_although_all_file_descriptors_are_in_use(tmp_path):
 
 @needs_posix
 @pytest.mark.parametrize("ending", ["/log", ".log"], ids=["to sync the folder", "to append to the new segment"])
-def test_47_a_change_that_has_begun_waits_until_the_system_has_a_file_descriptor(tmp_path, monkeypatch, ending):
+def test_a_change_that_has_begun_waits_until_the_system_has_a_file_descriptor(tmp_path, monkeypatch, ending):
     storage = open_storage(RealFiles(tmp_path), segment_bytes=1)
     real_open, pauses = os.open, []
 

@@ -81,7 +81,7 @@ def test_the_segments_of_a_superseded_log_are_removed(files, storage):
     assert len(log_files(files)) == 1
 
 
-def test_22_a_received_snapshot_is_dropped_if_a_newer_one_exists(files, storage):
+def test_a_received_snapshot_is_dropped_if_a_newer_one_exists(files, storage):
     take_snapshot(storage, meta(15), [b"1"])
     for old in (meta(15), meta(9)):
         incoming = receive(storage, old, snapshot_bytes(old))
@@ -118,7 +118,7 @@ def test_an_incomplete_snapshot_cannot_be_installed(files, storage):
     assert snapshots_on_disk(files) == []
 
 
-def test_43_a_flipped_byte_in_a_received_snapshot_is_rejected():
+def test_a_flipped_byte_in_a_received_snapshot_is_rejected():
     storage = open_in_cluster(MemoryFiles())
     append_synced(storage, entries(1, 5))
     data = snapshot_bytes(meta(50))
@@ -157,7 +157,7 @@ def test_a_received_snapshot_of_another_cluster_is_rejected():
         receive(other, meta(50), snapshot_bytes(meta(50)))
 
 
-def test_34_a_snapshot_file_of_another_cluster_or_index_is_rejected():
+def test_a_snapshot_file_of_another_cluster_or_index_is_rejected():
     for cluster_id, index, reason in ((CLUSTER_ID, 49, "index 49"), ("d" * 32, 50, "to cluster")):
         files = MemoryFiles()
         storage = open_storage(files)

@@ -47,7 +47,7 @@ def test_a_snapshot_survives_a_restart(files, storage):
     assert current.recovered.entries == tuple(entries(1, 20))
 
 
-def test_24_a_snapshot_carries_configuration_and_cluster_id(files, storage):
+def test_a_snapshot_carries_configuration_and_cluster_id(files, storage):
     members = (Member("n1", "h:1", "h:2"), Member("n2", "h:3", "h:4", instance_id="b" * 32))
     wanted = SnapshotMeta(15, 1, Configuration(members), 9)
     take_snapshot(storage, wanted)
@@ -168,7 +168,7 @@ def test_a_new_snapshot_replaces_the_old_one(files, storage):
     assert reopened(storage, files).snapshot == meta(15)
 
 
-def test_22_a_snapshot_is_dropped_if_a_newer_one_was_finished_first(files, storage):
+def test_a_snapshot_is_dropped_if_a_newer_one_was_finished_first(files, storage):
     slow = storage.create_snapshot(meta(10))
     slow.write(b'{"old":1}')
     take_snapshot(storage, meta(15), [b'{"new":1}'])

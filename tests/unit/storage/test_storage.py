@@ -223,7 +223,7 @@ def test_closing_twice_does_nothing(files):
     storage.close()
 
 
-def test_44_an_open_folder_cannot_be_opened_again_until_it_is_closed(files):
+def test_an_open_folder_cannot_be_opened_again_until_it_is_closed(files):
     storage = open_storage(files)
     with pytest.raises(FolderInUse, match="in use by another process"):
         open_storage(files)

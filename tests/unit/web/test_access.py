@@ -2,10 +2,10 @@
 
 import pytest
 
+from tests.support.documented import ROUTES, description
 from tests.support.world import RealWorld, new_cluster
-from tests.unit.web.documented import ROUTES, description
-from tests.unit.web.test_backup import EMPTY
-from tests.unit.web.test_tokens_hosts_and_origins import BEARER, TOKEN
+from tests.unit.web.backups import EMPTY
+from tests.unit.web.credentials import BEARER, TOKEN
 
 KEY, VALUE = "hidden", b"secret"
 

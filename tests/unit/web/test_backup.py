@@ -13,35 +13,15 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.node.errors import ProposalUnresolved
 from minicloud.web.limits import MAX_LINES_AHEAD_BYTES
 from tests.sim.stage import elect
+from tests.support.download import Download
 from tests.support.memory_http import encode_request
-from tests.unit.web.test_export import Download
+from tests.unit.web.backups import EMPTY, NDJSON, download, lines_of, restore
 
-NDJSON = {"Content-Type": "application/x-ndjson"}
 MANY = [f"many/{number:05}" for number in range(3 * MAX_BLOCK_KEYS)]
-
-
-def download(world, node="leader", query="", headers=()):
-    """Return a backup as its client receives it."""
-    return Download(world, query, node, headers, path="/raft/backup").body()
-
-
-def restore(world, backup, node="leader", headers=NDJSON, query=""):
-    return world.ask("POST", f"/raft/restore{query}", headers, backup, node=node)
 
 
 def contents(world, node="leader"):
     return {key: record.value for key, record in world.node(node).store.items(KeyRange())}
-
-
-def lines_of(backup):
-    return backup.splitlines(keepends=True)
-
-
-def with_checksum(*lines):
-    """Return a backup with those lines, and a last line with their checksum."""
-    text = b"".join(lines)
-    end = {"keys": len(lines) - 1, "sha256": hashlib.sha256(text).hexdigest()}
-    return text + json.dumps(end).encode() + b"\n"
 
 
 def test_a_backup_describes_itself_and_has_a_checksum_that_any_tool_can_check(world, node):
@@ -162,9 +142,6 @@ def test_a_client_that_leaves_in_the_middle_changes_nothing(world, node):
     connection.disconnect()
     world.wait_for(lambda: world.node().store.staged is None, "the staged keys are dropped")
     assert contents(world) == before
-
-
-EMPTY = with_checksum(b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":1,"keys":0}\n')
 
 
 def test_the_client_waits_while_keys_are_staged(scripted):

@@ -41,7 +41,7 @@ def test_a_node_that_is_not_ready_reports_the_failed_check(scripted, broken):
     assert broken in response.json["detail"]
 
 
-def test_40_a_node_that_cannot_write_is_not_ready_and_reports_the_reason(scripted):
+def test_a_node_that_cannot_write_is_not_ready_and_reports_the_reason(scripted):
     scripted.follower.problem = "The disk is full."
     response = scripted.ask("GET", "/readyz", node="follower")
     assert (response.code, response.json["detail"]) == (503, "The disk is full.")

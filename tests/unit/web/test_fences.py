@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.web.test_import import NDJSON
+from tests.unit.web.backups import NDJSON
 
 JSON = {"Content-Type": "application/json"}
 WRITES = [

@@ -11,7 +11,7 @@ from minicloud.node.errors import NotLeader, ProposalLost, ProposalUnresolved
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.web.limits import FORWARD_MARGIN_S, MAX_FORWARD_RESPONSE_BYTES
 from tests.support.memory_http import encode_request
-from tests.unit.web.test_tokens_hosts_and_origins import BEARER, TOKEN
+from tests.unit.web.credentials import BEARER, TOKEN
 
 # Redirects
 

@@ -12,7 +12,7 @@ from minicloud.web.routes.backup import REVISIONS_NOT_RAISED
 from minicloud.wire.handshake import COMMANDS_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, elect, settle, world_of
 from tests.support.world import WALL_CLOCK, RealWorld, new_cluster
-from tests.unit.web.test_backup import download, lines_of, restore, with_checksum
+from tests.unit.web.backups import download, lines_of, restore, with_checksum
 from tests.unit.web.watchers import Watcher
 
 FIRST = int(WALL_CLOCK * REVISIONS_PER_S)

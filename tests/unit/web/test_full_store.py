@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.stage import elect, world_of
 from tests.support.world import RealWorld
-from tests.unit.web.test_backup import NDJSON, download, lines_of, restore, with_checksum
+from tests.unit.web.backups import NDJSON, download, lines_of, restore, with_checksum
 
 LIMIT = 10_000
 JSON = {"Content-Type": "application/json"}

@@ -9,7 +9,7 @@ from io import BytesIO
 import httpx
 import pytest
 
-from tests.unit.web.documented import description
+from tests.support.documented import description
 
 BINARY = bytes(range(256))
 

@@ -13,7 +13,7 @@ from schemathesis import GenerationMode
 from schemathesis.config import SchemathesisConfig
 from urllib3 import HTTPResponse
 
-from tests.unit.web.documented import description
+from tests.support.documented import description
 
 TOKEN = "s3cret"
 CHECKS = {

@@ -83,7 +83,7 @@ def test_min_revision_waits_for_that_revision(world, node):
 
 
 @pytest.mark.parametrize("query", ["", "?min_revision=99999&timeout=300s"], ids=["linearizable", "min_revision"])
-def test_48_a_read_stops_waiting_when_its_client_leaves(world, node, query):
+def test_a_read_stops_waiting_when_its_client_leaves(world, node, query):
     reads = world.node(node)._driver.reads
     connection = world.connect(node)
     connection.request("GET", f"/kv/a{query}")

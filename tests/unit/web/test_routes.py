@@ -12,7 +12,7 @@ from minicloud.web.access import AccessControl
 from minicloud.web.app import Site
 from minicloud.web.routing import Access, RouteTable
 from minicloud.web.settings import WebSettings
-from tests.unit.web.documented import description
+from tests.support.documented import description
 
 
 def test_a_route_without_a_declaration_is_closed():

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.saved_files import SAVED, powershell
-from tests.unit.web.test_backup import download
+from tests.unit.web.backups import download
 
 JSON, NDJSON = {"Content-Type": "application/json"}, {"Content-Type": "application/x-ndjson"}
 LINES = '{"key":"a","value":"Größe"}\n{"key":"b","value":1.10,"ttl":30}\n'

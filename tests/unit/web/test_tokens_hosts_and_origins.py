@@ -4,9 +4,7 @@ import pytest
 
 from minicloud.web.access import host_of
 from tests.support.memory_http import encode_request
-
-TOKEN = "s3cret-ключ"
-BEARER = {"Authorization": ("Bearer " + TOKEN).encode().decode("latin-1")}
+from tests.unit.web.credentials import BEARER, TOKEN
 
 
 @pytest.fixture

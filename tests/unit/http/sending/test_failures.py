@@ -3,9 +3,6 @@
 from socket import gaierror
 
 import pytest
-from minicloud.http.bodies import BodyCancelled, BodyTooLong
-from minicloud.http.connecting import HandshakeFailed
-from minicloud.http.sender import InvalidRequest, never_sent, reason_of, was_cancelled
 from OpenSSL import SSL
 from twisted.internet import error
 from twisted.internet.defer import CancelledError
@@ -13,6 +10,9 @@ from twisted.python.failure import Failure
 from twisted.web._newclient import ParseError, RequestNotSent
 from twisted.web.client import RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed, ResponseNeverReceived
 
+from minicloud.http.bodies import BodyCancelled, BodyTooLong
+from minicloud.http.connecting import HandshakeFailed
+from minicloud.http.sender import InvalidRequest, never_sent, reason_of, was_cancelled
 from tests.support.scripted_servers import Network
 
 REJECTED_CERTIFICATE = SSL.Error([("SSL routines", "", "certificate verify failed")])

@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 import pytest_twisted
-from minicloud.http.sender import make_agent, make_pool
 from treq.client import HTTPClient
 from twisted.internet import reactor
 from twisted.internet.error import ConnectionRefusedError
@@ -14,6 +13,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from minicloud.client import TwistedClient, Unavailable
+from minicloud.http.sender import make_agent, make_pool
 from tests.support.ports import free_ports
 
 

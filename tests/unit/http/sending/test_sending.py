@@ -3,9 +3,9 @@
 from typing import Any
 
 import pytest
-from minicloud.http.sender import ClientResponse, NotSent, Sender
 from twisted.internet.defer import Deferred
 
+from minicloud.http.sender import ClientResponse, NotSent, Sender
 from tests.support.scripted_servers import Network, found
 
 
