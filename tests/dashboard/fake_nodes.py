@@ -11,7 +11,7 @@ from attrs import evolve
 from twisted.internet import reactor
 from twisted.internet.error import CannotListenError
 
-from minicloud.kv.commands import Change, ChangeKind, Record
+from minicloud.kv.commands import Change, ChangeKind, Delete
 from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
 from minicloud.web import app
@@ -94,15 +94,11 @@ class FakeNodes:
         return f"http://{self.address(node_id)}/dashboard"
 
     def record(self, key: str) -> Any:
-        return self.cluster.store.records.get(key)
+        return self.cluster.store.get(key)
 
     def put(self, key: str, value: bytes = b"v", revision: int | None = None, ttl_ms: int = 0) -> None:
         """Store a value, like another client: at this revision, or at the next one."""
-        store, old = self.cluster.store, self.record(key)
-        revision = revision or store.applied_index + 1
-        store.applied_index = max(store.applied_index, revision)
-        create_revision, version = (old.create_revision, old.version + 1) if old else (revision, 1)
-        store.records[key] = Record(value, revision, create_revision, version, ttl_ms, revision if ttl_ms else 0)
+        self.cluster.put(key, value, revision, ttl_ms)
 
     def put_all(self, *keys: str) -> None:
         """Store all keys with the value v."""
@@ -120,8 +116,7 @@ class FakeNodes:
 
     def delete(self, key: str) -> None:
         """Delete a key, like another client."""
-        del self.cluster.store.records[key]
-        self.cluster.store.applied_index += 1
+        self.cluster.apply(Delete(key))
 
     async def stop(self, node_id: str) -> None:
         """Close a node's port and its connections, as if its process had ended."""

@@ -8,7 +8,6 @@ import pytest
 import pytest_twisted
 from attrs import evolve
 
-from minicloud.kv.commands import Record
 from minicloud.raft.configuration import Configuration, Suffrage
 from minicloud.web.settings import Resources
 from tests.dashboard.browser import GONE, Browser, Page
@@ -51,7 +50,8 @@ async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: 
     nodes.cluster.store.applied_index = 18432
     nodes.down.add("node3")
     nodes.lag.update(node2=3, node3=1200)
-    nodes.cluster.store.records = {"k": Record(b"v" * 1022, 4, 4, 1), "l": Record(b"", 5, 5, 1)}
+    nodes.put("k", b"v" * 1022, revision=4)
+    nodes.put("l", b"", revision=5)
     change_status(nodes, "node1", term=4, pending_proposals=5)
     page = await open_live(browser, nodes)
     first, second, third = await cards(page)

@@ -10,7 +10,6 @@ from collections.abc import Callable
 import pytest
 import pytest_twisted
 
-from minicloud.kv.commands import Record
 from tests.dashboard.browser import Browser, Page
 from tests.dashboard.cluster_page import LIVE, STALE, open_details
 from tests.dashboard.colours import contrast
@@ -111,7 +110,8 @@ def degraded(nodes: FakeNodes) -> FakeNodes:
     nodes.down.add("node3")
     nodes.lag.update(node2=3, node3=1200)
     values = {"config/a": b'{"limits": 7}', "greeting": b"Hello", "pay\u200bpal": b"\x00\xff"}
-    nodes.cluster.store.records.update({key: Record(value, 4, 4, 1) for key, value in values.items()})
+    for key, value in values.items():
+        nodes.put(key, value, revision=4)
     return nodes
 
 

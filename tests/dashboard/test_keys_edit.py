@@ -68,7 +68,7 @@ async def test_a_value_without_a_key_is_not_saved(browser: Browser, nodes: FakeN
     keys = await KeysPage.open(browser, nodes)
     await keys.create("", "v", "Enter a key.")
     assert await keys.page.focused() == "key"
-    assert nodes.cluster.store.records == {}
+    assert nodes.cluster.records == {}
 
 
 @pytest_twisted.ensureDeferred

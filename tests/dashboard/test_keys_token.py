@@ -191,7 +191,7 @@ async def test_the_token_does_not_delete_another_key(browser: Browser, write_pro
     await keys.select("b")
     await enter_token(keys)
     assert not await keys.page.evaluate("document.getElementById('question').open")
-    assert sorted(write_protected.cluster.store.records) == ["a", "b"]
+    assert sorted(write_protected.cluster.records) == ["a", "b"]
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 import pytest_twisted
 
-from minicloud.kv.commands import Record
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
@@ -22,7 +21,8 @@ def store(nodes: FakeNodes, **values: bytes) -> None:
 
 @pytest_twisted.ensureDeferred
 async def test_a_key_is_shown_with_its_revisions_version_and_size(browser: Browser, nodes: FakeNodes) -> None:
-    nodes.cluster.store.records["k"] = Record("Grüße\n".encode(), 1234, 17, 5)
+    for revision in (17, 18, 19, 20, 1234):
+        nodes.put("k", "Grüße\n".encode(), revision)
     keys = await KeysPage.open_key(browser, nodes, "k")
     assert await keys.page.text("value-title") == "k"
     details = [await keys.page.text(f"meta-{name}") for name in ("revision", "created", "version", "size")]

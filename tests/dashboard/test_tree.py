@@ -270,7 +270,7 @@ async def test_a_refresh_shows_the_writes_of_others_without_moving_the_rows(brow
     anchor = min((place, name) for name, place in before.items() if name in after and place > -30)[1]
     assert abs(after[anchor] - before[anchor]) <= 1
     found = await keys.all_keys()
-    assert found == sorted(nodes.cluster.store.records)
+    assert found == sorted(nodes.cluster.records)
     assert "f/2" in found
 
 

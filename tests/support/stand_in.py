@@ -4,45 +4,14 @@ from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred, fail, succeed
 
-from minicloud.kv.commands import DeleteDone, Keyed, PreconditionNotMet, Put, PutDone, Record
-from minicloud.kv.views import FrozenView
+from minicloud.kv.commands import Put
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, NotLeader, ReadTimeout, UnknownCluster, UnknownMember
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.node.watches import Watches
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.wire.handshake import FORMAT
-
-
-class StandInStore:
-    def __init__(self):
-        self.records = {}
-        self.applied_index = 0
-        self.restored_at = 0
-        self.discarded = []
-
-    def __len__(self):
-        return len(self.records)
-
-    @property
-    def revision(self):
-        return self.applied_index
-
-    @property
-    def bytes_used(self):
-        return sum(len(key.encode()) + len(record.value) for key, record in self.records.items())
-
-    def get(self, key):
-        return self.records.get(key)
-
-    def items(self, keys):
-        begun = sorted(key for key in self.records if key.startswith(keys.prefix) and key >= keys.start)
-        return iter([(key, self.records[key]) for key in begun if keys.after is None or key > keys.after])
-
-    def count(self, keys):
-        return len(list(self.items(keys)))
-
-    def freeze_range(self, keys):
-        return FrozenView(self.applied_index, len(self), self.bytes_used, [self.records.copy()])
 
 
 class StandInCluster:
@@ -54,46 +23,33 @@ class StandInCluster:
         self.committed_configuration = self.configuration
         self.configuration_index = 1
         self.leader = self.members[0]
-        self.store = StandInStore()
-        self.store.applied_index = 3
+        self.store = Store(applied_index=3)
         self.watches = Watches(self.store)
         self.waiting = []
-        self.outcomes = {}
         self.nodes = {member.node_id: StandInNode(self, member) for member in self.members}
 
     def apply(self, command):
-        if isinstance(command, Keyed):
-            if command.id not in self.outcomes:
-                self.outcomes[command.id] = self.apply(command.command)
-            return self.outcomes[command.id]
+        """Apply a command. Watchers are not told: a test announces the changes that they should see."""
         store = self.store
-        store.applied_index += 1
-        index, old = store.applied_index, store.records.get(command.key)
-        try:
-            return self._apply(command, store, index, old)
-        finally:
-            for revision, waiting in self.waiting:
-                if revision == index:
-                    waiting.callback(None)
+        unannounced, store.changes = store.changes, None
+        outcome = store.apply(store.applied_index + 1, command)
+        store.changes = unannounced
+        for revision, waiting in self.waiting:
+            if revision == store.applied_index and not waiting.called:
+                waiting.callback(None)
+        return outcome
 
-    def _apply(self, command, store, index, old):
-        if not _holds(command.precondition, old):
-            return PreconditionNotMet(old.revision if old else None)
-        if isinstance(command, Put):
-            created = old is None
-            create_revision, version = (index, 1) if created else (old.create_revision, old.version + 1)
-            store.records[command.key] = Record(
-                command.value, index, create_revision, version, command.ttl_ms, index if command.ttl_ms else 0
-            )
-            return PutDone(index, created)
-        store.records.pop(command.key, None)
-        return DeleteDone(index, old is not None)
+    def put(self, key, value, revision=None, ttl_ms=0):
+        """Store a value at the next revision, or at this one, which may be in the past."""
+        newest = self.store.applied_index
+        if revision is not None:
+            self.store.applied_index = revision - 1
+        self.apply(Put(key, value, ttl_ms=ttl_ms))
+        self.store.applied_index = max(newest, self.store.applied_index)
 
-
-def _holds(precondition, record):
-    if precondition.exists is not None and precondition.exists != (record is not None):
-        return False
-    return precondition.revisions is None or (record is not None and record.revision in precondition.revisions)
+    @property
+    def records(self):
+        return dict(self.store.items(KeyRange()))
 
 
 class StandInNode:

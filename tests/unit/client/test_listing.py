@@ -4,7 +4,6 @@ import pytest
 
 from minicloud.client import ErrorResponse, InvalidResponse, Item, Page, Unavailable
 from minicloud.client.requests import MAX_RESPONSE_BYTES
-from minicloud.kv.commands import Record
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from tests.support.scripted_servers import Network, document, problem, raw
 
@@ -146,7 +145,7 @@ async def all_pages(client, *args, **options):
 
 def fill(cluster, keys):
     for number, key in enumerate(keys, start=1):
-        cluster.store.records[key] = Record(key.encode(), number, number, 1)
+        cluster.put(key, key.encode(), revision=number)
 
 
 @pytest.mark.parametrize("server", [FIRST, SECOND])

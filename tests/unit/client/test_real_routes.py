@@ -129,4 +129,4 @@ def test_without_a_leader_nothing_is_written(network, cluster) -> None:
     cluster.leader = None
     with pytest.raises(Unavailable, match="No leader is known"):
         network.result(network.client(FIRST, SECOND, timeout_s=2.0).put("k", b"v"))
-    assert cluster.store.records == {}
+    assert cluster.records == {}

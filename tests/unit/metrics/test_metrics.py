@@ -8,6 +8,8 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families 
 from prometheus_client.parser import text_string_to_metric_families as parse_text
 
 from minicloud import __version__
+from minicloud.kv.commands import Put
+from minicloud.kv.store import Store
 from minicloud.metrics.counted import OPENMETRICS_TYPE, PROMETHEUS_TYPE, Metrics, prefers_openmetrics
 from minicloud.metrics.gauges import NodeGauges
 from minicloud.node.instruments import NodeInstruments
@@ -17,17 +19,18 @@ from minicloud.raft.configuration import Configuration, Member
 NODE1, NODE2, NODE3 = (Member(f"node{n}", f"127.0.0.1:901{n}", f"127.0.0.1:900{n}") for n in (1, 2, 3))
 
 
-class Store:
-    bytes_used = 4096
-
-    def __len__(self) -> int:
-        return 12
+def twelve_keys() -> Store:
+    """Return a store of 4,096 bytes."""
+    store = Store()
+    for index, key in enumerate("abcdefghijkl", 1):
+        store.apply(index, Put(key, bytes(4084 if key == "a" else 0)))
+    return store
 
 
 class Node:
     """The leader of three nodes. It is in contact with one of its two followers."""
 
-    store = Store()
+    store = twelve_keys()
     watchers = 3
     state = "Leader"
     last_contact_ms: int | None = 0

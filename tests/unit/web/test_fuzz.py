@@ -116,7 +116,6 @@ def test_any_parameter_of_a_listing_gets_a_valid_response(name, value):
 )
 def test_any_header_value_gets_a_valid_response(name, value):
     world = ScriptedWorld(auth_token="t")
-    world.cluster.store.records.clear()
     for method in ("GET", "PUT"):
         response = world.ask(method, "/kv/a", {name: value}, b"x" if method == "PUT" else None)
         assert response.code in (200, 400, 401, 403, 404, 412, 417)

@@ -6,7 +6,7 @@ from urllib.parse import quote
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.kv.commands import Delete, Put, Record
+from minicloud.kv.commands import Delete, Put
 from minicloud.node.errors import NotLeader, ReadTimeout
 from minicloud.web.limits import MAX_PAGE_BYTES
 from minicloud.web.routes import listing
@@ -300,7 +300,7 @@ def test_a_cursor_needs_no_encoding_and_can_be_empty(world):
 def large(scripted):
     """Ten keys with values of 900 KiB. Half of them are text, the others need base64."""
     for n in range(10):
-        scripted.cluster.store.records[f"k{n}"] = Record((b"x", b"\xff")[n % 2] * 900 * 1024, n, n, 1)
+        scripted.cluster.put(f"k{n}", (b"x", b"\xff")[n % 2] * 900 * 1024, revision=n)
     return scripted
 
 
@@ -313,7 +313,7 @@ def test_a_page_of_large_values_has_fewer_items(large):
 def test_a_page_with_several_items_does_not_exceed_the_maximum_size(scripted):
     sizes = [0, 1, 500_000, 1_000_000, 900_000, 2 * 1024 * 1024, 700_000, 3 * 1024 * 1024, 10, 1_048_000, 1_048_500, 9]
     for n, size in enumerate(sizes):
-        scripted.cluster.store.records[f"k{n:02}"] = Record(b"x" * size, n, n, 1)
+        scripted.cluster.put(f"k{n:02}", b"x" * size, revision=n)
     keys, cursor = [], ""
     while cursor is not None:
         response = scripted.ask("GET", f"/kv?cursor={cursor}")
@@ -321,31 +321,31 @@ def test_a_page_with_several_items_does_not_exceed_the_maximum_size(scripted):
         assert len(items) == 1 or sum(len(item["value"]) for item in items) <= MAX_PAGE_BYTES
         assert len(items) == 1 or len(response.body) <= MAX_PAGE_BYTES + 1024
         keys, cursor = keys + keys_of(response.json), response.json["next_cursor"]
-    assert keys == sorted(scripted.cluster.store.records)
+    assert keys == sorted(scripted.cluster.records)
 
 
 def test_the_size_of_a_page_includes_escapes(scripted):
     for n in range(3):
-        scripted.cluster.store.records[f"k{n}"] = Record(b"\0" * 300_000, n, n, 1)
+        scripted.cluster.put(f"k{n}", b"\0" * 300_000, revision=n)
     assert keys_of(page(scripted)) == ["k0"]
     assert walk(scripted) == (["k0", "k1", "k2"], 3)
 
 
 def test_a_page_can_have_a_single_larger_item(scripted):
-    scripted.cluster.store.records["k"] = Record(b"\0" * 8 * 1024 * 1024, 1, 1, 1)
+    scripted.cluster.put("k", b"\0" * 8 * 1024 * 1024, revision=1)
     (item,) = page(scripted)["items"]
     assert len(item["value"]) == 8 * 1024 * 1024
 
 
 def test_omitted_values_do_not_count(large):
-    large.cluster.store.records["k9"] = Record(b"x" * (MAX_PAGE_BYTES + 1), 9, 9, 1)
+    large.cluster.put("k9", b"x" * (MAX_PAGE_BYTES + 1), revision=9)
     found = page(large, flags="&keys_only")
     assert (len(found["items"]), found["next_cursor"]) == (10, None)
 
 
 def test_a_page_has_room_for_a_thousand_small_values(scripted):
     for n in range(1000):
-        scripted.cluster.store.records[f"k{n:04}"] = Record(b"x" * 1024, n, n, 1)
+        scripted.cluster.put(f"k{n:04}", b"x" * 1024, revision=n)
     assert len(page(scripted, limit=1000)["items"]) == 1000
 
 

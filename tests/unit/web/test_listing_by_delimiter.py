@@ -124,11 +124,8 @@ def test_the_limit_counts_items_and_prefixes(world):
 
 
 def test_a_page_has_room_for_a_thousand_of_the_longest_prefixes(scripted):
-    scripted.put("x")
-    records = scripted.cluster.store.records
-    record = records.pop("x")
     for n in range(1000):
-        records[f"{n:03}" + '"' * 1019 + "/x"] = record
+        scripted.cluster.put(f"{n:03}" + '"' * 1019 + "/x", b"v")
     response = scripted.ask("GET", "/kv?delimiter=/&limit=1000")
     assert len(response.json["prefixes"]) == 1000
     assert len(response.body) < MAX_PAGE_BYTES

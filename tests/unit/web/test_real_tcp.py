@@ -115,7 +115,7 @@ async def test_a_follower_forwards_large_values(make_tcp_world):
         assert response.code == 200
         assert response.headers.getRawHeaders("Minicloud-Forwarded-By") == ["node2"]
         await response.content()
-    assert {record.value for record in world.cluster.store.records.values()} == {value}
+    assert {record.value for record in world.cluster.records.values()} == {value}
     assert len(world.servers["node1"].connections) <= 8
 
 
