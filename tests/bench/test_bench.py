@@ -27,6 +27,7 @@ def test_watches_imports_and_exports_are_measured(cluster: Cluster, capsys: pyte
     assert re.search(r"Import: [\d,]+ keys/s. Export: [\d,]+ keys/s.", printed)
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(shutil.which("wrk") is None, reason="wrk is not installed")
 def test_transactions_are_measured(cluster: Cluster) -> None:
     leader = cluster.members[cluster.leader()]

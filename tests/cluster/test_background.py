@@ -28,6 +28,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
         os.kill(int((tmp_path / "node.pid").read_text()), signal.SIGKILL)
 
 
+@pytest.mark.thorough
 def test_the_command_returns_once_the_node_runs_in_the_background(tmp_path: Path, start: Start) -> None:
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n", bootstrap_expect=1)

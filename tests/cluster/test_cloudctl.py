@@ -58,6 +58,7 @@ def test_the_walkthrough_works_through_every_node(shared: Cluster, node_id: str)
     assert status.count("Leader") == 1
 
 
+@pytest.mark.thorough
 def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: Cluster) -> None:
     assert cluster.cloudctl("put", "k", "v").returncode == 0
     left = cluster.leader()
@@ -72,6 +73,7 @@ def test_without_a_quorum_stale_reads_work_until_the_node_restarts(cluster: Clus
     assert "Keys may be missing: this node has not heard from a leader since it started." in shown.stderr
 
 
+@pytest.mark.thorough
 def test_every_key_can_be_used(shared: Cluster) -> None:
     keys = ["a//b", "a/../b", "%2Fx", "ключ", "..", "-5", "x" * 1024]
     follower = shared.server(shared.followers()[0])
@@ -91,6 +93,7 @@ def test_an_invalid_key_is_reported(shared: Cluster, key: str, reason: str) -> N
     assert reason in rejected.stderr
 
 
+@pytest.mark.thorough(but_first=1)
 def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster, role: str) -> None:
     server, key = shared.server_of(role), f"once/{role}"
     revision = shared.document("put", key, "1", "--if-absent", server=server)["revision"]
@@ -111,6 +114,7 @@ def test_list_options_work_through_a_follower(shared: Cluster) -> None:
     assert [(item["key"], item["value"]) for item in document["items"]] == [("list/a", "v"), ("list/b", "v")]
 
 
+@pytest.mark.thorough
 def test_bench_measures_and_deletes_its_keys(shared: Cluster) -> None:
     small = ("--duration", "0.5", "--keys", "20", "--connections", "4")
     result = shared.document("bench", "mixed", *small, "-s", shared.server(shared.followers()[0]))
@@ -138,6 +142,7 @@ def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: Clu
     assert shared.cloudctl("list", "bench/").stdout == ""
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
     import pty
@@ -156,6 +161,7 @@ def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
     assert b"Traceback" not in shown
 
 
+@pytest.mark.thorough(but_first=1)
 def test_transfer_changes_the_leader(shared: Cluster, role: str) -> None:
     target = shared.followers()[1]
     moved = shared.cloudctl("transfer", target, server=shared.server_of(role))
@@ -165,7 +171,7 @@ def test_transfer_changes_the_leader(shared: Cluster, role: str) -> None:
     assert shared.cloudctl("remove", "nobody").returncode == 3
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_a_node_can_be_added_and_removed(shared: Cluster, role: str) -> None:
     name = {"follower": "node4", "leader": "node5"}[role]
     server = shared.server_of(role)
@@ -183,6 +189,7 @@ def test_a_node_can_be_added_and_removed(shared: Cluster, role: str) -> None:
     shared.wait_voters(*NAMES)
 
 
+@pytest.mark.thorough
 def test_writes_through_a_follower_need_the_token(tmp_path: Path) -> None:
     with cluster_in(tmp_path, Cluster, auth_token="secret") as cluster:
         follower = cluster.server(cluster.followers()[0])
@@ -223,6 +230,7 @@ def test_without_a_quorum_only_stale_reads_succeed(cluster: Cluster) -> None:
     assert cluster.cloudctl("get", "k", "--stale", server=server).stdout == "v"
 
 
+@pytest.mark.thorough
 def test_members_with_unreachable_addresses_are_found_through_the_configured_servers(tmp_path: Path) -> None:
     with closing(Cluster(tmp_path)) as cluster:
         cluster.copy_shipped_configs(advertise_addr=lambda name: f"{name}.invalid:9001")

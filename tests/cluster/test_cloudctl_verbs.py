@@ -95,6 +95,7 @@ class Running:
         return self._process.wait(START_LIMIT_S)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_put_with_a_ttl_stores_a_key_that_expires(cloudctl: Any) -> None:
     cloudctl("put", "test/k", "v", "--ttl", "1h")
     assert 0 < float(json.loads(cloudctl("get", "test/k", "-o", "json"))["expires_in"].removesuffix("s")) <= 3600
@@ -113,6 +114,7 @@ def test_put_reads_the_value_from_a_file_or_from_stdin(
     assert [cloudctl("get", "test/file"), cloudctl("get", "test/stdin")] == ["from a file\n", "from stdin\n"]
 
 
+@pytest.mark.thorough
 @usually_through_a_follower
 def test_shell_runs_each_line_as_a_command(cluster: Cluster, server: str) -> None:
     with Running(cluster, server, "shell") as shell:
@@ -121,6 +123,7 @@ def test_shell_runs_each_line_as_a_command(cluster: Cluster, server: str) -> Non
         assert (shell.rest(), shell.wait()) == ("a value", 0)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_add_counts(cloudctl: Any) -> None:
     assert [cloudctl("add", "test/n"), cloudctl("add", "test/n", "41"), cloudctl("add", "test/n", "-50")] == [
         "1\n",
@@ -131,6 +134,7 @@ def test_add_counts(cloudctl: Any) -> None:
     cloudctl("add", "test/n", status=4)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     for key in ("test/a", "test/b", "test/ab"):
         cloudctl("put", key, "v")
@@ -138,6 +142,7 @@ def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     assert cloudctl("list", "test/") == "test/b\n"
 
 
+@pytest.mark.thorough(but_first=1)
 def test_txn_prints_its_results_and_exits_with_4_if_a_condition_fails(cloudctl: Any, tmp_path: Path) -> None:
     file = tmp_path / "take.json"
     take = {
@@ -152,6 +157,7 @@ def test_txn_prints_its_results_and_exits_with_4_if_a_condition_fails(cloudctl: 
     assert cloudctl("get", "test/done") == "1"
 
 
+@pytest.mark.thorough(but_first=1)
 def test_an_export_can_be_imported(cloudctl: Any, tmp_path: Path) -> None:
     cloudctl("put", "test/ключ", "ö\n")
     cloudctl("put", "test/short", "v", "--ttl", "1h")
@@ -180,6 +186,7 @@ def test_a_backup_can_be_restored(cluster: Cluster, server: str, cloudctl: Any, 
     assert cloudctl("get", "test/1") == "x" * 1_000_000
 
 
+@pytest.mark.thorough
 @usually_through_a_follower
 def test_watch_shows_each_change_until_ctrl_c(cluster: Cluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
@@ -192,7 +199,7 @@ def test_watch_shows_each_change_until_ctrl_c(cluster: Cluster, server: str, clo
         assert watch.end() == 130
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_watch_with_initial_continues_after_a_restore(
     cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
@@ -214,6 +221,7 @@ def test_watch_ends_after_a_number_of_changes(cloudctl: Any) -> None:
 SHOW = "import os, sys; print(os.environ['CLOUDCTL_EVENT'], os.environ['CLOUDCTL_KEY'], sys.stdin.read(), flush=True)"
 
 
+@pytest.mark.thorough
 @usually_through_a_follower
 def test_watch_runs_a_program_for_each_change(cluster: Cluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
@@ -258,6 +266,7 @@ def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
         assert lock.wait() == 4
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGHUP")
 @usually_through_a_follower
 def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(cluster: Cluster, server: str, cloudctl: Any) -> None:
@@ -278,6 +287,7 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -
         assert lock.rest() == ""
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
 @usually_through_a_follower
 def test_the_lock_is_released_if_its_program_cannot_be_started(
@@ -292,6 +302,7 @@ def test_the_lock_is_released_if_its_program_cannot_be_started(
     assert cloudctl("list", "test/") == ""
 
 
+@pytest.mark.thorough
 @usually_through_a_follower
 def test_what_a_program_leaves_in_the_background_goes_on(cluster: Cluster, server: str) -> None:
     in_background = f"subprocess.Popen([sys.executable, '-c', {'import sys; sys.stdin.read(); print(1)'!r}])"
@@ -314,6 +325,7 @@ def test_a_program_cannot_write_with_cloudctl_after_its_lock_is_lost(cloudctl: A
     assert cloudctl("list", "test/") == "test/a\n"
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 @usually_through_a_follower
 def test_a_program_under_a_lock_can_use_the_terminal(server: str) -> None:

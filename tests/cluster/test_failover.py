@@ -52,6 +52,7 @@ def test_a_cluster_keeps_all_acknowledged_writes_when_all_its_nodes_are_killed(c
         assert_nothing_lost(cluster, load.finish().written)
 
 
+@pytest.mark.thorough
 def test_a_cluster_of_one_keeps_all_acknowledged_writes_when_it_is_killed(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as alone:
         alone.add("lone", bootstrap_expect=1).start()

@@ -13,6 +13,7 @@ def cluster_ids(cluster: Cluster) -> set[str]:
     return {cluster.members[name].json("/cluster/status")["cluster_id"] for name in NAMES}
 
 
+@pytest.mark.thorough
 def test_a_node_with_bootstrap_that_lost_its_disk_does_not_fork_the_cluster(tmp_path: Path) -> None:
     """While its peers run, it joins them. While they are down, it creates a cluster, but only serves it until they return."""
     with cluster_in(tmp_path) as cluster:

@@ -91,6 +91,7 @@ def test_five_thousand_calls_at_once_finish(server):
     assert asyncio.run(burst()) == 5000
 
 
+@pytest.mark.thorough
 def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(node, server):
     async def hold(kv, name):
         async with kv.lock(name, ttl=3600):
@@ -131,6 +132,7 @@ def test_open_watches_hold_up_no_call_and_end_with_their_client(node, server):
         kv.get("many/a")
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("closed", ["watch", "client"])
 def test_another_thread_ends_a_watch(node, server, closed):
     has_event = threading.Event()

@@ -109,6 +109,7 @@ def test_a_key_can_be_written_read_and_deleted(kv: Any) -> None:
         kv.get("test/a")
 
 
+@pytest.mark.thorough(but_first=5)
 @pytest.mark.parametrize("key", ["a//b", "a/../b", "/x", "%2Fx", "ключ", ".", "..", "a b?c#d&e+f"])
 def test_every_key_arrives_unchanged(kv: Any, key: str) -> None:
     kv.put(key, b"v")
@@ -126,6 +127,7 @@ def test_conditions_hold_or_fail(kv: Any) -> None:
         kv.delete("test/a", if_revision=first.revision)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_a_key_with_a_ttl_expires_and_a_read_can_wait_for_that(kv: Any) -> None:
     kv.put("test/a", b"v", ttl=60)
     assert 0 < kv.item("test/a").expires_in_s <= 60
@@ -179,6 +181,7 @@ def test_many_keys_can_be_listed_counted_and_deleted(kv: Any) -> None:
     assert kv.count("test/") == 0
 
 
+@pytest.mark.thorough(but_first=1)
 def test_a_watch_shows_the_current_keys_and_then_each_change(kv: Any) -> None:
     first = kv.put("test/a", b"1")
     events = kv.watch("test/", initial=True)
@@ -197,7 +200,7 @@ def test_a_watch_shows_the_current_keys_and_then_each_change(kv: Any) -> None:
     assert next(kv.watch(key="test/a", after=first.revision)).value == b"2"
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_after_a_restore_a_watch_that_began_with_the_current_keys_shows_what_is_different(kv: Any, server: str) -> None:
     kv.put("test/a", b"old")
     backup = httpx.get(f"{server}/raft/backup", follow_redirects=True).content
@@ -217,6 +220,7 @@ def test_after_a_restore_a_watch_that_began_with_the_current_keys_shows_what_is_
         next(later)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_a_write_with_the_fence_of_a_lost_lock_is_rejected(kv: Any) -> None:
     fence = f"test/lock:{kv.put('test/lock', b'me', ttl=60).revision}"
     writes = [
@@ -234,6 +238,7 @@ def test_a_write_with_the_fence_of_a_lost_lock_is_rejected(kv: Any) -> None:
             write()
 
 
+@pytest.mark.thorough
 def test_both_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
     def asynchronous(server: str, **options: Any) -> Any:
         return Synchronous(runner, AsyncClient(server, **options))
@@ -339,7 +344,7 @@ def test_a_free_lock_is_acquired_with_any_timeout(timeout_s: float) -> None:
         assert lock.fence == "test/lock:5"
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_a_lock_is_renewed_while_it_is_held(server: str) -> None:
     with Client(server, timeout_s=TIMEOUT_S) as kv, kv.lock("test/lock", ttl=1):
         events = kv.watch(key="test/lock", initial=True)
@@ -447,6 +452,7 @@ assert os.waitpid(child, 0)[1] == 0 and len(deletes) == 1
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")
 @pytest.mark.parametrize("child", ["acquires", "leaves"])
 def test_a_process_that_was_forked_during_a_block_does_not_hold_the_lock(child: str) -> None:
@@ -465,6 +471,7 @@ assert Client(transport=found)["k"] == b"v"
 """
 
 
+@pytest.mark.thorough
 def test_the_clients_work_without_twisted() -> None:
     subprocess.run([sys.executable, "-c", WITHOUT_TWISTED], check=True, timeout=TIMEOUT_S)
 

@@ -16,7 +16,6 @@ async def consequences(page: Page) -> str:
     return await page.text("confirm-points")
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_a_node_is_added_after_a_confirmation(browser: Browser, nodes: FakeNodes) -> None:
     page = await open_cluster(browser, nodes)

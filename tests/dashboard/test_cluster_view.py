@@ -44,7 +44,6 @@ async def cards(page: Page) -> list[dict[str, str]]:
     )
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: FakeNodes) -> None:
     nodes.cluster.store.applied_index = 18432

@@ -1,6 +1,5 @@
 """How numbers, times, sizes, keys and values are formatted. The tests call the page's own functions in the browser."""
 
-import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser
@@ -58,7 +57,6 @@ FORMATS = {
 """The bytes of a value, whether they are text without control characters, the format that the page selects, and the result."""
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_numbers_times_sizes_and_keys_are_formatted(browser: Browser, nodes: FakeNodes) -> None:
     page = await browser.open(nodes.url())

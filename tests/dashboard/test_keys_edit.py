@@ -32,7 +32,6 @@ async def open_note(browser: Browser, nodes: FakeNodes) -> KeysPage:
     return await KeysPage.open_key(browser, nodes, "note")
 
 
-@pytest.mark.quick
 @pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("node_id", ["node1", "node2"])
 @pytest_twisted.ensureDeferred
@@ -176,7 +175,6 @@ async def test_a_value_that_is_saved_without_a_change_stays_the_same(
     assert nodes.record("k").value == value
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_a_conflict_shows_both_values_and_overwrites_nothing(browser: Browser, nodes: FakeNodes) -> None:
     keys = await open_note(browser, nodes)

@@ -2,7 +2,6 @@
 
 from urllib.parse import urlsplit
 
-import pytest
 import pytest_twisted
 
 from minicloud.kv.commands import key_problem
@@ -96,7 +95,6 @@ async def test_invisible_characters_are_shown_by_their_code_points(browser: Brow
     assert await keys.page.text("value-title") == "payU+200BpalU+202E"
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_the_content_security_policy_stops_injected_code(browser: Browser, nodes: FakeNodes) -> None:
     keys = await KeysPage.open(browser, nodes)

@@ -46,7 +46,6 @@ def store(nodes: FakeNodes, *keys: str) -> None:
         nodes.put(key, b"v" * (number % 7))
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_folders_show_their_number_of_keys_and_load_when_opened(browser: Browser, nodes: FakeNodes) -> None:
     store(nodes, "app", "users/ann", "users/bob", "users/ops/carl", "zoo/lion")

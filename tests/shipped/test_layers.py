@@ -5,11 +5,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 TOP = Path(__file__).parents[2]
 LINT = "import sys; from importlinter.cli import lint_imports; sys.exit(lint_imports(no_cache=True))"
 IMPORT = re.compile(r"^ *(?:from tests\b\S* import (?:\([^)]*\)|.*)|import tests\b.*)", re.MULTILINE)
 
 
+@pytest.mark.thorough
 def test_packages_import_only_from_lower_layers() -> None:
     checked = subprocess.run(
         [sys.executable, "-X", "utf8", "-c", LINT], cwd=TOP, capture_output=True, encoding="utf-8", check=False

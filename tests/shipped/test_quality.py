@@ -12,7 +12,7 @@ TOP = Path(__file__).parents[2]
 @pytest.mark.parametrize(
     "arguments",
     [
-        pytest.param(["mypy", "--strict"], id="mypy --strict"),
+        pytest.param(["mypy", "--strict"], id="mypy --strict", marks=pytest.mark.thorough),
         # With a cache of its own, because mypy discards that of another platform.
         pytest.param(
             ["mypy", "--strict", "--platform", "win32", "--cache-dir", ".mypy_cache/win32"],

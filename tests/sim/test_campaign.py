@@ -48,7 +48,7 @@ def test_seeds_inject_all_faults_and_complete_many_requests():
     assert totals.answered > 1500
 
 
-@pytest.mark.thorough(but_first=3)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("path", all_kept(), ids=lambda path: path.stem)
 def test_stored_plans_no_longer_fail(path):
     kept = load(path)
@@ -57,6 +57,7 @@ def test_stored_plans_no_longer_fail(path):
     assert result.violation == "", f"{kept.story}: {result.detail}"
 
 
+@pytest.mark.thorough
 def test_a_run_waits_for_a_restore_that_begins_after_the_faults_have_ended():
     """Seed 981052412 ended while a request of such a restore was under way, and reported it as a repeated write."""
     plan = draw_plan(7, all_operations=True)
@@ -133,6 +134,7 @@ def test_an_interrupted_campaign_continues(tmp_path, monkeypatch):
         run(campaign(3), state=state)
 
 
+@pytest.mark.thorough
 def test_the_summary_has_all_totals():
     text = summary(run(campaign(1)))
     for name in (

@@ -61,6 +61,7 @@ def test_a_watcher_may_start_over_once_its_next_changes_may_be_dropped(later_wri
 # The end of all faults
 
 
+@pytest.mark.thorough
 def test_interrupted_handshakes_are_repeated_when_faults_end():
     """Both voters connect when they start, the network splits, and the faults end at once. With TCP, the lost lines would be repeated."""
     faults = fault("remove_member", 0.6), fault("blackout", 1.5), fault("split", 1.602, 0.6, 0.5, 0.1)
@@ -111,6 +112,7 @@ def test_the_cluster_of_a_folder_with_a_damaged_identity_is_unknown():
 GRANTED = "granted changes take effect"
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("method", "kind"),
     [("join", "add_member"), ("join", "add_learner"), ("remove", "remove_member"), ("transfer",) * 2],
@@ -188,6 +190,7 @@ def test_a_fault_without_effect_is_not_counted(kind):
     assert run_plan(plan_of(fault(kind, 1.0), voters=1)).faults[kind] == 0
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("kind", ["kill", "leap", "flipped_bit", "exchanged_disks", "isolate", "split", "add_member"])
 def test_a_fault_with_an_effect_is_counted(kind):
     assert run_plan(plan_of(fault(kind, 1.0))).faults[kind] == 1
@@ -241,7 +244,7 @@ def hold_a_read(process):
     process.node.wait_applied(10**9, 1000.0)
 
 
-@pytest.mark.thorough(but_first=2)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("hold", "what"),
     [

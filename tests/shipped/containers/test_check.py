@@ -18,6 +18,7 @@ def run_without_engine(folder: Path, **environment: str) -> subprocess.Completed
     return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("required", ["", "0"])
 def test_without_an_engine_it_exits_with_77_and_one_line(tmp_path: Path, required: str) -> None:
     done = run_without_engine(tmp_path, MINICLOUD_REQUIRE_CONTAINERS=required)
@@ -27,6 +28,7 @@ def test_without_an_engine_it_exits_with_77_and_one_line(tmp_path: Path, require
     assert "MINICLOUD_REQUIRE_CONTAINERS=1 makes that a failure" in line
 
 
+@pytest.mark.thorough
 def test_without_a_required_engine_it_fails(tmp_path: Path) -> None:
     done = run_without_engine(tmp_path, MINICLOUD_REQUIRE_CONTAINERS="1")
     assert done.returncode == 1

@@ -114,6 +114,7 @@ def test_commands_that_do_not_run_here_are_tested_elsewhere(example: document.Ex
     assert re.search(rf'["\s/]{mark}["\s/]', (TOP / ELSEWHERE[mark]).read_text(encoding="utf-8"))
 
 
+@pytest.mark.thorough
 def test_the_powershell_commands_have_valid_syntax() -> None:
     program = shutil.which("pwsh") or shutil.which("powershell")
     if program is None:

@@ -84,6 +84,7 @@ def test_another_process_continues_the_job_if_the_first_one_dies(cluster: Cluste
         assert leader() != first
 
 
+@pytest.mark.thorough
 def test_a_job_that_changes_while_a_worker_is_busy_is_done_again(cluster: Cluster, kv: Client) -> None:
     done: list[str] = []
 

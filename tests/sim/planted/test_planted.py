@@ -20,6 +20,7 @@ from tests.sim.run import run_plan
 from tests.sim.settings import SimSettings
 
 QUICK = (
+    "snapshot_drops_its_tail",
     "votes_for_any_log",
     "vote_reply_before_disk",
     "counts_what_was_sent",
@@ -27,7 +28,6 @@ QUICK = (
     "follower_asks_nobody",
     "log_not_synced",
     "delete_always_deleted",
-    "snapshot_drops_its_tail",
     "no_elections",
     "renewing_loses_the_lock",
     "renewing_does_not_restart_the_ttl",
@@ -78,7 +78,7 @@ def unchanged():
     return _production()
 
 
-@pytest.mark.thorough(but_first=12)
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("bug", [pytest.param(bug, id=name) for name, bug in BUGS.items()])
 def test_a_bug_changes_production_code_and_restores_it(bug, unchanged):
     with bug.planted():
@@ -121,7 +121,7 @@ def test_a_quick_bug_is_caught(name):
     assert violation_of(catch.seed, all_operations=BUGS[name].needs_all_operations) == ("", "")
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "kinds"),
     [

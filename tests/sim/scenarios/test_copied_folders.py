@@ -39,7 +39,7 @@ def is_rebuilt(world, node_id, old_instance_id):
     return member is not None and member.instance_id != old_instance_id and member.suffrage is Suffrage.VOTER
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
 def test_a_clone_is_refused_and_changes_nothing(node_id, monkeypatch):
     monkeypatch.setattr(Twin, "switch_off", lambda twin: None)
@@ -59,6 +59,7 @@ def test_a_clone_is_refused_and_changes_nothing(node_id, monkeypatch):
     assert leader.node.status().refused_ids == ()
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("only", ["", "move"], ids=["older version", "this version"])
 @pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
 def test_the_join_request_of_a_clone_is_rejected(node_id, only):

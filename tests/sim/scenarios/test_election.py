@@ -228,6 +228,7 @@ def test_figure_8_an_entry_of_an_older_term_is_not_committed_by_counting():
     assert (read(world, "one"), read(world, "two")) == (0, 0)
 
 
+@pytest.mark.thorough
 def test_figure_8_older_entries_commit_with_the_first_one_of_the_leaders_own_term():
     """Case (e): once an entry of term 4 is on a majority, all earlier entries are committed, too."""
     world, traffic, newest, writes, own = figure_8()
@@ -252,6 +253,7 @@ LINKS_OF_N3 = {
 }
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("way", LINKS_OF_N3)
 @pytest.mark.parametrize("is_behind", [True, False])
 def test_an_isolated_follower_returns_without_an_election(way, is_behind):
@@ -375,7 +377,7 @@ def is_served_under(cuts, has_leader):
     return is_served
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_writes_succeed_exactly_if_two_of_three_nodes_are_connected(has_leader, thorough):
     """Each of the six directions is open or cut. Writes succeed within 5 s exactly if two nodes are connected in both directions."""

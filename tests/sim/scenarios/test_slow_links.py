@@ -9,6 +9,7 @@ MBIT = 1_000_000 / 8
 """Bytes per second."""
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("values", "value_bytes", "bytes_per_s"),
     [(1, 1_000_000, 2 * MBIT), (2, 8_000_000, 20 * MBIT)],
@@ -42,6 +43,7 @@ def test_large_values_commit_over_a_slow_link_without_an_election(values, value_
     check(world)
 
 
+@pytest.mark.thorough
 def test_consecutive_large_values_are_sent_only_once():
     """The first byte of the second value arrives after more than an election timeout."""
     world = world_of()

@@ -96,6 +96,7 @@ def opened(world: World, node_id: str, files: MemoryFiles) -> Storage | StorageE
         return error
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_carried", [False, True])
 def test_a_torn_tail_of_any_length_is_removed(is_carried):
     """After a power loss, only the first bytes of the newest segment are left. Complete records are kept. An incomplete one is
@@ -136,7 +137,7 @@ def begin_segment(world: World, node_id: str, is_carried: bool) -> None:
         settle(world)
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("is_carried", "every"), [(False, EVERY_NTH_BYTE), (True, 2 * EVERY_NTH_BYTE)])
 def test_a_node_with_a_torn_tail_catches_up(is_carried, every, notes):
     """The same with whole nodes: the node starts, logs what it has removed, and gets the missing entries from the leader."""

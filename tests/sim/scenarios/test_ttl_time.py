@@ -115,7 +115,7 @@ def miss_a_snapshot(world):
     fall_behind(world, Traffic(world), "n2")
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("absence", [pause, miss_a_snapshot])
 def test_a_node_that_catches_up_agrees_with_the_leader_and_expires_keys_in_time(absence):
     world = cluster_with_key(7, **SMALL)

@@ -112,6 +112,7 @@ def test_bench_succeeds_if_its_real_terminal_is_closed(tmp_path: Path) -> None:
     assert (process.returncode, json.loads(out)["keys_left"]) == (0, 0)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("what", ["writing keys", "mixed", "deleting keys"])
 def test_after_ctrl_c_bench_ends_soon_even_if_the_cluster_hangs(network: Network, store: Store, what: str) -> None:
     run = Run(network, evolve(PLAN, workload="mixed", keys=100))
@@ -139,6 +140,7 @@ def test_a_second_ctrl_c_ends_bench_at_once(network: Network, store: Store) -> N
     assert run.benchmark.keys_left >= len(store.keys) > 0
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("what", ["writing keys", "get", "deleting keys"])
 def test_after_ctrl_c_all_keys_are_deleted(network: Network, store: Store, what: str) -> None:
     run = Run(network, evolve(PLAN, workload="get", keys=200))
@@ -148,6 +150,7 @@ def test_after_ctrl_c_all_keys_are_deleted(network: Network, store: Store, what:
     assert (store.keys, run.benchmark.keys_left) == ({}, 0)
 
 
+@pytest.mark.thorough
 def test_the_results_before_ctrl_c_are_kept(network: Network, store: Store) -> None:
     run = Run(network, evolve(PLAN, seconds=2.0))
     run.advance_to("put")

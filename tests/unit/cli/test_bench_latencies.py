@@ -75,7 +75,7 @@ def assert_is_exact(result: dict[str, Any], delays_ms: Sequence[int]) -> None:
         assert result[name] == pytest.approx(exact(delays_ms, percent), rel=0.01), name
 
 
-@pytest.mark.thorough(but_first=2)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("connections", [1, 2, 7])
 @pytest.mark.parametrize(("workload", "method"), [("put", "PUT"), ("get", "GET")])
 def test_each_connection_always_has_a_request_in_flight(
@@ -96,6 +96,7 @@ def test_the_scripted_delays_have_distinct_percentiles(percent: float, put_ms: i
     assert (exact(DELAYS_MS["PUT"], percent), exact(DELAYS_MS["GET"], percent)) == (put_ms, get_ms)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("connections", [1, 4])
 def test_the_latencies_of_reads_are_exact(store: SlowStore, cloudctl: Cloudctl, connections: int) -> None:
     result = run_bench(cloudctl, "get", connections)
@@ -111,6 +112,7 @@ def test_the_latencies_of_writes_do_not_include_the_first_test_write(store: Slow
     assert_is_exact(run_bench(cloudctl, "put", 4), store.taken_ms["PUT"][1:])
 
 
+@pytest.mark.thorough
 def test_a_mixed_load_has_latencies_for_each_method_and_for_both(store: SlowStore, cloudctl: Cloudctl) -> None:
     result = run_bench(cloudctl, "mixed", 4, "--reads", "50")
     puts, gets = store.taken_ms["PUT"][KEYS:], store.taken_ms["GET"]
@@ -119,6 +121,7 @@ def test_a_mixed_load_has_latencies_for_each_method_and_for_both(store: SlowStor
     assert_is_exact(result, puts + gets)
 
 
+@pytest.mark.thorough
 def test_a_table_has_the_same_latencies(store: SlowStore, cloudctl: Cloudctl) -> None:
     few = ("--duration", f"{SECONDS:g}", "--keys", "5", "--connections", "2", "-o", "plain")
     heading, row = (line.split("\t") for line in cloudctl("bench", "get", *few).out.decode().splitlines())

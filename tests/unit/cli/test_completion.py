@@ -83,8 +83,8 @@ def in_shell(folder: Path, *command: str) -> list[str]:
     return done.stdout.split("\n")[:-1]
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(shutil.which("bash") is None or sys.platform == "win32", reason="needs bash")
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("words", "completed"),
     [

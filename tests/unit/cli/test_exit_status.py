@@ -78,6 +78,7 @@ def test_too_many_open_files_are_reported_in_one_line(tmp_path: Path, name: str)
     assert done.stderr.count("\n") == 1
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 @pytest.mark.parametrize(("arguments", "status"), [(("--version",), 0), (("get", "k", "-s", "127.0.0.1:1"), 5)])
 def test_ctrl_c_during_the_exit_does_not_change_the_status(
@@ -118,8 +119,8 @@ ALL_COMMANDS = [(*command, "-o", form) for command in COMMANDS for form in FORMA
 CLOSED = "cloudctl: The result cannot be written: stdout is closed; to discard the result, use > /dev/null.\n"
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
-@pytest.mark.thorough(but_first=9)
 @pytest.mark.parametrize("words", ALL_COMMANDS, ids=" ".join)
 def test_a_closed_stdout_is_reported(node: str, words: tuple[str, ...]) -> None:
     done = run(TOP, CLOUDCTL, *words, closed=1, MINICLOUD_SERVER=node)
@@ -127,20 +128,22 @@ def test_a_closed_stdout_is_reported(node: str, words: tuple[str, ...]) -> None:
     assert (done.returncode, message, "Traceback" in done.stderr) == (1, CLOSED, False)
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
 def test_streams_that_a_shell_closed_are_handled_too(node: str) -> None:
     assert run_in_shell("get", "k", ">&-", server=node).stderr == CLOSED
     assert run_in_shell("get", "k", "2>&-", server=node).stdout == "value"
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
-@pytest.mark.thorough(but_first=9)
 @pytest.mark.parametrize("words", [words for words in ALL_COMMANDS if "--watch" not in words], ids=" ".join)
 def test_a_closed_stderr_does_not_affect_the_result(node: str, words: tuple[str, ...]) -> None:
     done = run(TOP, CLOUDCTL, *words, closed=2, MINICLOUD_SERVER=node)
     assert (done.returncode, done.stdout != "") == (0, True)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 @pytest.mark.parametrize(
     ("words", "status"),
@@ -178,6 +181,7 @@ def test_without_a_result_a_closed_stdout_does_not_change_the_status(command: tu
     assert (done.returncode, "Traceback" in done.stderr) == (5, False)
 
 
+@pytest.mark.thorough
 def test_characters_that_the_code_page_lacks_are_escaped(node: str) -> None:
     done = subprocess.run(
         [*PYTHON_M_CLOUDCTL, "put", "\u043a\u043b\u044e\u0447", "v", "-s", node],

@@ -63,6 +63,7 @@ async def _stop(listening: Any) -> None:
     await listening.stopListening()
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_every_byte_of_a_value_is_preserved(network: Network, server: Scripted) -> None:
     every_byte = bytes(range(256)) + b"\r\n\x1a"
@@ -75,7 +76,7 @@ async def test_every_byte_of_a_value_is_preserved(network: Network, server: Scri
     assert (reading.out, reading.err) == (every_byte, b"")
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "limit_ms"),
     [(("--timeout", "3", "get", "k"), 2750), (("get", "k", "--timeout=7"), 6750), (("get", "k"), 9750)],
@@ -99,6 +100,7 @@ async def test_errors_go_to_stderr() -> None:
     assert b"connection refused" in run.err
 
 
+@pytest.mark.thorough
 def test_a_silent_name_server_does_not_delay_the_exit(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SILENT_NAME_SERVER)
     path = os.pathsep.join([str(tmp_path), str(ROOT)])
@@ -108,6 +110,7 @@ def test_a_silent_name_server_does_not_delay_the_exit(tmp_path: Path) -> None:
     assert "no connection within 0." in done.stderr, "the rest of the 0.5 s"
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 @pytest_twisted.ensureDeferred
 async def test_an_interrupted_write_exits_with_130_and_a_warning(network: Network, server: Scripted) -> None:
@@ -125,6 +128,7 @@ async def test_an_interrupted_write_exits_with_130_and_a_warning(network: Networ
     assert b"may still take effect" in run.err
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 @pytest_twisted.ensureDeferred
 async def test_a_bench_that_is_interrupted_twice_exits_with_130(network: Network, server: Scripted) -> None:
@@ -142,6 +146,7 @@ async def test_a_bench_that_is_interrupted_twice_exits_with_130(network: Network
     assert b"Traceback" not in run.err
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_an_invalid_server_is_a_usage_error() -> None:
     run = start("-server", "http://a/b", "status")

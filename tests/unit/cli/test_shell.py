@@ -32,6 +32,7 @@ def silent() -> Iterator[socket.socket]:
         yield server
 
 
+@pytest.mark.thorough
 def test_commands_are_read_from_a_file(node: str, tmp_path: Path) -> None:
     lines = 'put "a key" v\n\nget k\nget "\ncloudctl delete k\nbench --help\nhelp\nnonsense\nquit\nget k\n'
     done = subprocess.run(
@@ -52,6 +53,7 @@ def test_commands_are_read_from_a_file(node: str, tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [], "only a person needs a history"
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 def test_a_person_has_completion_and_a_history(node: str, silent: socket.socket, tmp_path: Path) -> None:
     get_in_vain = f"get k -s 127.0.0.1:{silent.getsockname()[1]}\n"

@@ -62,6 +62,7 @@ def node() -> Iterator[str]:
         yield server
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     "arguments",
     [("--help",), ("--version",), ("bench", "--help"), ("completion", "bash"), ("nonsense",), ("put", "k")],
@@ -82,7 +83,7 @@ COMMANDS = [
 ]
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("form", ["plain", "json"])
 @pytest.mark.parametrize("command", COMMANDS, ids=[command[0] for command in COMMANDS])
 def test_commands_without_a_table_do_not_import_rich(
@@ -93,7 +94,7 @@ def test_commands_without_a_table_do_not_import_rich(
     assert [name for name in imported if name.partition(".")[0] in ("rich", "msgspec")] == []
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", COMMANDS, ids=[command[0] for command in COMMANDS])
 def test_tables_import_rich(tmp_path: Path, node: str, command: tuple[str, ...]) -> None:
     status, imported = imported_by(tmp_path, *command, "-o", "table", "-s", node)
@@ -132,6 +133,7 @@ def times_s(
     return times
 
 
+@pytest.mark.thorough
 def test_help_appears_at_once(tmp_path: Path) -> None:
     taken = fastest_s(
         tmp_path, {"click": ((sys.executable, "-c", "import click"), 0), "help": ((*CLOUDCTL, "--help"), 0)}

@@ -134,7 +134,7 @@ def test_status_watch_writes_one_line_of_json_each_time(
     assert [one["members"][0]["status"]["state"] for one in rounds] == ["Leader", "Leader"]
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("encoding", ["utf-8", "cp1252"])
 def test_bench_shows_a_progress_bar_and_removes_it(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, encoding: str

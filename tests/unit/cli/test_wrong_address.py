@@ -100,6 +100,7 @@ def test_a_wrong_address_gets_the_matching_hint(
     assert "Is a node running?" not in done.stderr
 
 
+@pytest.mark.thorough
 def test_the_authority_in_ssl_cert_file_is_trusted(https: str, authority: Authority, tmp_path: Path) -> None:
     done = run(tmp_path, CLOUDCTL, *PUT, "-s", f"https://{https}", SSL_CERT_FILE=str(authority.file))
     assert (done.returncode, done.stdout, done.stderr) == (0, "k: created, revision 4\n", "")

@@ -116,6 +116,7 @@ else:
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")
 @pytest_twisted.ensureDeferred
 async def test_a_forked_process_does_not_use_the_connections_of_its_parent(page: Page, port: int) -> None:
@@ -278,8 +279,8 @@ accepts_after_a_reset = pytest.mark.skipif(
 )
 
 
+@pytest.mark.thorough
 @accepts_after_a_reset
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("put", [_put, _put_async])
 def test_a_request_that_was_given_up_does_not_arrive_later(put: Callable[[str, bytes], None]) -> None:
     """The server has no room for the whole request until the client has given up. A retry may have succeeded elsewhere by then."""

@@ -143,6 +143,7 @@ def new_world() -> LockWorld:
     return world
 
 
+@pytest.mark.thorough
 def test_a_waiter_on_a_frozen_node_takes_over_soon_after_the_ttl() -> None:
     world = new_world()
     world.result(world.lock().acquire())
@@ -154,6 +155,7 @@ def test_a_waiter_on_a_frozen_node_takes_over_soon_after_the_ttl() -> None:
     world.result(waiting)
 
 
+@pytest.mark.thorough
 def test_a_holder_keeps_its_lock_when_the_leader_freezes() -> None:
     world = new_world()
     lock = lock_on_all_servers(world, "leader", "follower", "other")
@@ -166,6 +168,7 @@ def test_a_holder_keeps_its_lock_when_the_leader_freezes() -> None:
     keeping.addErrback(lambda _: None).cancel()
 
 
+@pytest.mark.thorough
 def test_a_lock_is_taken_and_kept_if_a_commit_takes_longer_than_the_first_attempt_may() -> None:
     world = new_world()
     lock = lock_on_all_servers(world, "leader", "follower", "other", ttl_s=2)

@@ -48,6 +48,7 @@ def test_ranges_follow_puts_and_deletes(changes, prefix):
     assert listed(store, prefix) == expected(keys, prefix)
 
 
+@pytest.mark.thorough
 def test_a_short_prefix_of_any_edge_characters_has_exact_bounds():
     keys = ["".join(key) for length in (1, 2, 3) for key in itertools.product(EDGES, repeat=length)]
     store = store_of(*keys)

@@ -74,6 +74,7 @@ def test_a_shorter_ttl_counts_from_the_write_that_sets_it():
     world.until(lambda: is_gone(world), 0.8, "it expires")
 
 
+@pytest.mark.thorough
 def test_a_counter_in_constant_use_still_expires():
     world = world_of()
     elect(world)
@@ -172,6 +173,7 @@ def test_an_outcome_is_remembered_for_a_minute(minute_s):
     assert add_once(world) == 2
 
 
+@pytest.mark.thorough
 def test_a_new_leader_remembers_an_outcome_for_a_full_minute_again(minute_s):
     world = world_of()
     old = elect(world)
@@ -182,6 +184,7 @@ def test_a_new_leader_remembers_an_outcome_for_a_full_minute_again(minute_s):
     assert add_once(world) == 1
 
 
+@pytest.mark.thorough
 def test_new_keyed_requests_are_rejected_while_too_many_outcomes_are_remembered(monkeypatch, minute_s):
     monkeypatch.setattr("minicloud.node.quota.MAX_REMEMBERED_OUTCOMES", 3)
     world = world_of()

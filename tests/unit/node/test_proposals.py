@@ -116,6 +116,7 @@ def test_a_stopping_leader_transfers_its_leadership_and_rejects_later_requests()
             result(world, request)
 
 
+@pytest.mark.thorough
 def test_a_leader_rejects_writes_beyond_the_limit_and_applies_the_others():
     world = world_of()
     leader = elect(world).node

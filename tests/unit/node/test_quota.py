@@ -210,6 +210,7 @@ def test_a_write_that_times_out_while_it_waits_for_its_turn_is_known_to_have_fai
     assert isinstance(finish(world, begin(world, Put("b", b""), timeout_s=0.05))[0], Overloaded)
 
 
+@pytest.mark.thorough
 def test_a_mix_of_concurrent_writes_never_exceeds_the_limit():
     world, random, responses, sizes = limited(3), Random(1), [], []
 

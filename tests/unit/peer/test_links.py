@@ -2,6 +2,8 @@
 
 import itertools
 
+import pytest
+
 from minicloud.kv.commands import Put
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.lines import MAX_UNSENT_BYTES
@@ -248,6 +250,7 @@ def test_stopping_does_not_wait_for_a_peer_that_has_stopped_reading(world):
     assert done == [None]
 
 
+@pytest.mark.thorough
 def test_unsent_lines_are_bounded_and_sent_when_the_peer_reads_again(world):
     n1, n2 = world.pair()
     ours = next(each for each in world.net.open if each.host == "n1" and each.protocol.dialled_id)

@@ -65,6 +65,7 @@ async def stopped(*nodes):
         await node.links.stop()
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1", "localhost"])
 @pytest_twisted.ensureDeferred
 async def test_nodes_link_over_ipv4_ipv6_and_host_names(host):

@@ -112,6 +112,7 @@ def renewals(node: Node, held: dict[str, Any]) -> int:
     return now["version"] - held["version"]
 
 
+@pytest.mark.thorough
 def test_cloudctl_keeps_its_lock_when_the_wall_clock_is_set_back(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(WALL_CLOCK_THAT_STEPS)
     with nodes_in(tmp_path) as nodes:

@@ -47,6 +47,7 @@ def test_a_node_without_bootstrap_creates_no_cluster() -> None:
         assert choice(evolve(EMPTY, bootstrap=False), report) is Action.TAKE_PART
 
 
+@pytest.mark.thorough
 def test_two_nodes_with_bootstrap_create_only_one_cluster_in_any_order() -> None:
     """Try all orders in which two nodes with bootstrap: true start, ask each other and decide, while one of them is killed once.
 

@@ -3,11 +3,14 @@
 import os
 from pathlib import Path
 
+import pytest
+
 from tests.support.cluster import nodes_in
 from tests.support.name_server import SILENT_NAME_SERVER
 from tests.support.processes import TOP
 
 
+@pytest.mark.thorough
 def test_a_node_stops_at_once_while_a_name_server_does_not_respond(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SILENT_NAME_SERVER)
     path = os.pathsep.join([str(tmp_path), str(TOP)])

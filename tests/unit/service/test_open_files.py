@@ -49,6 +49,7 @@ def test_a_system_without_limits_allows_the_default_number(monkeypatch: pytest.M
     assert allowance().clients < resources.FILES_WITHOUT_LIMIT < WANTED_FILES
 
 
+@pytest.mark.thorough
 def test_a_node_with_256_open_files_writes_and_responds_to_health_checks_beside_300_active_clients(
     tmp_path: Path,
 ) -> None:

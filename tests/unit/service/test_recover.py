@@ -106,6 +106,7 @@ def test_revisions_that_a_restore_has_raised_do_not_go_back() -> None:
     assert again.put().revision > again.node.store.get("a").revision > raised
 
 
+@pytest.mark.thorough
 def test_after_a_crash_at_any_step_the_folder_has_the_old_state_or_the_new_one() -> None:
     seen = []
     for last_step in range(1000):

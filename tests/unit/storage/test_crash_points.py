@@ -33,6 +33,7 @@ def steps(thorough):
     return range(0, MAX_STEPS, 1 if thorough else 3)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_a_crash_leaves_the_old_state_or_the_new_one(script, steps):
     for step in steps:
@@ -62,7 +63,7 @@ def _assert_continues(pair: Pair, survivor: MemoryFiles) -> None:
     assert successor.model.now.at(next_index) == entry(next_index, 9)
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_a_crash_during_recovery_changes_nothing(script, steps):
     random = Random(7)

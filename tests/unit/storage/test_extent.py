@@ -87,6 +87,7 @@ def test_the_segment_that_a_start_after_a_crash_begins_is_missed_too():
         open_storage(files)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_zeroed", [False, True])
 def test_after_a_clean_stop_no_byte_of_an_entry_can_go_unnoticed(is_zeroed):
     files = stopped(3)

@@ -52,6 +52,7 @@ def opened(files):
         return error
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_closed", [False, True])
 def test_a_log_truncated_at_any_byte_opens_with_a_prefix_or_is_rejected(is_closed):
     files, written = several_segments(is_closed)
@@ -110,6 +111,7 @@ def test_a_log_with_a_flipped_byte_is_rejected_or_loses_only_its_last_record(mas
             assert result.recovered.entries == (written if is_closed else written[:-1])
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("mask", MASKS)
 @pytest.mark.parametrize("path", ["identity.json", "hard_state", "snapshot"])
 def test_a_flipped_byte_in_any_other_file_is_rejected(path, mask):
@@ -255,6 +257,7 @@ def test_a_gap_between_entries_is_rejected():
         open_storage(files.kill())
 
 
+@pytest.mark.thorough
 def test_the_same_holds_on_a_real_disk(tmp_path):
     files = RealFiles(tmp_path / "n1")
     storage = open_storage(files, segment_bytes=250)

@@ -103,6 +103,7 @@ def test_the_log_continues_after_many_restarts(files):
         assert storage.recovered.entries == tuple(entries(1, first + 2))
 
 
+@pytest.mark.thorough(but_first=1)
 def test_the_largest_entry_fits_and_a_larger_one_raises(files):
     storage = open_storage(files)
     large = CommandEntry(1, 1, Put("k", bytes(MAX_VALUE_BYTES_LIMIT)))
@@ -299,6 +300,7 @@ def _sealed(fields):
     return identity._with_checksum(fields)
 
 
+@pytest.mark.thorough
 def test_a_crash_while_a_folder_is_created_leaves_a_new_or_a_complete_one():
     for step in range(100):
         files = MemoryFiles()

@@ -70,6 +70,7 @@ def test_a_restore_brings_back_what_the_backup_has_and_nothing_else(world, node)
     assert world.ask("GET", "/kv/kept?format=json").json["create_revision"] == response.json["revision"]
 
 
+@pytest.mark.thorough(but_first=1)
 def test_many_keys_are_restored_through_any_node(world, node):
     world.fill(MANY)
     backup = download(world, node)
@@ -78,6 +79,7 @@ def test_many_keys_are_restored_through_any_node(world, node):
     assert list(contents(world)) == MANY
 
 
+@pytest.mark.thorough
 def test_a_key_is_restored_with_its_remaining_time(world):
     world.ask("PUT", "/kv/a?ttl=100s", body=b"x")
     world.pass_time(10.0)
@@ -100,6 +102,7 @@ def test_a_backup_of_nothing_empties_the_store(world):
     assert contents(world) == {}
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     ("damage", "reason"),
     [
@@ -129,6 +132,7 @@ def test_a_cut_or_damaged_backup_changes_nothing(world, node, damage, reason):
     assert world.node(node).store.staged is None, "the staged keys are dropped at once"
 
 
+@pytest.mark.thorough(but_first=1)
 def test_a_client_that_leaves_in_the_middle_changes_nothing(world, node):
     world.fill(MANY)
     backup = download(world)
@@ -197,6 +201,7 @@ def test_a_restore_with_wrong_headers_is_rejected(world, node, headers, problem)
     assert restore(world, b"", node, headers).problem == problem
 
 
+@pytest.mark.thorough
 def test_a_change_of_leader_in_the_middle_changes_nothing(world):
     """The client then sends the backup again, and the new leader takes it."""
     world.fill(MANY)

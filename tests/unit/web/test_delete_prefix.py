@@ -20,7 +20,7 @@ def test_all_keys_with_the_prefix_are_deleted(world, node):
     assert world.ask("DELETE", "/kv?prefix=a/", node=node).json["deleted"] == 0
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_many_keys_are_deleted_with_several_commands(world, node):
     keys = [f"many/{number:05}" for number in range(21_000)]
     world.apply(*(PutMany(tuple((key, b"v", 0) for key in keys[at : at + 3000])) for at in range(0, len(keys), 3000)))
@@ -42,6 +42,7 @@ def test_an_error_after_some_commands_has_the_number_of_deleted_keys(scripted):
     assert (response.problem, response.json["deleted"]) == ("proposal_lost", 10_000)
 
 
+@pytest.mark.thorough
 def test_a_repeated_request_returns_the_first_result_and_deletes_nothing(world):
     """The first one needed several commands."""
     keys = [f"many/{number:05}" for number in range(10_001)]

@@ -163,6 +163,7 @@ def test_all_clients_get_the_same_events(stage):
     assert len(pages[0].events("rates")) == 4
 
 
+@pytest.mark.thorough
 def test_a_stream_has_no_deadline(stage):
     page = stage.watch()
     for _ in range(400):
@@ -311,6 +312,7 @@ def test_a_client_that_does_not_read_for_a_long_time_is_disconnected(stage):
     assert page.connection.transport.aborted
 
 
+@pytest.mark.thorough
 def test_a_client_that_reads_from_time_to_time_stays_connected(stage):
     page = stage.watch()
     for _ in range(3):

@@ -72,6 +72,7 @@ async def test_a_client_can_request_json(served):
     assert list(json.loads(await response.content())) == ["cluster", "rates", "changes", "member_rates", "news"]
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_a_client_that_never_reads_needs_little_memory(served):
     """Each cluster event has a megabyte and differs from the one before. None is built while the buffers are full."""

@@ -261,6 +261,7 @@ def test_connections_to_the_leader_are_reused(scripted_forwarding):
     assert scripted_forwarding.network.dialled == ["127.0.0.1:9001"]
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("proof", "code"), [("ours", 200), ("", 503)])
 def test_members_can_forward_writes_while_all_connections_of_the_leader_are_in_use(make_scripted, proof, code):
     scripted = make_scripted(max_connections=4, member_proof=proof)
@@ -283,6 +284,7 @@ def test_the_number_of_concurrent_forwards_is_limited(make_scripted):
     assert (response.code, response.problem) == (503, "overloaded")
 
 
+@pytest.mark.thorough
 def test_a_response_of_the_leader_has_a_maximum_size(scripted_forwarding):
     scripted_forwarding.leader.script.append(Deferred())
     connection = scripted_forwarding.connect("follower")

@@ -67,6 +67,7 @@ def check(world, connection, logged):
     assert world.servers["node1"].body_bytes == 0
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("seed", range(10))
 def test_mutated_requests_cause_no_internal_error(logged, seed):
     rng = random.Random(seed)

@@ -23,6 +23,7 @@ def objects_in(node):
             yield from objects_in(each)
 
 
+@pytest.mark.thorough
 def test_the_validator_accepts_the_document(world):
     from openapi_spec_validator import validate
 

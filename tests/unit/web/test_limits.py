@@ -369,6 +369,7 @@ def test_a_pipelined_request_waits_for_the_one_before(scripted):
     assert [response.code for response in connection.responses] == [200, 200]
 
 
+@pytest.mark.thorough
 def test_thousands_of_requests_can_be_pipelined(scripted):
     """They must not need a deep stack."""
     connection = scripted.connect()

@@ -187,6 +187,7 @@ def test_a_prefix_selects_the_keys_that_begin_with_it(odd_world, node):
         assert page(odd_world, node, prefix=prefix, flags="&count")["count"] == len(expected)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_start_is_inclusive_and_compares_bytes(odd_world, node):
     for start in ODD_PREFIXES:
         expected = by_bytes(key for key in ODD_KEYS if key.encode() >= start.encode())
@@ -233,7 +234,7 @@ def test_the_last_page_has_no_cursor(world, limit):
     assert walk(world, limit=limit) == (["a", "b", "c", "d"], -(-4 // limit))
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_each_key_is_listed_once_while_others_are_written_and_deleted(world, node):
     keys = [f"stay/{n:04}" for n in range(2500)]
     temporary = [f"{key}/temporary" for key in keys[::10]]
@@ -331,6 +332,7 @@ def test_the_size_of_a_page_includes_escapes(scripted):
     assert walk(scripted) == (["k0", "k1", "k2"], 3)
 
 
+@pytest.mark.thorough
 def test_a_page_can_have_a_single_larger_item(scripted):
     scripted.cluster.put("k", b"\0" * 8 * 1024 * 1024, revision=1)
     (item,) = page(scripted)["items"]

@@ -85,6 +85,7 @@ def test_without_a_delimiter_there_are_no_prefixes(odd_world):
     assert list(odd_world.ask("GET", "/kv").json) == ["items", "revision", "next_cursor"]
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("limit", [1, 2, 3, 1000])
 def test_a_client_that_lists_all_prefixes_finds_every_key(odd_world, limit, node):
     """Some keys have empty segments, or the same name as a prefix."""
@@ -123,6 +124,7 @@ def test_the_limit_counts_items_and_prefixes(world):
     assert found["prefixes"][0] == {"prefix": "000/", "count": 2}
 
 
+@pytest.mark.thorough
 def test_a_page_has_room_for_a_thousand_of_the_longest_prefixes(scripted):
     for n in range(1000):
         scripted.cluster.put(f"{n:03}" + '"' * 1019 + "/x", b"v")

@@ -69,6 +69,7 @@ def test_a_client_with_an_outdated_copy_gets_the_value_at_once(world, node):
     assert Poll(world, node=node, headers=old).response().code == 404
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("name", "is_current", "status"),
     [("If-None-Match", True, 304), ("If-None-Match", False, 200), ("If-Match", True, 304), ("If-Match", False, 412)],
@@ -154,6 +155,7 @@ def test_a_client_that_leaves_no_longer_waits(world, node):
     assert not world.servers[world.id_of(node)].application.polls
 
 
+@pytest.mark.thorough
 def test_waiting_clients_make_room_for_others(make_world):
     world = make_world(max_connections=4)
     polls = [Poll(world) for _ in range(4)]

@@ -53,7 +53,7 @@ class MemoryAdapter(BaseAdapter):
         pass
 
 
-@pytest.mark.thorough(but_first=5)
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("label", OPERATIONS)
 def test_schemathesis_finds_nothing(make_world, label, node, thorough):
     operation = OPERATIONS[label]

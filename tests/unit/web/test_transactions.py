@@ -90,6 +90,7 @@ def test_a_get_returns_the_json_of_its_key(world, node):
     assert result == world.ask("GET", "/kv/a?format=json").json
 
 
+@pytest.mark.thorough
 def test_a_follower_forwards_large_results(world):
     for key in "abc":
         world.put(key, b"\0" * 1024 * 1024)
@@ -145,6 +146,7 @@ def test_max_value_bytes_applies_to_transactions(make_world):
     assert (response.code, response.problem, response.json["max_value_bytes"]) == (413, "value_too_large", 10)
 
 
+@pytest.mark.thorough
 def test_parsing_a_transaction_does_not_start_the_garbage_collector(world):
     """With a large store, each run could take longer than a heartbeat."""
     began = gc.get_stats()[0]["collections"]

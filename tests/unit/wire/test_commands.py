@@ -187,6 +187,7 @@ def test_a_command_that_would_be_rejected_when_read_is_not_proposed(command):
         check_command(command)
 
 
+@pytest.mark.thorough
 def test_a_command_for_many_keys_fits_into_an_entry_or_is_not_proposed():
     value = bytes(MAX_VALUE_BYTES_LIMIT)
     fits = Transaction(then=(Put("a", value),), otherwise=(Put("b", value[: MAX_VALUE_BYTES_LIMIT // 3]),))

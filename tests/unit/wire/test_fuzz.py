@@ -50,6 +50,7 @@ def mutations(draw, line):
     return line.replace(b"\n", b" ")  # a newline ends a line, so no line contains one
 
 
+@pytest.mark.thorough
 @settings(max_examples=3 * settings.default.max_examples)
 @given(name=codec_names, data=st.data())
 def test_a_changed_line_is_rejected_or_can_be_encoded_again(name, data):

@@ -94,6 +94,7 @@ def test_the_largest_outcome_fits_into_a_payload():
     assert decode_snapshot_payload(encode_outcomes(largest)) == SnapshotOutcomes(largest)
 
 
+@pytest.mark.thorough
 def test_outcomes_of_one_slice_fit_into_a_payload():
     outcome = TransactionDone(
         limits.MAX_INT, False, (AddDone(limits.MAX_INT, -limits.MAX_INT, False),) * MAX_OPERATIONS
