@@ -178,7 +178,7 @@ class Connection(Protocol):
             self._early_response = application.begin(request)
             if self.is_reserved:
                 self._check_reserved(request)
-            if not reader.is_complete and request.on_body is None:
+            if not reader.is_complete and not request.streams_body:
                 self._expect_body(request)
         except Exception:
             self._early_response = server.error_response(Failure(), request)
@@ -213,7 +213,7 @@ class Connection(Protocol):
                 self.close()
                 return
             self.output.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        if early is None and request.on_body is not None:
+        if early is None and request.streams_body:
             request.pause_body = self._pause_body
             self._run(self._server.application.respond, request)
 
@@ -228,7 +228,7 @@ class Connection(Protocol):
             self._receive_piece(request, piece)
         # The application may have responded when it got this piece. ``_request`` is then None.
         if reader.is_complete and self._request is request:
-            if request.on_body is None or self._early_response is not None:
+            if not request.streams_body or self._early_response is not None:
                 self._respond(request)
             else:
                 self.phase = _RESPONDING
@@ -236,7 +236,7 @@ class Connection(Protocol):
                 request.on_body(b"")
 
     def _receive_piece(self, request: Request, piece: bytes) -> None:
-        if request.on_body is not None:
+        if request.streams_body:
             self.since = self._server.now()
             request.on_body(piece)
             return
@@ -422,7 +422,7 @@ class Connection(Protocol):
         self.output.discard()
         if self.stream is not None:
             self.stream.lost()
-        has_streamed_body = request is not None and request.on_body is not None
+        has_streamed_body = request is not None and request.streams_body
         if self._pending is not None and (self._only_reads or has_streamed_body or not self._reader.is_complete):
             self._pending.cancel()
 

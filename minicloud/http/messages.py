@@ -66,11 +66,13 @@ class Request:
     """Whether the request may use a reserved connection (see ``limits.RESERVED_CONNECTIONS``)."""
     is_from_member: bool = False
     """Whether a cluster member sent the request. Members may keep reserved connections open."""
-    on_body: Callable[[bytes], object] | None = None
-    """Set this callback to stream the body. It receives each piece, and ``b""`` at the end. It is not called if there is no body.
+    streams_body: bool = False
+    """Set this in ``Application.begin`` to stream the body.
 
     For a streamed body, the server calls ``Application.respond`` as soon as the head has arrived, and cancels the request if the
     client disconnects."""
+    on_body: Callable[[bytes], object] = do_nothing
+    """Receives each piece of a streamed body, and ``b""`` at the end. It is not called if there is no body."""
     pause_body: Callable[[bool], object] = do_nothing
     """Call with True to pause a streamed body, and with False to resume it."""
     resume: Callable[..., None] = do_nothing

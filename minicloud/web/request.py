@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any, TypeVar
+from typing import Generic
 
 import msgspec
-from attrs import define
+from attrs import define, field
+from typing_extensions import TypeVar
 
 from minicloud.http.messages import Headers, Problem, Request, Response, bad_request
 from minicloud.inputs.text import BadInput, Recoder, reject_garbled
@@ -18,14 +19,16 @@ from minicloud.web.options import percent_decode
 KEY_TEMPLATE = "/kv/{key}"
 KEYS_TEMPLATE = "/kv"
 
+_Options = TypeVar("_Options", covariant=True, default=object)
+
 
 @define(eq=False)
-class KvRequest(Request):
+class KvRequest(Request, Generic[_Options]):
     """One request. ``Site.begin`` fills in these fields."""
 
     query: bytes = b""
     """The raw text after the question mark."""
-    options: Any = None
+    options: _Options = field(init=False)
     """The options in the query string: an instance of the class that the route declares."""
     endpoint: str = ""
     """Name of the function that serves the request."""

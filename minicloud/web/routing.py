@@ -86,7 +86,7 @@ class Declaration:
     fields imply, such as ``401 unauthorized``."""
     is_vital: bool = False
     """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics and joins."""
-    begin: Callable[[Any, KvRequest], Response | None] | None = None
+    begin: Callable[[Any, KvRequest[Any]], Response | None] | None = None
     """A hook that runs before the request's body is read. It may set limits for the request, or respond early."""
     defaults: Any = field(init=False)
     """The options for an empty query string, so that most requests need no parsing. None if ``options`` is None or has a required

@@ -42,7 +42,7 @@ from minicloud.wire.handshake import OFFSET_FORMAT
 
 
 @route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE)
-def raft_backup(site: Site, request: KvRequest) -> Result:
+def raft_backup(site: Site, request: KvRequest[ReadOptions]) -> Result:
     """Return a backup of all keys."""
     return read(site.node, request, request.options, partial(stream_lines, site, partial(_Backup, site)))
 
@@ -227,8 +227,7 @@ def _begin(site: Site, request: KvRequest) -> None:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
     # If this process was just paused, the request may be old and could overwrite newer writes.
     site.node.check_age()
-    # Setting on_body makes the server stream the body. The route's function replaces this placeholder before the first piece arrives.
-    request.on_body = request.add_to_body
+    request.streams_body = True
 
 
 @route(
@@ -247,7 +246,7 @@ def _begin(site: Site, request: KvRequest) -> None:
     ),
     begin=_begin,
 )
-def raft_restore(site: Site, request: KvRequest) -> Result:
+def raft_restore(site: Site, request: KvRequest[ClusterOptions]) -> Result:
     """Replace all keys by those of a backup."""
     timeout_s = request.options.timeout_s
     forwarded = site.forwarder.forward_stream(request, timeout_s)

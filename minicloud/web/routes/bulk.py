@@ -212,10 +212,10 @@ class ImportDocument(msgspec.Struct):
 class _Import:
     """One import."""
 
-    def __init__(self, site: Site, request: KvRequest) -> None:
+    def __init__(self, site: Site, request: KvRequest[WriteOptions]) -> None:
         self._site = site
         self._request = request
-        self._options: WriteOptions = request.options
+        self._options = request.options
         self._key_lines = KeyLines(site.settings.max_value_bytes)
         self._lines = BodyLines(request, self._key_lines.max_line_bytes)
         self._read = 0
@@ -293,12 +293,11 @@ class _Import:
         raise Problem(response.status, code, title, detail, retryable, response.header_lines, document)
 
 
-def _begin(site: Site, request: KvRequest) -> Response | None:
+def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     require_type(request, NDJSON_TYPE.decode("ascii"))
     # If this process was just paused, the request may be old and could overwrite newer writes.
     site.node.check_age()
-    # Setting on_body makes the server stream the body. BodyLines replaces this placeholder before the first piece arrives.
-    request.on_body = request.add_to_body
+    request.streams_body = True
     response = begin_write(site, request)
     if response is None and site.imports >= MAX_IMPORTS:
         raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
@@ -315,6 +314,6 @@ def _begin(site: Site, request: KvRequest) -> Response | None:
     otherwise=("400 bad_line", "415 unsupported_media_type", "507 store_full"),
     begin=_begin,
 )
-def import_keys(site: Site, request: KvRequest) -> Deferred[Response]:
+def import_keys(site: Site, request: KvRequest[WriteOptions]) -> Deferred[Response]:
     """Write the keys in the body."""
     return Deferred.fromCoroutine(_Import(site, request).run())

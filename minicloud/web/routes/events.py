@@ -24,11 +24,11 @@ _POLLED_BY = POLLED_BY.lower().encode("ascii")
     returns=(EVENTS_TYPE, dict[str, Any]),
     otherwise=("503 stopping",),
 )
-def get_events(site: Site, request: KvRequest) -> Response:
+def get_events(site: Site, request: KvRequest[EventsOptions]) -> Response:
     """Return a stream of events, or a single document with ``format=json``."""
     if site.events.is_stopping:
         raise NodeStopping  # a new stream would delay the shutdown
-    options: EventsOptions = request.options
+    options = request.options
     if options.as_json:
         return json_response(site.events.document(options, _POLLED_BY in request.headers))
     return site.events.stream()

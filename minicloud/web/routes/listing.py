@@ -2,7 +2,7 @@
 
 Each page is a separate read with its own consistency, and shows the store at one revision. The next page may show a later
 revision. A key that exists throughout the listing appears exactly once. With a delimiter, keys are rolled up into prefixes, like files
-into folders (see ``rollup``). These prefixes are sorted among the keys, and count towards the page's limit.
+into folders (see ``entries``). These prefixes are sorted among the keys, and count towards the page's limit.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Place:
     """The last entry of a page. The listing continues after it."""
 
     name: str
-    """A key, or a rolled-up prefix: one entry, such as ``users/``, that stands for many keys (see ``rollup``)."""
+    """A key, or a rolled-up prefix: one entry, such as ``users/``, that stands for many keys (see ``entries``)."""
     rolled_up: bool = False
     """Whether the name is a rolled-up prefix. The listing then continues after all keys that begin with it."""
 
@@ -244,9 +244,9 @@ class ListOptions(ReadOptions):
     options=ListOptions,
     returns=(PageDocument, CountDocument, NDJSON_TYPE),
 )
-def list_keys(site: Site, request: KvRequest) -> Result:
+def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
     """List, count or export keys."""
-    options: ListOptions = request.options
+    options = request.options
     if prefers(request.headers, NDJSON_TYPE):
         options.reject("an export", "limit", "cursor", "delimiter", "count", "values_up_to")
         respond = partial(export, site, options.keys, options.contains, options.keys_only)

@@ -80,7 +80,7 @@ class DismissBody(msgspec.Struct, forbid_unknown_fields=True):
     body=JoinBody,
     is_vital=True,
 )
-def raft_join(site: Site, request: KvRequest) -> Deferred[Response]:
+def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Add a node as a member."""
     body = decode_json(request, JoinBody)
     raft_addr = _address("raft_addr", body.raft_addr)
@@ -99,7 +99,7 @@ def raft_join(site: Site, request: KvRequest) -> Deferred[Response]:
     body=RemoveBody,
     otherwise=("404 unknown_member", "409 quorum_at_risk"),
 )
-def raft_remove(site: Site, request: KvRequest) -> Deferred[Response]:
+def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Remove a member."""
     body = decode_json(request, RemoveBody)
     return _on_leader(site, request, partial(site.node.remove, body.node_id, body.force))
@@ -113,7 +113,7 @@ def raft_remove(site: Site, request: KvRequest) -> Deferred[Response]:
     body=TransferBody | None,
     otherwise=("404 unknown_member", "409 transfer_failed", "504 transfer_failed"),
 )
-def raft_transfer(site: Site, request: KvRequest) -> Deferred[Response]:
+def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Transfer leadership."""
     body = decode_json(request, TransferBody, may_be_empty=True)
     return _on_leader(site, request, partial(site.node.transfer, body.node_id))
@@ -133,7 +133,9 @@ def cluster_dismiss(site: Site, request: KvRequest) -> Response:
     return Response(204)
 
 
-def _on_leader(site: Site, request: KvRequest, act: Callable[[float], Deferred[None]]) -> Deferred[Response]:
+def _on_leader(
+    site: Site, request: KvRequest[ChangeOptions], act: Callable[[float], Deferred[None]]
+) -> Deferred[Response]:
     """Carry out a request on the leader: here, or by forwarding it."""
     # If this process was just paused, the request may be old and could undo newer membership changes.
     site.node.check_age()

@@ -149,9 +149,9 @@ So the key may be in an entry that the node has not applied yet."""
     returns=(VALUE_TYPE, KeyDocument),
     otherwise=("304", "404 key_not_found"),
 )
-def get_key(site: Site, request: KvRequest) -> Result:
+def get_key(site: Site, request: KvRequest[GetOptions]) -> Result:
     """Read a key."""
-    options: GetOptions = request.options
+    options = request.options
     respond = partial(_respond, site, request, options)
     if options.wait_s:
         request.route = _WAITING

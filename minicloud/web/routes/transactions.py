@@ -118,7 +118,7 @@ class TransactionDocument(msgspec.Struct):
     ]
 
 
-def _begin(site: Site, request: KvRequest) -> Response | None:
+def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     request.max_body_bytes = MAX_TRANSACTION_BYTES
     return begin_write(site, request)
 
@@ -134,7 +134,7 @@ def _begin(site: Site, request: KvRequest) -> Response | None:
     otherwise=("409 not_a_number", "409 results_too_large", "413 value_too_large", "507 store_full"),
     begin=_begin,
 )
-def transact(site: Site, request: KvRequest) -> Result:
+def transact(site: Site, request: KvRequest[WriteOptions]) -> Result:
     """Carry out a transaction."""
     body = decode_json(request, TransactionBody)
     max_value_bytes = site.settings.max_value_bytes

@@ -122,11 +122,11 @@ class WatchOptions(ReadOptions):
     returns=EVENTS_TYPE,
     otherwise=("410 compacted",),
 )
-def watch_keys(site: Site, request: KvRequest) -> Result:
+def watch_keys(site: Site, request: KvRequest[WatchOptions]) -> Result:
     """Stream the changes of a key, or of all keys with a prefix."""
     if site.is_stopping:
         raise NodeStopping  # a new stream would delay the shutdown
-    options: WatchOptions = request.options
+    options = request.options
     position = _last_event(request.headers) or options.position
     if position is not None:
         resuming = options_after(site.node, options, position.revision)

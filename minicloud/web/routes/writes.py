@@ -101,7 +101,7 @@ class WriteOptions(ClusterOptions):
             raise bad_parameter("forward and redirect cannot be combined")
 
 
-def begin_write(site: Site, request: KvRequest) -> Response | None:
+def begin_write(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     """Redirect a write to the leader before its body is read.
 
     Return None if this node leads, cannot locate the leader, or will forward the write. Also return None if the write was forwarded to
@@ -113,18 +113,18 @@ def begin_write(site: Site, request: KvRequest) -> Response | None:
     return None if leader is None or forwards(site, request) else site.forwarder.redirect_early(request, leader)
 
 
-def forwards(site: Site, request: KvRequest) -> bool:
+def forwards(site: Site, request: KvRequest[WriteOptions]) -> bool:
     """Return whether to forward a write instead of redirecting it.
 
     By default, a write with a token is forwarded, because HTTP clients drop ``Authorization`` on a redirect to another port.
     """
-    options: WriteOptions = request.options
+    options = request.options
     if options.forward or options.redirect:
         return options.forward
     return site.settings.forward_writes or b"authorization" in request.headers
 
 
-def propose(site: Site, request: KvRequest, command: _Command, respond: _Respond[_Command]) -> Result:
+def propose(site: Site, request: KvRequest[WriteOptions], command: _Command, respond: _Respond[_Command]) -> Result:
     """Propose a command, or send the request to the leader."""
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
     on_outcome = partial(request.resume, _finish, site, request, command, respond)
@@ -133,7 +133,11 @@ def propose(site: Site, request: KvRequest, command: _Command, respond: _Respond
 
 
 def _finish(
-    site: Site, request: KvRequest, command: _Command, respond: _Respond[_Command], outcome: Outcome | NodeError
+    site: Site,
+    request: KvRequest[WriteOptions],
+    command: _Command,
+    respond: _Respond[_Command],
+    outcome: Outcome | NodeError,
 ) -> Result:
     if not isinstance(outcome, NodeError):
         return respond(site, command, outcome)
@@ -204,9 +208,9 @@ class PutOptions(WriteOptions):
     otherwise=("413 value_too_large", "507 store_full"),
     begin=begin_write,
 )
-def put_key(site: Site, request: KvRequest) -> Result:
+def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     """Store the body under the key."""
-    options: PutOptions = request.options
+    options = request.options
     precondition = write_precondition(request.headers)
     command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence)
     return propose(site, request, command, _respond)
@@ -221,7 +225,7 @@ def put_key(site: Site, request: KvRequest) -> Result:
     returns=DeleteDocument,
     begin=begin_write,
 )
-def delete_key(site: Site, request: KvRequest) -> Result:
+def delete_key(site: Site, request: KvRequest[WriteOptions]) -> Result:
     """Delete the key."""
     command = Delete(request.key, write_precondition(request.headers), request.options.fence)
     return propose(site, request, command, _respond)
@@ -250,9 +254,9 @@ class AddOptions(WriteOptions):
     otherwise=("409 not_a_number", "507 store_full"),
     begin=begin_write,
 )
-def add_to_key(site: Site, request: KvRequest) -> Result:
+def add_to_key(site: Site, request: KvRequest[AddOptions]) -> Result:
     """Add to the key's integer value."""
-    options: AddOptions = request.options
+    options = request.options
     command = Add(request.key, options.by, options.ttl_ms, options.fence)
     return propose(site, request, command, _respond)
 
@@ -315,21 +319,21 @@ class DeletePrefixOptions(WriteOptions):
     returns=DeletePrefixDocument,
     begin=begin_write,
 )
-def delete_keys(site: Site, request: KvRequest) -> Result:
+def delete_keys(site: Site, request: KvRequest[DeletePrefixOptions]) -> Result:
     """Delete all keys with a prefix."""
-    options: DeletePrefixOptions = request.options
+    options = request.options
     command = DeletePrefix(options.prefix, options.fence)
     return propose(site, request, command, partial(_continue, request, site.now() + options.timeout_s))
 
 
 def _continue(
-    request: KvRequest, until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
+    request: KvRequest[DeletePrefixOptions], until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
 ) -> Deferred[Response]:
     return Deferred.fromCoroutine(_delete_rest(request, until_s, site, command, outcome))
 
 
 async def _delete_rest(
-    request: KvRequest, until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
+    request: KvRequest[DeletePrefixOptions], until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
 ) -> Response:
     """Repeat the command until no key is left. ``outcome`` is the first proposal's result."""
     deleted = 0

@@ -13,13 +13,20 @@ from tests.support.memory_http import encode_request
 CHUNKED = {"Transfer-Encoding": "chunked"}
 
 
+def streaming_to(receive):
+    def begin(request):
+        request.streams_body, request.on_body = True, receive
+
+    return begin
+
+
 @pytest.fixture
 def importing(stage):
     """A server whose PUT /import reads its body as a stream."""
     stage.pieces, stage.done, stage.requests = [], Deferred(), []
 
     def begin(request):
-        request.on_body = stage.pieces.append
+        request.streams_body, request.on_body = True, stage.pieces.append
 
     def respond(request):
         stage.requests.append(request)
@@ -71,7 +78,7 @@ def test_an_application_that_pauses_at_the_last_piece_does_not_stop_the_next_req
     def receive(piece):
         importing.requests[0].pause_body(True)
 
-    importing.echo.begins[b"/import"] = lambda request: setattr(request, "on_body", receive)
+    importing.echo.begins[b"/import"] = streaming_to(receive)
     connection = importing.connect()
     connection.methods += ["PUT", "GET"]
     connection.send(encode_request("PUT", "/import", {"Content-Length": "5"}))
@@ -119,7 +126,7 @@ def test_a_streamed_body_has_a_deadline_between_its_pieces(importing):
 
 def test_an_application_can_reject_a_request_in_the_middle_of_its_body(importing):
     def begin(request):
-        request.on_body = receive
+        request.streams_body, request.on_body = True, receive
 
     def receive(piece):
         if piece == b"bad":
@@ -137,12 +144,11 @@ def test_an_application_can_reject_a_request_in_the_middle_of_its_body(importing
 
 
 def test_an_application_can_respond_to_the_last_piece(importing):
-    importing.echo.begins[b"/import"] = lambda request: setattr(request, "on_body", respond)
-
     def respond(piece):
         importing.pieces.append(piece)
         importing.done.callback(Response(400))
 
+    importing.echo.begins[b"/import"] = streaming_to(respond)
     connection = importing.connect()
     connection.request("PUT", "/import", body=b"bad")
     connection.request("GET", "/")

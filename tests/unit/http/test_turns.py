@@ -108,7 +108,7 @@ def test_a_body_of_one_byte_chunks_is_read_over_several_turns(busy):
         pieces.append(piece)
 
     def begin(request):
-        request.on_body = read_slowly
+        request.streams_body, request.on_body = True, read_slowly
 
     busy.echo.begins[b"/import"], busy.echo.routes[b"/import"] = begin, lambda request: Deferred()
     busy.exchange(encode_request("PUT", "/import", {"Transfer-Encoding": "chunked"}) + b"1\r\na\r\n" * chunks, ["PUT"])
