@@ -8,12 +8,15 @@ from operator import attrgetter
 
 from attrs import define, field
 
-from minicloud.kv.commands import Record
+from minicloud.kv.commands import ExtraRecord, Record, extras_of
 from minicloud.kv.contents import Contents, Staged
+from minicloud.kv.leases import Delay, Lease, Leases
 from minicloud.kv.outcomes import RememberedOutcome, RememberedOutcomes
-from minicloud.kv.store import Store
+from minicloud.kv.queues import Queues, Waiter
+from minicloud.kv.store import Store, lease_timer, token_timer
+from minicloud.kv.tokens import Tokens
 from minicloud.kv.ttl_clock import TtlClock
-from minicloud.kv.views import FrozenView
+from minicloud.kv.views import FrozenView, Other
 
 _revision_of = attrgetter("revision")
 
@@ -28,15 +31,41 @@ class StoreBuilder:
     clock: TtlClock = field(factory=TtlClock, init=False)
     _outcomes: RememberedOutcomes = field(factory=RememberedOutcomes, init=False)
     _staged: Staged | None = field(default=None, init=False)
+    _leases: Leases = field(factory=Leases, init=False)
+    _queues: Queues = field(factory=Queues, init=False)
+    _tokens: Tokens = field(factory=Tokens, init=False)
+    _timers: list[str] = field(factory=list, init=False)
 
     def add(self, records: dict[str, Record]) -> None:
         """Add the next records. The dict itself is kept, not a copy.
 
         Raises:
-            ValueError: the keys are not in order, or do not come after those added before.
+            ValueError: the keys are not in order, or do not come after those added before, or a key has an unknown lease.
         """
         self._contents.add(records)
+        if ExtraRecord in map(type, records.values()):
+            for key, record in records.items():
+                lease = extras_of(record).lease
+                if lease and self._leases.get(lease) is None:
+                    raise ValueError(f"a key has the unknown lease {lease}")
+                self._leases.move(key, 0, lease)
         self._last_revision = max(self._last_revision, *map(_revision_of, records.values()), 0)
+
+    def add_others(self, others: Iterable[Other]) -> None:
+        """Add the next leases, waiters and tokens. They come before the records. Raises ValueError if they do not fit together."""
+        for other in others:
+            if isinstance(other, Waiter):
+                self._queues.add(other)
+            elif isinstance(other, Delay):
+                self._leases.load_delay(other)
+            elif isinstance(other, Lease):
+                self._leases.load(other)
+                self._timers += [lease_timer(other.id)] if other.ttl_ms else []
+                self._last_revision = max(self._last_revision, other.ttl_revision)
+            else:
+                self._tokens.load(other)
+                self._timers += [token_timer(other.name)] if other.ttl_ms else []
+                self._last_revision = max(self._last_revision, other.create_revision)
 
     def stage(self, restore_id: str, records: dict[str, Record]) -> None:
         """Add the next records of a restore in progress. Raises ValueError for unordered keys or a second ``restore_id``."""
@@ -73,6 +102,7 @@ class StoreBuilder:
         if last_revision > applied_index + self._revision_offset:
             raise ValueError(f"the snapshot ends at entry {applied_index}, but contains revision {last_revision}")
         contents = self._contents
+        contents.keys_with_ttl += self._timers
         return Store(
             applied_index,
             contents.bytes_used,
@@ -81,5 +111,8 @@ class StoreBuilder:
             ttl_changes=contents.keys_with_ttl,
             staged=self._staged,
             clock=self.clock,
+            leases=self._leases,
+            queues=self._queues,
+            tokens=self._tokens,
             revision_offset=self._revision_offset,
         )

@@ -24,6 +24,9 @@ MAX_OPERATIONS = 1024
 OPERATION_OVERHEAD_BYTES = 64
 """Approximate size of an operation or an imported key in a log entry, without its key and value, in bytes."""
 
+MAX_FLAGS = 2**64 - 1
+"""Largest ``Extras.flags``. Consul's semaphores use the highest bit."""
+
 REVISION_BYTES = 20
 """Longest revision in a log entry, in bytes: 19 digits and a comma."""
 
@@ -73,13 +76,15 @@ class Put(_Command, frozen=True, tag="put"):
     ttl_ms: int = 0
     """Time after which the key expires, in milliseconds; 0 for a permanent key."""
     fence: Fence | None = None
+    lease: int = 0
+    """The lease that the key ends with; 0 for none."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
         size = len(self.key) + len(self.value)
-        if self.precondition is ALWAYS and self.fence is None:
+        if self.precondition is ALWAYS and self.fence is None and not self.lease:
             return size  # nearly always
-        return size + len(self.precondition) + len(self.fence or ())
+        return size + len(self.precondition) + len(self.fence or ()) + (OPERATION_OVERHEAD_BYTES if self.lease else 0)
 
 
 class Delete(_Command, frozen=True, tag="delete"):
@@ -128,10 +133,17 @@ class PutMany(_Command, frozen=True, tag="put_many"):
     puts: tuple[tuple[str, bytes, int], ...]
     """Tuples ``(key, value, ttl_ms)``. If a key occurs twice, the last tuple wins."""
     fence: Fence | None = None
+    flags: tuple[int, ...] = ()
+    """``Extras.flags`` for each of ``puts``. Empty if all are 0."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
-        return sum([len(key) + len(value) + OPERATION_OVERHEAD_BYTES for key, value, _ttl_ms in self.puts])
+        return _puts_bytes(self.puts, self.flags)
+
+
+def _puts_bytes(puts: tuple[tuple[str, bytes, int], ...], flags: tuple[int, ...]) -> int:
+    sizes = [len(key) + len(value) + OPERATION_OVERHEAD_BYTES for key, value, _ttl_ms in puts]
+    return sum(sizes) + REVISION_BYTES * len(flags)
 
 
 class Get(_Command, frozen=True, tag="get"):
@@ -179,6 +191,177 @@ Write: TypeAlias = Put | Delete | Add | DeletePrefix | PutMany | Transaction
 """The writes that clients request."""
 
 
+# Leases, see minicloud.kv.leases
+
+
+class Session(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
+    """What makes a lease a session of Consul's API. Its keys stay attached when they are overwritten."""
+
+    releases: bool = True
+    """Whether the keys outlast the session. If not, they are deleted with it."""
+    delay_ms: int = 0
+    """For how long nobody can acquire the keys after the session has ended."""
+    ttl: str = ""
+    """The ttl as the client wrote it. It is only shown."""
+    node: str = ""
+    """It is only shown."""
+    checks: tuple[str, ...] = ()
+    """They are only shown."""
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return OPERATION_OVERHEAD_BYTES + len(self.ttl) + len(self.node) + sum(map(len, self.checks))
+
+
+class GrantLease(_Command, frozen=True, tag="grant_lease"):
+    """Create a lease. Its id is the revision of this log entry."""
+
+    ttl_ms: int
+    """0 if it never expires."""
+    name: str = ""
+    owner: int = 0
+    """``Token.create_revision`` of the token that asks; 0 for the administrator."""
+    session: Session | None = None
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return 2 * OPERATION_OVERHEAD_BYTES + len(self.name) + len(self.session or ())
+
+
+class RenewLease(_Command, frozen=True, tag="renew_lease"):
+    """Restart the ttl of a lease."""
+
+    lease: int
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return REVISION_BYTES
+
+
+class RevokeLease(_Command, frozen=True, tag="revoke_lease"):
+    """End a lease now."""
+
+    lease: int
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return REVISION_BYTES
+
+
+# Locks with a queue, see minicloud.kv.queues
+
+
+class Acquire(_Command, frozen=True, tag="acquire"):
+    """Create ``key`` as a lock, if it does not exist and no earlier waiter is in its queue.
+
+    If the same ``ticket`` holds the lock already, its ttl restarts. So a retry needs no ``Idempotency-Key``.
+    """
+
+    key: str
+    value: bytes
+    ttl_ms: int
+    ticket: str
+    """Chosen by the client, anew for each acquisition."""
+    mode: Literal["try", "queue", "resume"] = "try"
+    """``try`` never joins the queue, and ``queue`` joins it if the lock cannot be taken now. ``resume`` does nothing unless the
+    ticket is in the queue or holds the lock: a waiter that has left must not come back through a request that was delayed."""
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.key) + len(self.value) + len(self.ticket) + OPERATION_OVERHEAD_BYTES
+
+
+class Leave(_Command, frozen=True, tag="leave"):
+    """Remove tickets from the queue of ``key``."""
+
+    key: str
+    tickets: tuple[str, ...]
+    releases: bool = False
+    """Whether to delete the key if one of the tickets holds it. A client that gives up cannot know whether it was just in time."""
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.key) + sum(map(len, self.tickets)) + OPERATION_OVERHEAD_BYTES
+
+
+# The operations of Consul's API, see minicloud.kv.steps
+
+Verb: TypeAlias = Literal[
+    "set",
+    "cas",
+    "lock",
+    "unlock",
+    "delete",
+    "delete-cas",
+    "delete-tree",
+    "get",
+    "get-or-empty",
+    "get-tree",
+    "check-index",
+    "check-session",
+    "check-not-exists",
+]
+
+
+class Step(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
+    """One operation of Consul's API. Each verb ignores the fields that it does not need."""
+
+    verb: Verb
+    key: str
+    """A prefix for ``delete-tree`` and ``get-tree``."""
+    value: bytes = b""
+    flags: int = 0
+    index: int = 0
+    """A revision of the key."""
+    session: int = 0
+    """The id of a lease."""
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.key) + len(self.value) + 2 * OPERATION_OVERHEAD_BYTES
+
+
+class Steps(_Command, frozen=True, tag="steps"):
+    """Carry out all steps, or none if one fails. Each sees the effects of earlier ones."""
+
+    steps: tuple[Step, ...]
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return sum(map(len, self.steps))
+
+
+# Tokens for applications, see minicloud.kv.tokens
+
+
+class CreateToken(_Command, frozen=True, tag="create_token"):
+    """Add a token, unless its name is taken. See Token for the fields."""
+
+    name: str
+    digest: bytes
+    read_only: bool = False
+    prefixes: tuple[str, ...] = ()
+    ttl_ms: int = 0
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return 2 * OPERATION_OVERHEAD_BYTES + len(self.name) + sum(map(len, self.prefixes))
+
+
+class RevokeToken(_Command, frozen=True, tag="revoke_token"):
+    """Remove a token if it exists. Its leases run out by themselves."""
+
+    name: str
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.name)
+
+
+Once: TypeAlias = Put | Delete | Add | DeletePrefix | Transaction | GrantLease | RevokeLease | RevokeToken
+"""The commands that may have an ``Idempotency-Key``."""
+
+
 # Idempotent requests, and expiry
 
 
@@ -189,7 +372,7 @@ class Keyed(_Command, frozen=True, tag="keyed"):
     """The ``Idempotency-Key``."""
     fingerprint: bytes
     """A hash of the request. If a later request has the same id but another fingerprint, its outcome is KeyReused."""
-    command: Put | Delete | Add | DeletePrefix | Transaction
+    command: Once
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -204,11 +387,16 @@ class Expire(_Command, frozen=True, tag="expire"):
     outcomes_through: int = 0
     """Forget the remembered outcomes of log entries up to this revision, see Keyed."""
     checkpoint: Checkpoint | None = None
+    leases: tuple[tuple[int, int], ...] = ()
+    """Like ``keys``, with the id of a lease."""
+    tokens: tuple[tuple[str, int], ...] = ()
+    """Like ``keys``, with the name of a token."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
         starts_bytes = 0 if self.checkpoint is None else 2 * REVISION_BYTES * (1 + len(self.checkpoint.starts))
-        return starts_bytes + sum([len(key) + OPERATION_OVERHEAD_BYTES for key, _ttl_revision in self.keys])
+        names_bytes = sum([len(name) + OPERATION_OVERHEAD_BYTES for name, _ttl_revision in (*self.keys, *self.tokens)])
+        return starts_bytes + names_bytes + 2 * REVISION_BYTES * len(self.leases)
 
 
 # Restoring a backup: Stage commands, then one Restore
@@ -222,10 +410,12 @@ class Stage(_Command, frozen=True, tag="stage"):
     """Number of keys that earlier Stage commands of this restore have added. If 0, a new restore begins and replaces any unfinished one."""
     puts: tuple[tuple[str, bytes, int], ...]
     """Tuples ``(key, value, ttl_ms)`` in key order. The keys must sort after those already staged."""
+    flags: tuple[int, ...] = ()
+    """See ``PutMany.flags``."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
-        return sum([len(key) + len(value) + OPERATION_OVERHEAD_BYTES for key, value, _ttl_ms in self.puts])
+        return _puts_bytes(self.puts, self.flags)
 
 
 class Restore(_Command, frozen=True, tag="restore"):
@@ -253,7 +443,20 @@ class Abandon(_Command, frozen=True, tag="abandon"):
 
 
 Command: TypeAlias = (
-    Put | Delete | Add | DeletePrefix | PutMany | Transaction | Keyed | Expire | Stage | Restore | Abandon
+    Write
+    | Keyed
+    | Expire
+    | Stage
+    | Restore
+    | Abandon
+    | GrantLease
+    | RenewLease
+    | RevokeLease
+    | Acquire
+    | Leave
+    | Steps
+    | CreateToken
+    | RevokeToken
 )
 
 
@@ -271,6 +474,50 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     """Time after which the key expires, in milliseconds; 0 if it is permanent."""
     ttl_revision: int = 0
     """Revision of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
+
+
+Hold: TypeAlias = Literal["", "release", "delete"]
+"""What happens to a key when its session ends. Empty for a key without a session."""
+
+
+class Extras(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
+    """What only a few keys have."""
+
+    lease: int = 0
+    """The lease that the key is attached to; 0 for none."""
+    hold: Hold = ""
+    """It follows from the lease. But a frozen view may be read after the lease has ended."""
+    ticket: str = ""
+    """``Acquire.ticket`` of the lock's holder; empty if the key is not such a lock."""
+    flags: int = 0
+    """A number that Consul's clients keep with the key."""
+    lock_index: int = 0
+    """Consul's count of the sessions that have acquired the key."""
+
+    @property
+    def is_lock(self) -> bool:
+        """Whether the key only says that a client holds it. A restore and an import leave such keys out."""
+        return bool(self.ticket) or self.hold == "delete"
+
+
+NO_EXTRAS = Extras()
+
+
+class ExtraRecord(Record, frozen=True):
+    """A record with extras. One more field in Record would add 16 bytes to every key."""
+
+    extras: Extras = NO_EXTRAS
+
+
+def extras_of(record: Record | None) -> Extras:
+    """Return the extras of a key, or NO_EXTRAS if it has none or does not exist."""
+    return record.extras if type(record) is ExtraRecord else NO_EXTRAS
+
+
+def with_extras(record: Record, extras: Extras) -> Record:
+    """Return the record with these extras instead of its own."""
+    fields = record.value, record.revision, record.create_revision, record.version, record.ttl_ms, record.ttl_revision
+    return Record(*fields) if extras == NO_EXTRAS else ExtraRecord(*fields, extras)
 
 
 # Outcomes. Snapshots store the outcomes of Keyed commands, so each outcome needs a ``type`` tag for decoding.
@@ -333,7 +580,18 @@ class GetDone(_Outcome, frozen=True, tag="get"):
     """The result of a Get."""
 
     record: Record | None
-    """None if the key does not exist."""
+    """None if the key does not exist. Never an ExtraRecord, because a snapshot could not decode that."""
+    extras: Extras = NO_EXTRAS
+
+    @classmethod
+    def of(cls, record: Record | None) -> GetDone:
+        """Return the result for a record of the store."""
+        return cls(with_extras(record, NO_EXTRAS), record.extras) if type(record) is ExtraRecord else cls(record)
+
+    @property
+    def whole_record(self) -> Record | None:
+        """The record as the store had it."""
+        return self.record and with_extras(self.record, self.extras)
 
 
 class PreconditionNotMet(_Outcome, frozen=True, tag="precondition_not_met"):
@@ -361,6 +619,19 @@ class NotANumber(_Outcome, frozen=True, tag="not_a_number"):
     """True if the sum overflows; False if the value is not a number."""
 
 
+class NoLease(_Outcome, frozen=True, tag="no_lease"):
+    """The lease has ended, or never existed. Nothing was changed."""
+
+    lease: int
+
+
+class TooMany(_Outcome, frozen=True, tag="too_many"):
+    """There would be more of something than the store allows. Nothing was changed."""
+
+    what: Literal["leases", "keys of a lease", "waiters", "tokens"]
+    limit: int
+
+
 class TransactionDone(_Outcome, frozen=True, tag="transaction"):
     """A Transaction was applied."""
 
@@ -379,13 +650,77 @@ class TransactionFailed(_Outcome, frozen=True, tag="transaction_failed"):
     """Position of the failed operation in its branch, from 0."""
     succeeded: bool
     """Whether the conditions held. If so, the failed operation is in ``then``; if not, it is in ``otherwise``."""
-    reason: PreconditionNotMet | FenceLost | NotANumber | ResultsTooLarge
+    reason: PreconditionNotMet | FenceLost | NotANumber | ResultsTooLarge | NoLease | TooMany
 
 
 class ResultsTooLarge(_Outcome, frozen=True, tag="results_too_large"):
     """The values that a Transaction reads are too large for one response."""
 
     limit_bytes: int
+
+
+class LeaseDone(_Outcome, frozen=True, tag="lease"):
+    """A GrantLease, RenewLease or RevokeLease was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    lease: int
+    ttl_ms: int
+    keys: int
+    """Number of keys that the lease has, or had until it was revoked."""
+
+
+class Acquired(_Outcome, frozen=True, tag="acquired"):
+    """The ticket of an Acquire holds the lock, and its ttl has just begun."""
+
+    revision: int
+    create_revision: int
+    """The number for a Fence."""
+
+
+class NotAcquired(_Outcome, frozen=True, tag="not_acquired"):
+    """The key exists, or another waiter comes first."""
+
+    is_queued: bool
+    current_revision: int | None
+    """None if the key does not exist."""
+    is_permanent: bool = False
+    """Whether the key exists and never expires. Then it is probably not meant as a lock."""
+
+
+StepProblem: TypeAlias = Literal[
+    "missing", "exists", "other_index", "no_session", "held", "not_held", "delayed", "too_many_keys", "too_large"
+]
+
+
+class StepFailure(Struct, frozen=True, gc=False):
+    """Why a Step failed."""
+
+    step: int
+    """Its position, from 0."""
+    problem: StepProblem
+    record: Record | None
+    """The key as that step found it."""
+
+
+class StepsDone(_Outcome, frozen=True, tag="steps"):
+    """A Steps command was applied. This outcome is never remembered."""
+
+    revision: int
+    """Revision of its log entry."""
+    results: tuple[tuple[int, str, Record | None], ...] = ()
+    """The position of a step, a key, and its record after that step. None only for ``get-or-empty``."""
+    failures: tuple[StepFailure, ...] = ()
+    """If there are any, nothing was changed, and there are no results."""
+
+
+class TokenDone(_Outcome, frozen=True, tag="token"):
+    """A CreateToken or RevokeToken was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    changed: bool
+    """False if the name was taken, or if there was no token to revoke."""
 
 
 class KeyReused(_Outcome, frozen=True, tag="key_reused"):
@@ -439,10 +774,16 @@ WriteOutcome: TypeAlias = (
     | NotANumber
     | TransactionDone
     | TransactionFailed
+    | NoLease
+    | TooMany
+    | LeaseDone
+    | TokenDone
 )
-"""The possible outcomes of a Write."""
+"""The possible outcomes of a Write, and of the other commands that may have an ``Idempotency-Key``."""
 
-Outcome: TypeAlias = WriteOutcome | KeyReused | ExpireDone | StageDone | RestoreDone | RestoreLost
+Outcome: TypeAlias = (
+    WriteOutcome | Acquired | NotAcquired | StepsDone | KeyReused | ExpireDone | StageDone | RestoreDone | RestoreLost
+)
 
 
 ChangeKind: TypeAlias = Literal["put", "delete", "expire"]

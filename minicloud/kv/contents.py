@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import compress
 from operator import attrgetter
 
 from attrs import define, field
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Record
+from minicloud.kv.commands import Extras, Record, with_extras
 from minicloud.kv.ordered import Block, OrderedRecords
 
 _ttl_of = attrgetter("ttl_ms")
@@ -56,6 +56,17 @@ class Staged(Contents):
     """
 
     restore_id: str
+
+
+def records_of(puts: Sequence[tuple[str, bytes, int]], flags: Sequence[int], revision: int = 0) -> dict[str, Record]:
+    """Return the keys of a backup as new records. See Stage for the arguments, and Staged for revision 0."""
+    records = {
+        key: Record(value, revision, revision, 1, ttl_ms, revision if ttl_ms else 0) for key, value, ttl_ms in puts
+    }
+    for (key, _value, _ttl_ms), number in zip(puts, flags, strict=False):
+        if number:
+            records[key] = with_extras(records[key], Extras(flags=number))
+    return records
 
 
 def restored(record: Record, revision: int) -> Record:

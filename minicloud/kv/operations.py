@@ -16,12 +16,14 @@ from minicloud.kv.commands import (
     FenceLost,
     Get,
     GetDone,
+    NoLease,
     NotANumber,
     PreconditionNotMet,
     Put,
     PutDone,
     Record,
     ResultsTooLarge,
+    TooMany,
     Transaction,
     TransactionDone,
     TransactionFailed,
@@ -34,7 +36,7 @@ snapshot, because snapshots store the outcomes of Keyed transactions."""
 _NUMBER = re.compile(rb"-?[0-9]{1,19}")
 _INT64 = range(-(2**63), 2**63)
 
-KeyOutcome: TypeAlias = PutDone | DeleteDone | AddDone | PreconditionNotMet | FenceLost | NotANumber
+KeyOutcome: TypeAlias = PutDone | DeleteDone | AddDone | PreconditionNotMet | FenceLost | NotANumber | NoLease | TooMany
 """The possible outcomes of a command for a single key."""
 
 
@@ -69,7 +71,7 @@ def transact(
     for number, operation in enumerate(command.then if succeeded else command.otherwise):
         if isinstance(operation, Get):
             record = get(operation.key)
-            results.append(GetDone(record))
+            results.append(GetDone.of(record))
             read_bytes += 0 if record is None else len(record.value)
             if read_bytes > MAX_RESULT_BYTES:
                 return TransactionFailed(number, succeeded, ResultsTooLarge(MAX_RESULT_BYTES))

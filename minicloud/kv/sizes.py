@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from minicloud.kv.commands import Add, Delete, Get, Put, PutMany, Record, Stage, Transaction
+from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Record, Stage, Steps, Transaction, extras_of
 from minicloud.kv.contents import byte_size
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import result_bytes_of
@@ -13,13 +13,13 @@ from minicloud.kv.store import Store
 KEY_OVERHEAD_BYTES = 300
 """Memory that a key needs besides its text and its value, in bytes: its record, its revisions and its place in a dict."""
 
-KeyWrite = Put | Delete | Add | PutMany | Transaction
-"""The writes that name all keys that they read or change."""
+KeyWrite = Put | Delete | Add | PutMany | Transaction | Acquire | Steps
+"""The writes that name all keys that they read or change. Only a Step may delete more."""
 
 
 def store_bytes(store: Store) -> int:
-    """Return the size of a store as ``max_store_bytes`` counts it: keys and values, plus KEY_OVERHEAD_BYTES for each key."""
-    return store.bytes_used + KEY_OVERHEAD_BYTES * len(store)
+    """Return the size of a store as ``max_store_bytes`` counts it: keys and values, plus KEY_OVERHEAD_BYTES for each key and lease."""
+    return store.bytes_used + KEY_OVERHEAD_BYTES * (len(store) + len(store.leases))
 
 
 def staged_bytes(store: Store) -> int:
@@ -66,6 +66,8 @@ class Trial:
         copy = Store(
             self._store.applied_index, byte_size(existing), records, revision_offset=self._store.revision_offset
         )
+        leases = [*_leases_of(write), *(extras_of(record).lease for record in existing.values())]
+        copy.leases = self._store.leases.without_keys(leases)
         size = store_bytes(copy)
         outcome = copy.apply(index, write)
         after = {key: copy.get(key) for key in before}
@@ -77,8 +79,10 @@ class Trial:
 
 
 def _keys_of(write: KeyWrite | Get) -> list[str]:
-    if isinstance(write, Get):
+    if isinstance(write, Get | Acquire):
         return [write.key]
+    if isinstance(write, Steps):
+        return [step.key for step in write.steps]
     keys = [] if write.fence is None else [write.fence.key]
     if isinstance(write, PutMany):
         return keys + [key for key, _value, _ttl_ms in write.puts]
@@ -86,3 +90,10 @@ def _keys_of(write: KeyWrite | Get) -> list[str]:
         keys += [condition.key for condition in write.conditions]
         return keys + [key for operation in (*write.then, *write.otherwise) for key in _keys_of(operation)]
     return [*keys, write.key]
+
+
+def _leases_of(write: KeyWrite) -> list[int]:
+    if isinstance(write, Steps):
+        return [step.session for step in write.steps]
+    writes = (*write.then, *write.otherwise) if isinstance(write, Transaction) else (write,)
+    return [each.lease for each in writes if isinstance(each, Put)]

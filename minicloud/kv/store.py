@@ -12,23 +12,35 @@ from msgspec.structs import replace
 from minicloud.kv.commands import (
     ALWAYS,
     MAX_DELETED_KEYS,
+    NO_EXTRAS,
     Abandon,
+    Acquire,
+    Acquired,
     Add,
     AddDone,
     Change,
     ChangeKind,
     Command,
+    CreateToken,
     Delete,
     DeleteDone,
     DeletePrefix,
     DeletePrefixDone,
     Expire,
     ExpireDone,
+    ExtraRecord,
+    Extras,
     Fence,
     FenceLost,
+    GrantLease,
     Keyed,
     KeyReused,
+    LeaseDone,
+    Leave,
+    NoLease,
+    NotAcquired,
     NotANumber,
+    Once,
     Outcome,
     Precondition,
     PreconditionNotMet,
@@ -37,26 +49,42 @@ from minicloud.kv.commands import (
     PutMany,
     PutManyDone,
     Record,
+    RenewLease,
     Restore,
     RestoreDone,
     RestoreLost,
+    RevokeLease,
+    RevokeToken,
     Stage,
     StageDone,
+    Steps,
+    StepsDone,
+    TokenDone,
+    TooMany,
     Transaction,
     TransactionDone,
     TransactionFailed,
     Write,
     WriteOutcome,
+    extras_of,
+    with_extras,
 )
-from minicloud.kv.contents import Staged, restored
+from minicloud.kv.contents import Staged, records_of, restored
+from minicloud.kv.leases import Lease, Leases
 from minicloud.kv.operations import KeyOutcome, merged, total_of, transact
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import RememberedOutcome, RememberedOutcomes
+from minicloud.kv.queues import Queues, Waiter
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.steps import StepTaker
+from minicloud.kv.tokens import Token, Tokens
 from minicloud.kv.ttl_clock import TtlClock
 from minicloud.kv.views import FrozenView
 
 T = TypeVar("T")
+
+LEASE_TIMER, TOKEN_TIMER = "\x01", "\x02"
+"""In ``Store.ttl_changes``, these come before the id of a lease and the name of a token. No key has control characters."""
 
 
 @define(eq=False)
@@ -80,6 +108,10 @@ class Store:
     """How far the revision of an entry is ahead of its index. Only a Restore raises it."""
     clock: TtlClock = field(factory=TtlClock)
     """How much time the ttls have used up."""
+    leases: Leases = field(factory=Leases)
+    queues: Queues = field(factory=Queues)
+    """The clients that wait for locks."""
+    tokens: Tokens = field(factory=Tokens)
     restored_at: int = field(default=0, init=False)
     """Revision of the newest Restore that this object applied, or 0. The node detects a Restore by it, because a Restore adds
     nothing to ``changes``."""
@@ -111,6 +143,26 @@ class Store:
         """Return the number of keys in a range, without iterating."""
         return self._records.count_in(keys)
 
+    def timed(self, name: str) -> Record | Lease | Token | None:
+        """Return what a name in ``ttl_changes`` stands for, or None if it no longer exists."""
+        if name[0] == LEASE_TIMER:
+            return self.leases.timed(int(name[1:]))
+        return self.tokens.get(name[1:]) if name[0] == TOKEN_TIMER else self.get(name)
+
+    def has_turn(self, key: str, ticket: str) -> bool:
+        """Return whether an Acquire would take that lock now."""
+        return self.is_free(key) and self.queues.first(key) in (None, ticket)
+
+    def is_free(self, key: str) -> bool:
+        """Return whether nobody holds that lock."""
+        return self._records.get(key) is None and not self.leases.is_delayed(key)
+
+    def not_acquired(self, key: str, ticket: str) -> NotAcquired:
+        """Return the outcome for a ticket that does not hold that lock."""
+        record = self.get(key)
+        is_permanent = record is not None and not record.ttl_ms and not extras_of(record).lease
+        return NotAcquired(self.queues.has(key, ticket), None if record is None else record.revision, is_permanent)
+
     def apply(self, index: int, command: Command) -> Outcome:
         """Apply a committed command.
 
@@ -133,6 +185,12 @@ class Store:
             return self._restore(revision, command)
         if isinstance(command, Abandon):
             return self._abandon(revision, command)
+        if isinstance(command, Steps):
+            return self._together(lambda: self._take_steps(revision, command))
+        if isinstance(command, Acquire):
+            return self._acquire(revision, command)
+        if isinstance(command, Leave):
+            return self._leave(revision, command)
         return self._write(revision, command)
 
     def skip(self, index: int) -> None:
@@ -149,6 +207,7 @@ class Store:
         blocks, staged = self._records.freeze()[::-1], self.staged
         view = FrozenView(self.applied_index, len(self), self.bytes_used, blocks, outcomes, self.restored_at)
         view.revision_offset = self.revision_offset
+        view.others = [*self.leases.freeze(), *self.queues.freeze(), *self.tokens][::-1]
         view.clock = self.clock.freeze() if self.clock.revision else None
         if staged is not None:
             view.restore_id = staged.restore_id
@@ -170,9 +229,7 @@ class Store:
         lost = None if command.fence is None else self._lost(command.fence)
         return lost or self._add(revision, command, self.get(command.key))
 
-    def _put_or_delete(
-        self, revision: int, command: Put | Delete
-    ) -> PutDone | DeleteDone | PreconditionNotMet | FenceLost:
+    def _put_or_delete(self, revision: int, command: Put | Delete) -> KeyOutcome:
         if command.fence is not None and (lost := self._lost(command.fence)) is not None:
             return lost
         key = command.key
@@ -184,6 +241,8 @@ class Store:
             if not _holds(command.precondition, current):
                 return PreconditionNotMet(current)
         if type(command) is Put:
+            if command.lease or type(old) is ExtraRecord:
+                return self._put_with_extras(revision, command, old)
             value, ttl_ms = command.value, command.ttl_ms
             ttl_revision = revision if ttl_ms else 0
             if old is None:
@@ -198,9 +257,34 @@ class Store:
             elif self.changes is not None:  # the common case: ``_report`` is inlined for speed
                 self.changes.append(Change(revision, 0, key, "put", record, None if old is None else old.revision))
             return PutDone(revision, old is None)
+        return self._delete(revision, key, old)
+
+    def _delete(self, revision: int, key: str, old: Record | None) -> DeleteDone:
         if old is not None:
             self._replace("delete", key, old, None)
         return DeleteDone(revision, old is not None)
+
+    def _put_with_extras(self, revision: int, command: Put, old: Record | None) -> PutDone | NoLease | TooMany:
+        """A Put replaces the extras, with two exceptions: a session keeps its key, and a renewed lock keeps its ticket."""
+        key, lease = command.key, command.lease
+        if lease and (refusal := self.leases.refusal(lease, key)) is not None:
+            return refusal
+        is_renewal = command.ttl_ms and command.fence is not None and command.fence.key == key
+        extras = Extras(lease, self.leases.hold_of(lease)) if lease else _session_of(old)
+        self._set(
+            key, old, command.value, command.ttl_ms, replace(extras, ticket=extras_of(old).ticket if is_renewal else "")
+        )
+        return PutDone(revision, old is None)
+
+    def _set(self, key: str, old: Record | None, value: bytes, ttl_ms: int, extras: Extras) -> Record:
+        """Write a key at the current revision, and return its new record."""
+        revision = self.revision
+        created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
+        record = Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0)
+        if extras != NO_EXTRAS:
+            record = with_extras(record, extras)
+        self._replace("put", key, old, record)
+        return record
 
     def _lost(self, fence: Fence) -> FenceLost | None:
         """Return FenceLost if the client no longer holds the lock, otherwise None."""
@@ -226,6 +310,8 @@ class Store:
         else:
             self._records.put(key, new)
         self.bytes_used += _byte_size(key, new) - _byte_size(key, old)
+        if type(old) is ExtraRecord or type(new) is ExtraRecord:
+            self.leases.move(key, extras_of(old).lease, extras_of(new).lease)
         self._report(kind, key, old, new)
 
     def _report(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
@@ -248,9 +334,13 @@ class Store:
         self.outcomes.add([RememberedOutcome(command.id, command.fingerprint, revision, outcome)])
         return outcome
 
-    def _write(self, revision: int, command: Write) -> WriteOutcome:
+    def _write(self, revision: int, command: Write | Once | RenewLease | CreateToken) -> WriteOutcome:
         if isinstance(command, Put | Delete | Add):
             return self._write_key(revision, command)
+        if isinstance(command, GrantLease | RenewLease | RevokeLease):
+            return self._change_lease(revision, command)
+        if isinstance(command, CreateToken | RevokeToken):
+            return self._change_token(revision, command)
         if command.fence is not None and (lost := self._lost(command.fence)) is not None:
             return lost
         return self._together(lambda: self._write_many(revision, command))
@@ -261,7 +351,7 @@ class Store:
             return change()
         begin, self._next_number = len(self.changes), 1
         result = change()
-        if self._next_number == 2 or isinstance(result, TransactionDone | TransactionFailed):
+        if self._next_number == 2 or isinstance(result, TransactionDone | TransactionFailed | StepsDone):
             self.changes[begin:] = merged(self.changes[begin:])
         self._next_number = 0
         return result
@@ -270,8 +360,13 @@ class Store:
         if isinstance(command, Transaction):
             return self._transact(revision, command)
         if isinstance(command, PutMany):
+            flags = dict(zip((put[0] for put in command.puts), command.flags, strict=False))
             for key, value, ttl_ms in {put[0]: put for put in command.puts}.values():
-                self._put_or_delete(revision, Put(key, value, ttl_ms=ttl_ms))
+                if flags.get(key):
+                    old = self.get(key)
+                    self._set(key, old, value, ttl_ms, replace(_session_of(old), flags=flags[key]))
+                else:
+                    self._put_or_delete(revision, Put(key, value, ttl_ms=ttl_ms))
             return PutManyDone(revision, len(command.puts))
         found = list(islice(self.items(KeyRange(command.prefix)), MAX_DELETED_KEYS + 1))
         deleted = found[:MAX_DELETED_KEYS]
@@ -288,11 +383,30 @@ class Store:
 
         outcome = transact(revision, command, self.get, write)
         if isinstance(outcome, TransactionFailed):
-            for key, old in before.items():
-                current = self.get(key)
-                if current != old:
-                    self._replace("put", key, current, old)
+            self._undo(before)
         return outcome
+
+    def _take_steps(self, revision: int, command: Steps) -> StepsDone:
+        before: dict[str, Record | None] = {}
+
+        def write(key: str, old: Record | None, value: bytes, extras: Extras) -> Record:
+            before.setdefault(key, old)
+            return self._set(key, old, value, 0, extras)
+
+        def delete(key: str, old: Record) -> None:
+            before.setdefault(key, old)
+            self._replace("delete", key, old, None)
+
+        outcome = StepTaker(self.get, self.items, self.leases, write, delete).take(revision, command)
+        if outcome.failures:
+            self._undo(before)
+        return outcome
+
+    def _undo(self, before: dict[str, Record | None]) -> None:
+        for key, old in before.items():
+            current = self.get(key)
+            if current != old:
+                self._replace("put", key, current, old)
 
     def _expire(self, revision: int, command: Expire) -> ExpireDone:
         if command.checkpoint is not None:
@@ -305,7 +419,71 @@ class Store:
             record = restored(record, self.restored_at)
             if record.ttl_revision == ttl_revision:
                 self._replace("expire", key, record, None)
+        for lease_id, ttl_revision in command.leases:
+            lease = self.leases.timed(lease_id)
+            if lease is not None and lease.ttl_revision == ttl_revision:
+                self._end_lease(lease, "expire")
+        for name, ttl_revision in command.tokens:
+            token = self.tokens.get(name)
+            if token is not None and token.ttl_revision == ttl_revision:
+                self._change_token(revision, RevokeToken(name))
         return ExpireDone(revision, count - len(self), self.outcomes.forget(command.outcomes_through))
+
+    # Leases, locks and tokens
+
+    def _change_lease(self, revision: int, command: GrantLease | RenewLease | RevokeLease) -> WriteOutcome:
+        lease: Lease | NoLease | TooMany
+        if isinstance(command, GrantLease):
+            lease = self.leases.grant(revision, command)
+        elif isinstance(command, RenewLease):
+            lease = self.leases.renew(revision, command.lease)
+        else:
+            lease = self.leases.get(command.lease) or NoLease(command.lease)
+        if not isinstance(lease, Lease):
+            return lease
+        done = LeaseDone(revision, lease.id, lease.ttl_ms, self.leases.count_keys(lease.id))
+        if isinstance(command, RevokeLease):
+            self._together(lambda: self._end_lease(lease, "delete"))
+        elif lease.ttl_ms:
+            self.ttl_changes.append(lease_timer(lease.id))
+        return done
+
+    def _end_lease(self, lease: Lease, kind: ChangeKind) -> None:
+        keys = self.leases.keys_of(lease.id)
+        for key in keys:
+            old = self.get(key)
+            assert old is not None, f"lease {lease.id} has a key that does not exist"
+            if extras_of(old).hold == "release":
+                released = replace(old, revision=self.revision, version=old.version + 1)
+                self._replace("put", key, old, with_extras(released, replace(extras_of(old), lease=0, hold="")))
+            else:
+                self._replace(kind, key, old, None)
+        self.leases.end(self.revision, lease.id, keys)
+        self.ttl_changes.append(lease_timer(lease.id))
+
+    def _acquire(self, revision: int, command: Acquire) -> Acquired | NotAcquired | TooMany:
+        key, ticket, old = command.key, command.ticket, self.get(command.key)
+        is_known = command.mode != "resume" or self.queues.has(key, ticket)
+        if extras_of(old).ticket == ticket or (is_known and self.has_turn(key, ticket)):
+            self.queues.remove(key, ticket)
+            record = self._set(key, old, command.value, command.ttl_ms, Extras(ticket=ticket))
+            return Acquired(revision, record.create_revision)
+        refusal = self.queues.add(Waiter(key, ticket)) if command.mode == "queue" else None
+        return refusal or self.not_acquired(key, ticket)
+
+    def _leave(self, revision: int, command: Leave) -> DeleteDone:
+        for ticket in command.tickets:
+            self.queues.remove(command.key, ticket)
+        old = self.get(command.key)
+        is_held = command.releases and extras_of(old).ticket in command.tickets
+        return self._delete(revision, command.key, old if is_held else None)
+
+    def _change_token(self, revision: int, command: CreateToken | RevokeToken) -> TokenDone | TooMany:
+        old = self.tokens.get(command.name)
+        outcome = self.tokens.apply(revision, command)
+        if any(token is not None and token.ttl_ms for token in (old, self.tokens.get(command.name))):
+            self.ttl_changes.append(token_timer(command.name))
+        return outcome
 
     # Restores
 
@@ -317,7 +495,7 @@ class Store:
         if staged is None or (staged.restore_id, staged.records.count) != (command.restore_id, command.begin):
             return RestoreLost()
         try:
-            staged.add({key: Record(value, 0, 0, 1, ttl_ms) for key, value, ttl_ms in command.puts})
+            staged.add(records_of(command.puts, command.flags))
         except ValueError:
             return RestoreLost()
         return StageDone(revision, staged.records.count)
@@ -328,6 +506,9 @@ class Store:
             return RestoreLost()
         self.discarded.append(self._records.free_in_steps())
         self._records, self.bytes_used, self.ttl_changes = staged.records, staged.bytes_used, staged.keys_with_ttl
+        # The holders of leases and locks must notice that they have lost them. Tokens belong to the cluster, not to its keys.
+        self.leases, self.queues = Leases(), Queues()
+        self.ttl_changes += [token_timer(token.name) for token in self.tokens if token.ttl_ms]
         self.revision_offset += max(0, command.min_revision - revision)
         self.staged, self.restored_at = None, self.revision
         if self.changes is not None:
@@ -343,6 +524,22 @@ class Store:
         if self.staged is not None:
             self.discarded.append(self.staged.free_in_steps())
             self.staged = None
+
+
+def lease_timer(lease_id: int) -> str:
+    """Return the name of a lease in ``Store.ttl_changes``."""
+    return f"{LEASE_TIMER}{lease_id}"
+
+
+def token_timer(name: str) -> str:
+    """Return the name of a token in ``Store.ttl_changes``."""
+    return TOKEN_TIMER + name
+
+
+def _session_of(record: Record | None) -> Extras:
+    """Return the extras that say which session holds a key."""
+    extras = extras_of(record)
+    return Extras(extras.lease, extras.hold) if extras.hold else NO_EXTRAS
 
 
 def _holds(precondition: Precondition, revision: int | None) -> bool:

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from operator import attrgetter
+from typing import TypeAlias
 
 from attrs import define, field
 
 from minicloud.kv.contents import byte_size, restored
+from minicloud.kv.leases import Delay, Lease
 from minicloud.kv.ordered import Block
 from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.kv.queues import Waiter
+from minicloud.kv.tokens import Token
 from minicloud.kv.ttl_clock import Checkpoint, FrozenClock
 
 MAX_SLICE_BYTES = 256 * 1024
@@ -17,6 +21,12 @@ MAX_SLICE_BYTES = 256 * 1024
 
 MAX_SLICE_OUTCOMES = 1000
 """Limit on the outcomes that a view returns at once. Encoding them takes a millisecond."""
+
+MAX_SLICE_OTHERS = 200
+"""Limit on the Others that a view returns at once. Even tokens with the longest prefixes then fit into one line."""
+
+Other: TypeAlias = Lease | Delay | Waiter | Token
+"""What the store has besides keys and outcomes."""
 
 _ttl_revision_of = attrgetter("ttl_revision")
 
@@ -48,6 +58,8 @@ class FrozenView:
     """See ``Store.revision_offset``."""
     clock: FrozenClock | None = None
     """None before the first checkpoint, and in the view of a range."""
+    others: list[Other] = field(factory=list)
+    """The unread ones, in reverse order."""
 
     @property
     def revision(self) -> int:
@@ -74,9 +86,17 @@ class FrozenView:
                 return records
         return {}
 
+    def next_others(self) -> list[Other]:
+        """Return the next leases, waiters and tokens in order; an empty list at the end."""
+        part = self.others[: -MAX_SLICE_OTHERS - 1 : -1]
+        del self.others[-MAX_SLICE_OTHERS:]
+        if self.clock is not None:
+            self.clock.use(other.ttl_revision for other in part if isinstance(other, Lease | Token))
+        return part
+
     def clock_parts(self) -> Iterator[Checkpoint]:
-        """Yield the clock of the ttls in parts. Call this after all records were read."""
-        assert not self._blocks, "the clock keeps only the starts of the records that were read"
+        """Yield the clock of the ttls in parts. Call this after all records and all Others were read."""
+        assert not self._blocks and not self.others, "the clock keeps only the starts of the records that were read"
         return iter(()) if self.clock is None else self.clock.parts()
 
     def next_outcomes(self) -> list[RememberedOutcome]:

@@ -1,4 +1,4 @@
-"""Removes keys whose ttl has run out. Also removes old outcomes, which the store remembers for requests with an ``Idempotency-Key``.
+"""Removes keys, leases and tokens whose ttl has run out. Also removes old outcomes of requests with an ``Idempotency-Key``.
 
 Every node keeps timers, because clients can ask any node how long a key has left. Only the leader proposes Expire commands.
 A timer starts after the node has applied the write, so no key expires early.
@@ -13,9 +13,10 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice, takewhile
+from typing import TypeAlias
 
 from msgspec import Struct
 from twisted.internet.defer import Deferred
@@ -23,10 +24,12 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Abandon, Command, Expire, ExpireDone, Outcome, Record
+from minicloud.kv.commands import MAX_DELETED_KEYS, Abandon, Command, Expire, ExpireDone, Outcome, Record
+from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.store import Store
+from minicloud.kv.store import LEASE_TIMER, TOKEN_TIMER, Store
+from minicloud.kv.tokens import Token
 from minicloud.node.contact import LeaderContact
 from minicloud.node.errors import NodeError
 from minicloud.node.ttl_time import TtlTime
@@ -47,6 +50,9 @@ RETRY_S = 1.0
 
 RECHECK_S = 0.25
 """How often a follower looks at a key that is overdue. It may become the leader before the key is removed."""
+
+Timed: TypeAlias = Record | Lease | Token
+"""What can have a ttl. Below, the name of a lease or a token in ``Store.ttl_changes`` counts as a key."""
 
 _ALL = KeyRange()
 _PLACE_DIGITS = 20
@@ -96,7 +102,7 @@ class Expiry:
         self._not_before_s = 0.0
         """Earliest time for the next Expire. Infinite while an Expire is pending."""
 
-    def left_s(self, store: Store, key: str, record: Record) -> float | None:
+    def left_s(self, store: Store, key: str, record: Timed) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
         if not record.ttl_ms:
             return None
@@ -126,7 +132,9 @@ class Expiry:
         outcomes_through, checkpoint = self._outcomes_through(store, now), self.time.checkpoint(self._next_due_s)
         if expired or outcomes_through or checkpoint is not None:
             self._not_before_s = math.inf
-            command = Expire(tuple(expired), outcomes_through, checkpoint)
+            keys = tuple(each for each in expired if each[0][0] not in (LEASE_TIMER, TOKEN_TIMER))
+            tokens = tuple((key[1:], revision) for key, revision in expired if key[0] == TOKEN_TIMER)
+            command = Expire(keys, outcomes_through, checkpoint, tuple(_leases(store, expired)), tokens)
             self._propose(command, DEFAULT_TIMEOUT_S).addCallbacks(partial(self._done, store), self._failed)
 
     def _done(self, store: Store, outcome: Outcome) -> None:
@@ -148,12 +156,12 @@ class Expiry:
 
     # Keys
 
-    def _began_s(self, record: Record, timer: _Timer | None) -> float:
+    def _began_s(self, record: Timed, timer: _Timer | None) -> float:
         if timer is None or timer.ttl_revision != record.ttl_revision:
             return self.time.applied_s(record.ttl_revision)
         return timer.began_s
 
-    def _left_s(self, store: Store, record: Record, began_s: float) -> float:
+    def _left_s(self, store: Store, record: Timed, began_s: float) -> float:
         """Return the time until a key expires; negative if it is overdue."""
         start_ms = store.clock.start_ms(record.ttl_revision)
         age_s = (
@@ -163,7 +171,7 @@ class Expiry:
 
     def _review(self, store: Store, key: str) -> int:
         """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired, otherwise 0."""
-        record, timer = store.get(key), self._timers.get(key)
+        record, timer = store.timed(key), self._timers.get(key)
         if timer is not None:
             self._queue.remove(timer.place)
             self._timers.remove(key)
@@ -205,6 +213,15 @@ class Expiry:
             samples.popleft()
         sampled_s, revision = samples[0]
         return revision if now - sampled_s >= OUTCOME_S and revision >= store.outcomes.oldest_revision else 0
+
+
+def _leases(store: Store, expired: list[tuple[str, int]]) -> Iterator[tuple[int, int]]:
+    """Yield the expired leases until they have MAX_DELETED_KEYS keys. The others are still due at the next tick."""
+    keys = 0
+    for name, ttl_revision in expired:
+        if name[0] == LEASE_TIMER and keys < MAX_DELETED_KEYS:
+            keys += store.leases.count_keys(int(name[1:]))
+            yield int(name[1:]), ttl_revision
 
 
 def _place(due_s: float, key: str) -> str:

@@ -12,9 +12,11 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.kv.commands import Command, Keyed, Outcome, Record
+from minicloud.kv.commands import Acquire, Command, Keyed, Leave, Outcome, Record, extras_of
 from minicloud.kv.history import History, Position, WatchedKeys
-from minicloud.kv.store import Store
+from minicloud.kv.leases import Lease
+from minicloud.kv.store import Store, lease_timer, token_timer
+from minicloud.kv.tokens import Token
 from minicloud.node.admission import Lobby, Pauses, too_old
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, Suspended, fire
@@ -27,6 +29,7 @@ from minicloud.node.reads import OnReadable, Read
 from minicloud.node.rivals import Rivals
 from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members_of, status_of
+from minicloud.node.waiters import Waiters
 from minicloud.node.watches import Watch
 from minicloud.peer.interface import Network
 from minicloud.raft.configuration import Member
@@ -109,6 +112,7 @@ class Node:
         self._membership = Membership(self.node_id, self._driver, self._reactor)
         self.presence.load(self._driver, self._membership)
         self._expiry = Expiry(self._driver.raft, self._driver.contact, self.propose, self._reactor.seconds)
+        self._waiters = Waiters(self._driver, self.submit, self._reactor)
         self._unfinished_restore = UnfinishedRestore(self._driver.raft, self.propose, self._reactor.seconds)
 
     def stop(self) -> None:
@@ -117,6 +121,7 @@ class Node:
             self._tick_call.cancel()
         self._tick_call = None
         self._driver.stop()
+        self._waiters.fail_all(NodeStopping())
 
     def start_over(self, new: Identity) -> str:
         """Move the data of this running node aside, and go on with an empty folder; return the path of the old data."""
@@ -186,6 +191,7 @@ class Node:
         self._schedule_tick(self._tick_due_s + (1 + missed) * TICK_S)
         driver.reads.sweep()
         driver.proposals.sweep()
+        self._waiters.tick()
         if driver.disk_problem or driver.exclusion:
             return
         driver.gate.tell(driver.raft.tick, missed)
@@ -244,7 +250,17 @@ class Node:
 
     def expires_in(self, key: str, record: Record) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
-        return self._expiry.left_s(self.store, key, record)
+        own_s, extras = self._expiry.left_s(self.store, key, record), extras_of(record)
+        if not extras.lease or extras.hold == "release":
+            return own_s
+        lease = self.store.leases.get(extras.lease)
+        lease_s = 0.0 if lease is None else self.ends_in(lease)  # The record may be from before the lease ended.
+        return min((left_s for left_s in (own_s, lease_s) if left_s is not None), default=None)
+
+    def ends_in(self, timed: Lease | Token) -> float | None:
+        """Like :meth:`expires_in`, for a lease or a token."""
+        name = lease_timer(timed.id) if isinstance(timed, Lease) else token_timer(timed.name)
+        return self._expiry.left_s(self.store, name, timed)
 
     @property
     def leader(self) -> Member | None:
@@ -283,6 +299,20 @@ class Node:
             waiting.addCallbacks(on_outcome, lambda failure: on_outcome(failure.value))
         else:
             on_outcome(rejection)
+
+    def acquire(self, command: Acquire, wait_s: float, timeout_s: float) -> Deferred[Outcome]:
+        """Propose an Acquire. If it joins the queue, wait up to ``wait_s`` for its turn, and take the lock then.
+
+        Fires with Acquired, NotAcquired or TooMany, and fails like :meth:`propose`. The ticket stays in the queue after a timeout, an
+        error or a cancellation, so that the client can go on waiting with another request. To give up, see :meth:`leave`.
+        """
+        if self._was_paused():
+            return fail(too_old())
+        return self._waiters.acquire(command, wait_s, timeout_s)
+
+    def leave(self, command: Leave, timeout_s: float) -> Deferred[Outcome]:
+        """Like :meth:`propose`, but the next waiter gets its turn at once."""
+        return self._waiters.leave(command, timeout_s)
 
     def check_age(self, has_begun: bool = False) -> None:
         """Raise Suspended if this process was just paused, because the request may be too old. See admission.SHORT_PAUSE_S.

@@ -18,14 +18,21 @@ from twisted.logger import Logger
 from minicloud.kv.commands import (
     ALWAYS,
     OPERATION_OVERHEAD_BYTES,
+    Acquire,
     Command,
     Delete,
     DeletePrefix,
     Get,
+    GrantLease,
     Keyed,
     Put,
+    RenewLease,
+    RevokeLease,
+    RevokeToken,
     Stage,
+    Steps,
     Transaction,
+    extras_of,
 )
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.outcomes import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
@@ -225,7 +232,9 @@ class _Room:
             error = self._write(write, is_remembered=write is not command)
         elif isinstance(write, Stage):
             error = self._stage(write)
-        else:
+        elif isinstance(write, GrantLease):
+            error = self._grant()
+        elif not isinstance(write, RenewLease):
             self._is_outdated = True
         if error is None:
             self._index += 1
@@ -246,6 +255,16 @@ class _Room:
             self.result_bytes += effect.result_bytes
         self._size = size
         self._trial.keep(effect)
+        if isinstance(write, Steps) and any(step.verb == "delete-tree" for step in write.steps):
+            self._is_outdated = True
+        return None
+
+    def _grant(self) -> NodeError | None:
+        """A lease may use the reserve, because Consul's locks need one."""
+        if self._limit and self._size + KEY_OVERHEAD_BYTES > self._lock_limit:
+            return StoreFull(self._size, self._limit, self._voter)
+        self._size += KEY_OVERHEAD_BYTES
+        self._is_outdated = True
         return None
 
     def _stage(self, command: Stage) -> NodeError | None:
@@ -272,7 +291,7 @@ def _frees_or_renews(store: Store, write: Command) -> bool:
         return bool(writes) and all(_frees_or_renews(store, each) for each in writes)
     if isinstance(write, Put):
         return bool(write.ttl_ms and (old := store.get(write.key)) is not None and old.ttl_ms)
-    return isinstance(write, Delete | DeletePrefix)
+    return isinstance(write, Delete | DeletePrefix | RevokeLease | RevokeToken)
 
 
 def _is_conditional_lease(write: Command) -> bool:
@@ -287,7 +306,11 @@ def _is_conditional_lease(write: Command) -> bool:
 def _is_lock(write: KeyWrite, effect: Effect) -> bool:
     """Return whether a write may use the reserve: it is small, and takes a lock or renews keys that have a ttl."""
     written = [(effect.before[key], new) for key, new in effect.after.items() if new and new != effect.before[key]]
-    if effect.growth_bytes > MAX_LOCK_BYTES or not all(new.ttl_ms for _old, new in written):
+    if effect.growth_bytes > MAX_LOCK_BYTES:
+        return False
+    if isinstance(write, Acquire | Steps):
+        return all(new.ttl_ms or extras_of(new).lease for _old, new in written)
+    if not all(new.ttl_ms for _old, new in written):
         return False
     return _is_conditional_lease(write) or all(old is not None and old.ttl_ms for old, _new in written)
 

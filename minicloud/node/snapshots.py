@@ -27,11 +27,13 @@ from minicloud.wire.errors import WireError
 from minicloud.wire.snapshots import (
     SnapshotFooter,
     SnapshotItems,
+    SnapshotOthers,
     SnapshotOutcomes,
     SnapshotStaged,
     decode_snapshot_payload,
     encode_clock,
     encode_items,
+    encode_others,
     encode_outcomes,
     encode_snapshot_footer,
     encode_staged,
@@ -72,6 +74,7 @@ class RestoredStore:
         self._items = 0
         self._outcomes = 0
         self._staged = 0
+        self._others = 0
         self._footer: SnapshotFooter | None = None
 
     def add(self, payload: bytes) -> None:
@@ -86,6 +89,9 @@ class RestoredStore:
         elif isinstance(part, SnapshotStaged):
             self._builder.stage(part.restore_id, part.records)
             self._staged += len(part.records)
+        elif isinstance(part, SnapshotOthers):
+            self._builder.add_others(part.others)
+            self._others += len(part.others)
         elif isinstance(part, Checkpoint):
             self._builder.clock.load(part)
         elif isinstance(part, SnapshotFooter):
@@ -100,7 +106,7 @@ class RestoredStore:
 
     def finish(self, applied_index: int) -> Store:
         """Return the store. Raises ValueError if the snapshot is incomplete."""
-        found = SnapshotFooter(self._items, self._outcomes, self._staged)
+        found = SnapshotFooter(self._items, self._outcomes, self._staged, others=self._others)
         if self._footer != found:
             raise ValueError(f"the snapshot has {found}, its footer says {self._footer}")
         return self._builder.finish(applied_index)
@@ -229,6 +235,10 @@ class SnapshotTaker:
             writer.write(payload)
             self._written_bytes += len(payload)
 
+        other_count = len(view.others)
+        while others := view.next_others():
+            write(encode_others(others))
+            yield
         while records := view.next_records():
             write(encode_items(records))
             yield
@@ -247,7 +257,8 @@ class SnapshotTaker:
                 write(encode_staged(view.restore_id, records))
                 yield
             staged_count = view.staged.count
-        write(encode_snapshot_footer(SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset)))
+        footer = SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset, other_count)
+        write(encode_snapshot_footer(footer))
         yield
         is_newest = writer.commit()
         self._writer = self._view = self._work = None

@@ -38,7 +38,14 @@ from minicloud.storage.identity import read_identity, recovered_id
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from minicloud.wire.fields import is_id
-from minicloud.wire.snapshots import SnapshotFooter, encode_clock, encode_items, encode_outcomes, encode_snapshot_footer
+from minicloud.wire.snapshots import (
+    SnapshotFooter,
+    encode_clock,
+    encode_items,
+    encode_others,
+    encode_outcomes,
+    encode_snapshot_footer,
+)
 
 _DONE, _FAILED, _USAGE, _INTERRUPTED = 0, 1, 2, 130
 """The exit statuses of ``cloudctl``."""
@@ -113,12 +120,15 @@ def _payloads(store: Store, revision: int) -> Iterator[bytes]:
     clients see that as a change.
     """
     view = store.freeze()
+    other_count = len(view.others)
+    while others := view.next_others():
+        yield encode_others(others)
     while records := view.next_records():
         yield encode_items({key: replace(record, revision=revision) for key, record in records.items()})
     yield from map(encode_clock, view.clock_parts())
     while outcomes := view.next_outcomes():
         yield encode_outcomes(outcomes)
-    yield encode_snapshot_footer(SnapshotFooter(len(store), len(store.outcomes)))
+    yield encode_snapshot_footer(SnapshotFooter(len(store), len(store.outcomes), others=other_count))
 
 
 # The command

@@ -12,23 +12,32 @@ from typing import Any
 
 from minicloud.kv.commands import (
     ALWAYS,
+    MAX_FLAGS,
     MAX_KEY_BYTES,
     MAX_OPERATIONS,
     Abandon,
+    Acquire,
     Add,
     Command,
     Condition,
+    CreateToken,
     Delete,
     DeletePrefix,
     Expire,
     Fence,
     Get,
+    GrantLease,
     Keyed,
+    Leave,
     Precondition,
     Put,
     PutMany,
+    RenewLease,
     Restore,
+    RevokeLease,
+    RevokeToken,
     Stage,
+    Steps,
     Transaction,
     key_problem,
     prefix_problem,
@@ -37,11 +46,13 @@ from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
-from minicloud.wire.handshake import CHECKPOINT_FORMAT, COMMANDS_FORMAT, FIRST_FORMAT, OFFSET_FORMAT
+from minicloud.wire.handshake import CHECKPOINT_FORMAT, COMMANDS_FORMAT, FIRST_FORMAT, LEASES_FORMAT, OFFSET_FORMAT
 from minicloud.wire.limits import (
     MAX_FINGERPRINT_BYTES,
     MAX_INT,
     MAX_MANY_BYTES,
+    MAX_NAME_CHARACTERS,
+    MAX_PREFIXES,
     MAX_REQUEST_ID_CHARACTERS,
     MAX_REVISIONS,
 )
@@ -57,8 +68,8 @@ def check_command(command: Command) -> None:
         check_value(command.value)
     if command.precondition is not ALWAYS:
         _check_precondition(command.precondition)
-    if command.ttl_ms:
-        _check_numbers((command.ttl_ms,))
+    if command.ttl_ms or command.lease:
+        _check_numbers((command.ttl_ms, command.lease))
     if command.fence is not None:
         _check_fence(command.fence)
 
@@ -66,12 +77,14 @@ def check_command(command: Command) -> None:
 def check_size(command: Command) -> None:
     """Raise WireError if a multi-key command is too large for one log entry. Costly, because it encodes the command."""
     inner = command.command if isinstance(command, Keyed) else command
-    if isinstance(inner, PutMany | Transaction | Stage) and len(ENCODER.encode(inner)) > MAX_MANY_BYTES:
+    if isinstance(inner, PutMany | Transaction | Stage | Steps) and len(ENCODER.encode(inner)) > MAX_MANY_BYTES:
         raise WireError(f"the encoded command has more than {MAX_MANY_BYTES} bytes")
 
 
 def format_of(command: Command) -> int:
     """Return the oldest format that supports the command, see ``minicloud.wire.handshake.FORMAT``."""
+    if _needs_leases_format(command):
+        return LEASES_FORMAT
     if isinstance(command, Put) and not command.ttl_ms and command.fence is None:
         return FIRST_FORMAT
     if isinstance(command, Restore) and command.min_revision:
@@ -79,6 +92,20 @@ def format_of(command: Command) -> int:
     if isinstance(command, Expire) and command.checkpoint is not None:
         return CHECKPOINT_FORMAT
     return FIRST_FORMAT if isinstance(command, Delete) and command.fence is None else COMMANDS_FORMAT
+
+
+def _needs_leases_format(command: Command | Get) -> bool:
+    if isinstance(command, Put):
+        return bool(command.lease)
+    if isinstance(command, Keyed):
+        return _needs_leases_format(command.command)
+    if isinstance(command, Transaction):
+        return any(map(_needs_leases_format, (*command.then, *command.otherwise)))
+    if isinstance(command, PutMany | Stage):
+        return bool(command.flags)
+    if isinstance(command, Expire):
+        return bool(command.leases or command.tokens)
+    return not isinstance(command, Delete | Add | Get | DeletePrefix | Restore | Abandon)
 
 
 def check_key(key: str) -> None:
@@ -116,19 +143,26 @@ def _check_get(command: Get) -> None:
 
 
 def _check_delete_prefix(command: DeletePrefix) -> None:
-    problem = prefix_problem("a prefix", command.prefix)
+    _check_prefix(command.prefix)
+    _check_fence(command.fence)
+
+
+def _check_prefix(prefix: str) -> None:
+    problem = prefix_problem("a prefix", prefix)
     if problem is not None:
         raise WireError(problem)
-    _check_fence(command.fence)
 
 
 def _check_put_many(command: PutMany) -> None:
-    _check_puts(command.puts)
+    _check_puts(command)
     _check_fence(command.fence)
 
 
-def _check_puts(puts: Iterable[tuple[str, bytes, int]]) -> None:
-    for key, value, ttl_ms in puts:
+def _check_puts(command: PutMany | Stage) -> None:
+    if len(command.flags) not in (0, len(command.puts)):
+        raise WireError("expected flags for all keys, or for none")
+    check_flags(command.flags)
+    for key, value, ttl_ms in command.puts:
         check_key(key)
         check_value(value)
         _check_numbers((ttl_ms,))
@@ -163,6 +197,9 @@ def _check_expire(command: Expire) -> None:
     for key, _ttl_revision in command.keys:
         check_key(key)
     _check_numbers([command.outcomes_through, *(ttl_revision for _key, ttl_revision in command.keys)])
+    _check_numbers(chain(*command.leases, (ttl_revision for _name, ttl_revision in command.tokens)))
+    for name, _ttl_revision in command.tokens:
+        _check_id("the name of a token", name)
     if command.checkpoint is not None:
         check_checkpoint(command.checkpoint)
 
@@ -175,7 +212,7 @@ def check_checkpoint(checkpoint: Checkpoint) -> None:
 def _check_stage(command: Stage) -> None:
     _check_restore_id(command)
     _check_numbers((command.begin,))
-    _check_puts(command.puts)
+    _check_puts(command)
 
 
 def _check_restore(command: Restore) -> None:
@@ -186,8 +223,72 @@ def _check_restore(command: Restore) -> None:
 
 
 def _check_restore_id(command: Stage | Restore | Abandon) -> None:
-    if not is_id(command.restore_id):
-        raise WireError("the id of a restore has 1 to 64 letters, digits, dots, underscores and hyphens")
+    _check_id("the id of a restore", command.restore_id)
+
+
+def _check_id(what: str, text: str) -> None:
+    if not is_id(text):
+        raise WireError(f"{what} has 1 to 64 letters, digits, dots, underscores and hyphens")
+
+
+def _check_grant(command: GrantLease) -> None:
+    session = command.session
+    _check_numbers((command.ttl_ms, command.owner, 0 if session is None else session.delay_ms))
+    texts = [command.name] if session is None else [command.name, session.ttl, session.node, " ".join(session.checks)]
+    if max(map(len, texts)) > MAX_NAME_CHARACTERS:
+        raise WireError(f"a name has at most {MAX_NAME_CHARACTERS} characters")
+
+
+def _check_lease_id(command: RenewLease | RevokeLease) -> None:
+    _check_numbers((command.lease,))
+
+
+def _check_acquire(command: Acquire) -> None:
+    check_key(command.key)
+    check_value(command.value)
+    _check_id("a ticket", command.ticket)
+    if not 0 < command.ttl_ms <= MAX_INT:
+        raise WireError("a lock needs a ttl")
+
+
+def _check_leave(command: Leave) -> None:
+    check_key(command.key)
+    if len(command.tickets) > MAX_OPERATIONS:
+        raise WireError(f"at most {MAX_OPERATIONS} tickets leave at once")
+    for ticket in command.tickets:
+        _check_id("a ticket", ticket)
+
+
+def _check_steps(command: Steps) -> None:
+    if len(command.steps) > MAX_OPERATIONS:
+        raise WireError(f"a transaction has at most {MAX_OPERATIONS} operations, this one has {len(command.steps)}")
+    for step in command.steps:
+        (_check_prefix if step.verb.endswith("-tree") else check_key)(step.key)
+        check_value(step.value)
+        if step.flags or step.index or step.session:
+            check_flags((step.flags,))
+            _check_numbers((step.index, step.session))
+
+
+def check_flags(flags: Iterable[int]) -> None:
+    """Raise WireError if one of the numbers is not valid as ``Extras.flags``."""
+    if not all(0 <= number <= MAX_FLAGS for number in flags):
+        raise WireError(f"flags are a number from 0 to {MAX_FLAGS}")
+
+
+def _check_create_token(command: CreateToken) -> None:
+    _check_id("the name of a token", command.name)
+    _check_numbers((command.ttl_ms,))
+    if len(command.digest) != MAX_FINGERPRINT_BYTES:
+        raise WireError(f"the hash of a token has {MAX_FINGERPRINT_BYTES} bytes")
+    if len(command.prefixes) > MAX_PREFIXES:
+        raise WireError(f"a token has at most {MAX_PREFIXES} prefixes, this one has {len(command.prefixes)}")
+    for prefix in command.prefixes:
+        _check_prefix(prefix)
+
+
+def _check_revoke_token(command: RevokeToken) -> None:
+    _check_id("the name of a token", command.name)
 
 
 def _check_fence(fence: Fence | None) -> None:
@@ -221,4 +322,12 @@ _CHECKS: dict[type, Callable[[Any], None]] = {
     Stage: _check_stage,
     Restore: _check_restore,
     Abandon: _check_restore_id,
+    GrantLease: _check_grant,
+    RenewLease: _check_lease_id,
+    RevokeLease: _check_lease_id,
+    Acquire: _check_acquire,
+    Leave: _check_leave,
+    Steps: _check_steps,
+    CreateToken: _check_create_token,
+    RevokeToken: _check_revoke_token,
 }

@@ -19,6 +19,12 @@ if one request needs several commands."""
 MAX_FINGERPRINT_BYTES = 32
 """Longest fingerprint of a request: enough for a SHA-256 hash."""
 
+MAX_NAME_CHARACTERS = 256
+"""Longest name of a lease, and longest text in a Session. Every lease keeps them in memory."""
+
+MAX_PREFIXES = 32
+"""Limit on the prefixes of a token. Each request is checked against them."""
+
 MAX_MEMBERS = 64
 """Limit on the members of a configuration. It bounds the number of links (one for each pair of members), and the time that
 the leader spends on heartbeats."""

@@ -1,7 +1,8 @@
 """The payloads of a snapshot: a header, the content in any number of parts, and a footer.
 
-There are four kinds of content:
+There are five kinds of content:
 
+- the *others*: leases, the waiters for locks, and tokens. They come first, because keys refer to leases;
 - the keys of the store, in order;
 - the *outcomes* of requests with an ``Idempotency-Key``, which the store remembers for retries;
 - the *staged* keys: those that an unfinished ``cloudctl restore`` has uploaded so far;
@@ -10,9 +11,9 @@ There are four kinds of content:
 Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
 Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. Ttls are stored separately,
-in the payload's ``ttls`` field.
+in the payload's ``ttls`` field, and so are ``extras``.
 
-Older versions cannot read ttls, outcomes, staged keys, the clock or a revision offset.
+Older versions cannot read ttls, outcomes, staged keys, others, extras, the clock or a revision offset.
 A cluster uses these features only after all its members support them.
 
 A snapshot can have millions of keys, so this module leaves per-key work to msgspec and to built-in functions where it can.
@@ -27,12 +28,13 @@ import msgspec
 from attrs import frozen
 from msgspec.structs import replace
 
-from minicloud.kv.commands import MAX_KEY_BYTES, Record
+from minicloud.kv.commands import MAX_KEY_BYTES, ExtraRecord, Extras, Record, with_extras
 from minicloud.kv.outcomes import RememberedOutcome
 from minicloud.kv.ttl_clock import Checkpoint
+from minicloud.kv.views import Other
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.wire.commands import check_checkpoint, check_key, check_value
+from minicloud.wire.commands import check_checkpoint, check_flags, check_key, check_value
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, Count, Id, Positive, TaggedLine, decode_line, is_id
 from minicloud.wire.limits import MAX_LINE_BYTES
@@ -88,6 +90,13 @@ class SnapshotStaged:
 
 
 @frozen
+class SnapshotOthers:
+    """A part of the leases, waiters and tokens."""
+
+    others: list[Other]
+
+
+@frozen
 class SnapshotFooter:
     """The last payload. A snapshot without it is incomplete."""
 
@@ -99,10 +108,12 @@ class SnapshotFooter:
     """Total number of keys of a restore in progress."""
     revision_offset: int = 0
     """See ``Store.revision_offset``."""
+    others: int = 0
+    """Total number of leases, delays, waiters and tokens."""
 
 
 SnapshotPayload: TypeAlias = (
-    SnapshotHeader | SnapshotItems | SnapshotOutcomes | SnapshotStaged | Checkpoint | SnapshotFooter
+    SnapshotHeader | SnapshotItems | SnapshotOutcomes | SnapshotStaged | SnapshotOthers | Checkpoint | SnapshotFooter
 )
 
 
@@ -119,6 +130,7 @@ class ItemsLine(TaggedLine, frozen=True, tag="items"):
 
     items: list[ItemLine]
     ttls: dict[str, TtlLine] = {}
+    extras: dict[str, Extras] = {}
 
 
 class OutcomesLine(TaggedLine, frozen=True, tag="outcomes"):
@@ -132,6 +144,13 @@ class StagedPartLine(TaggedLine, frozen=True, tag="staged"):
 
     restore_id: Id
     items: list[StagedLine]
+    extras: dict[str, Extras] = {}
+
+
+class OthersLine(TaggedLine, frozen=True, tag="others"):
+    """Mirror of SnapshotOthers."""
+
+    others: list[Other]
 
 
 class ClockLine(TaggedLine, frozen=True, tag="clock"):
@@ -147,9 +166,10 @@ class FooterLine(TaggedLine, frozen=True, tag="footer"):
     outcomes: Count = 0
     staged: Count = 0
     revision_offset: Count = 0
+    others: Count = 0
 
 
-_PayloadLine: TypeAlias = HeaderLine | ItemsLine | OutcomesLine | StagedPartLine | ClockLine | FooterLine
+_PayloadLine: TypeAlias = HeaderLine | ItemsLine | OutcomesLine | StagedPartLine | OthersLine | ClockLine | FooterLine
 
 _DECODER: msgspec.json.Decoder[_PayloadLine] = msgspec.json.Decoder(_PayloadLine)
 
@@ -170,9 +190,20 @@ def encode_items(records: Mapping[str, Record]) -> bytes:
         (key, record.value, record.revision, record.create_revision, record.version) for key, record in records.items()
     ]
     ttls = {key: (record.ttl_ms, record.ttl_revision) for key, record in records.items() if record.ttl_ms}
-    encoded = ENCODER.encode(ItemsLine(items, ttls))
+    encoded = ENCODER.encode(ItemsLine(items, ttls, _extras(records)))
     assert len(encoded) <= MAX_LINE_BYTES, f"too many items for one payload: {len(encoded)} bytes"
     return encoded
+
+
+def _extras(records: Mapping[str, Record]) -> dict[str, Extras]:
+    if ExtraRecord not in map(type, records.values()):
+        return {}
+    return {key: record.extras for key, record in records.items() if type(record) is ExtraRecord}
+
+
+def encode_others(others: list[Other]) -> bytes:
+    """Return up to MAX_SLICE_OTHERS leases, waiters and tokens as one JSON value without a newline."""
+    return ENCODER.encode(OthersLine(others))
 
 
 def encode_outcomes(outcomes: list[RememberedOutcome]) -> bytes:
@@ -189,7 +220,7 @@ def encode_outcomes(outcomes: list[RememberedOutcome]) -> bytes:
 def encode_staged(restore_id: str, records: Mapping[str, Record]) -> bytes:
     """Return staged keys as one JSON value without a newline. The limits of encode_items apply to ``records``."""
     items = [(key, record.value, record.ttl_ms) for key, record in records.items()]
-    encoded = ENCODER.encode(StagedPartLine(restore_id, items))
+    encoded = ENCODER.encode(StagedPartLine(restore_id, items, _extras(records)))
     assert len(encoded) <= MAX_LINE_BYTES, f"too many staged keys for one payload: {len(encoded)} bytes"
     return encoded
 
@@ -201,7 +232,9 @@ def encode_clock(part: Checkpoint) -> bytes:
 
 def encode_snapshot_footer(footer: SnapshotFooter) -> bytes:
     """Return the footer as one JSON value without a newline."""
-    return ENCODER.encode(FooterLine(footer.items, footer.outcomes, footer.staged, footer.revision_offset))
+    return ENCODER.encode(
+        FooterLine(footer.items, footer.outcomes, footer.staged, footer.revision_offset, footer.others)
+    )
 
 
 def decode_snapshot_payload(data: bytes) -> SnapshotPayload:
@@ -216,7 +249,9 @@ def decode_snapshot_payload(data: bytes) -> SnapshotPayload:
     if isinstance(line, OutcomesLine):
         return SnapshotOutcomes(line.outcomes)
     if isinstance(line, FooterLine):
-        return SnapshotFooter(line.items, line.outcomes, line.staged, line.revision_offset)
+        return SnapshotFooter(line.items, line.outcomes, line.staged, line.revision_offset, line.others)
+    if isinstance(line, OthersLine):
+        return SnapshotOthers(line.others)
     if isinstance(line, ClockLine):
         check_checkpoint(line.part)
         return line.part
@@ -256,13 +291,23 @@ def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
                 f"snapshot payload: a ttl belongs to an unknown key, or began at an impossible revision ({ttl_revision})"
             )
         records[key] = replace(permanent, ttl_ms=ttl_ms, ttl_revision=ttl_revision)
+    _add_extras(records, line.extras)
     return SnapshotItems(records)
+
+
+def _add_extras(records: dict[str, Record], extras_by_key: dict[str, Extras]) -> None:
+    check_flags(extras.flags for extras in extras_by_key.values())
+    for key, extras in extras_by_key.items():
+        if key not in records:
+            raise WireError("snapshot payload: extras belong to an unknown key")
+        records[key] = with_extras(records[key], extras)
 
 
 def _read_staged(line: StagedPartLine, payload_bytes: int) -> SnapshotStaged:
     """Return a part of the staged keys. A duplicate key is detected later: the number of keys then differs from the footer's total."""
     records = {key: Record(value, 0, 0, 1, ttl_ms) for key, value, ttl_ms in line.items}
     _check_records(records, payload_bytes)
+    _add_extras(records, line.extras)
     return SnapshotStaged(line.restore_id, records)
 
 

@@ -1,0 +1,161 @@
+"""Leases: one ttl for many keys. When a lease ends, all its keys go in the same revision.
+
+A key names its lease in its extras. This module keeps the leases, and an index of their keys. A session of Consul's API is a lease, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from minicloud.kv.commands import MAX_DELETED_KEYS, GrantLease, Hold, NoLease, Session, TooMany
+
+MAX_LEASES = 100_000
+"""Limit on the leases. A snapshot begins with a copy of them, which takes about 2 ms."""
+
+MAX_LEASE_KEYS = MAX_DELETED_KEYS
+"""Limit on the keys of one lease, because one log entry deletes them all."""
+
+
+class Lease(Struct, frozen=True, gc=False, tag="lease", omit_defaults=True, forbid_unknown_fields=True):
+    """See GrantLease for the fields."""
+
+    id: int
+    """The revision that created it."""
+    ttl_ms: int
+    ttl_revision: int
+    """Revision of the log entry that started the ttl."""
+    name: str = ""
+    owner: int = 0
+    session: Session | None = None
+    has_ended: bool = False
+    """An ended session stays until ``Session.delay_ms`` has passed. That is its ttl then."""
+
+
+class Delay(Struct, frozen=True, gc=False, tag="delay", forbid_unknown_fields=True):
+    """Nobody can acquire ``key`` yet, because the holder of an ended session may still be at work."""
+
+    key: str
+    lease: int
+
+
+class Leases:
+    """The leases of a store. Its length and its iterator cover those that have not ended."""
+
+    def __init__(self) -> None:
+        self._live: dict[int, Lease] = {}
+        self._keys: dict[int, set[str]] = {}
+        """The keys of each live lease that has any."""
+        self._ended: dict[int, Lease] = {}
+        self._delayed_keys: dict[int, list[str]] = {}
+        """The keys that each ended lease has held."""
+        self._delays: dict[str, Delay] = {}
+
+    def __len__(self) -> int:
+        """Return the number of leases."""
+        return len(self._live)
+
+    def __iter__(self) -> Iterator[Lease]:
+        """Iterate in the order of the ids."""
+        return iter(self._live.values())
+
+    def get(self, lease_id: int) -> Lease | None:
+        """Return a lease, or None if it has ended or never existed."""
+        return self._live.get(lease_id)
+
+    def timed(self, lease_id: int) -> Lease | None:
+        """Like :meth:`get`, but also return an ended lease whose delay is running."""
+        return self._live.get(lease_id) or self._ended.get(lease_id)
+
+    def keys_of(self, lease_id: int) -> list[str]:
+        """Return the keys of a lease in order."""
+        return sorted(self._keys.get(lease_id, ()))
+
+    def count_keys(self, lease_id: int) -> int:
+        """Return the number of a lease's keys."""
+        return len(self._keys.get(lease_id, ()))
+
+    def hold_of(self, lease_id: int) -> Hold:
+        """Return ``Extras.hold`` for the keys of a live lease."""
+        session = self._live[lease_id].session
+        return "" if session is None else "release" if session.releases else "delete"
+
+    def is_delayed(self, key: str) -> bool:
+        """Return whether a key has a Delay."""
+        return key in self._delays
+
+    def refusal(self, lease_id: int, key: str) -> NoLease | TooMany | None:
+        """Return why a key cannot be attached to a lease, or None if it can."""
+        if lease_id not in self._live:
+            return NoLease(lease_id)
+        keys = self._keys.get(lease_id, ())
+        return TooMany("keys of a lease", MAX_LEASE_KEYS) if len(keys) >= MAX_LEASE_KEYS and key not in keys else None
+
+    def without_keys(self, lease_ids: Iterable[int]) -> Leases:
+        """Return a copy of some leases, on which a write can be tried out."""
+        copy = Leases()
+        copy._live = {lease_id: self._live[lease_id] for lease_id in lease_ids if lease_id in self._live}
+        return copy
+
+    # Called by the store
+
+    def grant(self, revision: int, command: GrantLease) -> Lease | TooMany:
+        """Add a lease."""
+        if len(self._live) >= MAX_LEASES:
+            return TooMany("leases", MAX_LEASES)
+        lease = Lease(revision, command.ttl_ms, revision, command.name, command.owner, command.session)
+        self._live[revision] = lease
+        return lease
+
+    def renew(self, revision: int, lease_id: int) -> Lease | NoLease:
+        """Restart the ttl of a lease."""
+        if lease_id not in self._live:
+            return NoLease(lease_id)
+        lease = self._live[lease_id] = replace(self._live[lease_id], ttl_revision=revision)
+        return lease
+
+    def move(self, key: str, old_id: int, new_id: int) -> None:
+        """Record that a key has another lease now. 0 stands for none."""
+        if old_id in self._keys:
+            self._keys[old_id].discard(key)
+            if not self._keys[old_id]:
+                del self._keys[old_id]
+        if new_id:
+            self._keys.setdefault(new_id, set()).add(key)
+
+    def end(self, revision: int, lease_id: int, keys: Sequence[str]) -> None:
+        """End a lease that had those keys until now, or end the delay of one that has ended before."""
+        lease = self._live.pop(lease_id, None)
+        if lease is None:
+            del self._ended[lease_id]
+            for key in self._delayed_keys.pop(lease_id):
+                if self._delays.get(key) == Delay(key, lease_id):
+                    del self._delays[key]
+        elif keys and lease.session is not None and lease.session.delay_ms:
+            self.load(replace(lease, ttl_ms=lease.session.delay_ms, ttl_revision=revision, has_ended=True))
+            for key in keys:
+                self.load_delay(Delay(key, lease_id))
+
+    # Snapshots
+
+    def freeze(self) -> list[Lease | Delay]:
+        """Return all that a snapshot needs. The index of the keys follows from the records."""
+        return [*self._live.values(), *self._ended.values(), *self._delays.values()]
+
+    def load(self, lease: Lease) -> None:
+        """Add a lease. Raises ValueError if its id is taken."""
+        if self.timed(lease.id) is not None:
+            raise ValueError(f"lease {lease.id} occurs twice")
+        if lease.has_ended:
+            self._ended[lease.id], self._delayed_keys[lease.id] = lease, []
+        else:
+            self._live[lease.id] = lease
+
+    def load_delay(self, delay: Delay) -> None:
+        """Add a delay. Raises ValueError unless its lease was added as ended."""
+        if delay.lease not in self._ended:
+            raise ValueError(f"a delay belongs to the unknown lease {delay.lease}")
+        self._delayed_keys[delay.lease].append(delay.key)
+        self._delays[delay.key] = delay

@@ -1,0 +1,77 @@
+"""The queues of locks: first come, first served.
+
+A lock is a key with a ttl. When it is free, only the first waiter can acquire it. The lock is not handed over: that waiter's request must
+take it. So a waiter that has died never holds the lock, and :mod:`minicloud.node.waiters` removes it from the queue. Waiting itself
+costs no log entries.
+
+A plain conditional Put ignores the queue. Clients of version 0.2 lock that way, and still exclude those that queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import chain
+
+from msgspec import Struct
+
+from minicloud.kv.commands import TooMany
+
+MAX_WAITERS = 10_000
+"""Limit on the waiters for all locks together. Each has a connection, and the leader looks at all of them a few times a second."""
+
+
+class Waiter(Struct, frozen=True, gc=False, tag="waiter", forbid_unknown_fields=True):
+    """A place in the queue of a lock."""
+
+    key: str
+    ticket: str
+
+
+class Queues:
+    """The waiters of each lock that has any."""
+
+    def __init__(self) -> None:
+        self._by_key: dict[str, dict[str, Waiter]] = {}
+        self._count = 0
+
+    def __len__(self) -> int:
+        """Return the number of waiters."""
+        return self._count
+
+    @property
+    def locks(self) -> Iterable[str]:
+        """The keys that have a queue."""
+        return self._by_key.keys()
+
+    def tickets(self, key: str) -> Iterable[str]:
+        """Return the queue of a key, in order."""
+        return self._by_key.get(key, {}).keys()
+
+    def first(self, key: str) -> str | None:
+        """Return the first ticket in the queue of a key, or None."""
+        return next(iter(self.tickets(key)), None)
+
+    def has(self, key: str, ticket: str) -> bool:
+        """Return whether a ticket is in the queue of a key."""
+        return ticket in self._by_key.get(key, ())
+
+    def add(self, waiter: Waiter) -> TooMany | None:
+        """Add a waiter at the end of its queue, unless it has a place already."""
+        if not self.has(waiter.key, waiter.ticket):
+            if self._count >= MAX_WAITERS:
+                return TooMany("waiters", MAX_WAITERS)
+            self._by_key.setdefault(waiter.key, {})[waiter.ticket] = waiter
+            self._count += 1
+        return None
+
+    def remove(self, key: str, ticket: str) -> None:
+        """Remove a waiter if it is there."""
+        if self.has(key, ticket):
+            del self._by_key[key][ticket]
+            self._count -= 1
+            if not self._by_key[key]:
+                del self._by_key[key]
+
+    def freeze(self) -> list[Waiter]:
+        """Return all waiters. Those of each key are in order."""
+        return list(chain.from_iterable(map(dict.values, self._by_key.values())))

@@ -1,0 +1,112 @@
+"""What the operations of Consul's API do to the keys. A single request, such as a PUT with ``acquire``, is one step."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+
+from attrs import define, field
+
+from minicloud.kv.commands import (
+    MAX_DELETED_KEYS,
+    Extras,
+    NoLease,
+    Record,
+    Step,
+    StepFailure,
+    StepProblem,
+    Steps,
+    StepsDone,
+    extras_of,
+)
+from minicloud.kv.leases import Leases
+from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.kv.ranges import KeyRange
+
+MAX_TREE_KEYS = MAX_DELETED_KEYS
+"""Limit on the keys that the ``get-tree`` and ``delete-tree`` steps of one command cover together."""
+
+
+@define(eq=False)
+class StepTaker:
+    """Carries out the steps of one command. ``write`` and ``delete`` take effect at once, and get the key's old record."""
+
+    _get: Callable[[str], Record | None]
+    _items: Callable[[KeyRange], Iterator[tuple[str, Record]]]
+    _leases: Leases
+    _write: Callable[[str, Record | None, bytes, Extras], Record]
+    _delete: Callable[[str, Record], None]
+    _results: list[tuple[int, str, Record | None]] = field(factory=list, init=False)
+    _tree_keys: int = field(default=0, init=False)
+    _read_bytes: int = field(default=0, init=False)
+
+    def take(self, revision: int, command: Steps) -> StepsDone:
+        """Try all steps, even after a failure, as Consul does. If any fails, the caller must undo the others."""
+        failures = []
+        for number, step in enumerate(command.steps):
+            old = self._get(step.key)
+            problem = self._problem(step, old) or self._carry_out(number, step, old)
+            if problem is not None:
+                failures.append(StepFailure(number, problem, old))
+        return StepsDone(revision, failures=tuple(failures)) if failures else StepsDone(revision, tuple(self._results))
+
+    def _problem(self, step: Step, old: Record | None) -> StepProblem | None:
+        """Return why the condition of a step does not hold, or None."""
+        verb = step.verb
+        if verb == "lock":
+            return self._lock_problem(step, old)
+        if verb == "check-not-exists":
+            return None if old is None else "exists"
+        if old is None:
+            needs_key = verb in ("get", "unlock", "check-index", "check-session") or (verb == "cas" and step.index)
+            return "missing" if needs_key else None
+        if verb in ("cas", "delete-cas", "check-index"):
+            return None if step.index == old.revision else "other_index"
+        if verb in ("unlock", "check-session"):
+            is_holder = extras_of(old).lease == step.session and (step.session or verb == "check-session")
+            return None if is_holder else "not_held"
+        return None
+
+    def _lock_problem(self, step: Step, old: Record | None) -> StepProblem | None:
+        if self._leases.is_delayed(step.key):
+            return "delayed"
+        if (refusal := self._leases.refusal(step.session, step.key)) is not None:
+            return "no_session" if isinstance(refusal, NoLease) else "too_many_keys"
+        # A key with a ttl may be a native lock, also one of a client that does not mark its locks.
+        return "held" if extras_of(old).lease not in (0, step.session) or (old is not None and old.ttl_ms) else None
+
+    def _carry_out(self, number: int, step: Step, old: Record | None) -> StepProblem | None:
+        verb, key = step.verb, step.key
+        if verb in ("set", "cas", "lock", "unlock"):
+            extras = self._extras_after(step, extras_of(old))
+            if old is None or old.ttl_ms or old.value != step.value or extras_of(old) != extras:
+                old = self._write(key, old, step.value, extras)
+            self._results.append((number, key, old))
+            return None
+        if verb in ("delete-tree", "get-tree"):
+            found = list(islice(self._items(KeyRange(key)), max(0, MAX_TREE_KEYS + 1 - self._tree_keys)))
+            self._tree_keys += len(found)
+            if self._tree_keys > MAX_TREE_KEYS:
+                return "too_many_keys"
+        else:
+            found = [] if old is None else [(key, old)]
+        if verb.startswith("delete"):
+            for name, record in found:
+                self._delete(name, record)
+            return None
+        self._results += [(number, name, record) for name, record in found]
+        if verb == "get-or-empty" and old is None:
+            self._results.append((number, key, None))
+        if not verb.startswith("get"):
+            return None
+        self._read_bytes += sum([len(record.value) for _name, record in found])
+        return "too_large" if self._read_bytes > MAX_RESULT_BYTES else None
+
+    def _extras_after(self, step: Step, old: Extras) -> Extras:
+        """Locks are advisory: a plain write keeps the holder."""
+        if step.verb == "lock":
+            lock_index = old.lock_index + (old.lease != step.session)
+            return Extras(step.session, self._leases.hold_of(step.session), flags=step.flags, lock_index=lock_index)
+        if step.verb == "unlock":
+            return Extras(flags=step.flags, lock_index=old.lock_index)
+        return Extras(old.lease, old.hold, flags=step.flags)

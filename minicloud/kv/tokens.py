@@ -1,0 +1,79 @@
+"""The tokens of applications. The store has only their hashes, and no export or backup contains them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from minicloud.kv.commands import CreateToken, RevokeToken, TokenDone, TooMany
+
+MAX_TOKENS = 1000
+"""Limit on the tokens. With it, they need no share of the store's quota, and one response lists them all."""
+
+
+class Token(Struct, frozen=True, gc=False, tag="token", omit_defaults=True, forbid_unknown_fields=True):
+    """A token with its rights."""
+
+    name: str
+    digest: bytes
+    """SHA-256 of the secret."""
+    create_revision: int
+    """Tells this token from an earlier one with the same name."""
+    read_only: bool = False
+    prefixes: tuple[str, ...] = ()
+    """The token reaches only keys that begin with one of these. Empty for all keys."""
+    ttl_ms: int = 0
+    """0 if it never expires."""
+
+    @property
+    def ttl_revision(self) -> int:
+        """Revision of the log entry that started the ttl. A token cannot be renewed."""
+        return self.create_revision
+
+
+class Tokens:
+    """The tokens of a store."""
+
+    def __init__(self) -> None:
+        self._by_name: dict[str, Token] = {}
+        self._by_digest: dict[bytes, Token] = {}
+        self.removals = 0
+        """How many tokens this object has seen revoked or expired. Requests in progress must be checked again when it changes."""
+
+    def __len__(self) -> int:
+        """Return the number of tokens."""
+        return len(self._by_name)
+
+    def __iter__(self) -> Iterator[Token]:
+        """Iterate in the order of creation."""
+        return iter(self._by_name.values())
+
+    def get(self, name: str) -> Token | None:
+        """Return the token with that name, or None."""
+        return self._by_name.get(name)
+
+    def find(self, digest: bytes) -> Token | None:
+        """Return the token with that hash, or None."""
+        return self._by_digest.get(digest)
+
+    def apply(self, revision: int, command: CreateToken | RevokeToken) -> TokenDone | TooMany:
+        """Create or revoke a token."""
+        old = self.get(command.name)
+        if isinstance(command, RevokeToken):
+            if old is not None:
+                del self._by_name[old.name], self._by_digest[old.digest]
+                self.removals += 1
+            return TokenDone(revision, changed=old is not None)
+        if old is not None or command.digest in self._by_digest:
+            return TokenDone(revision, changed=False)
+        if len(self) >= MAX_TOKENS:
+            return TooMany("tokens", MAX_TOKENS)
+        self.load(Token(command.name, command.digest, revision, command.read_only, command.prefixes, command.ttl_ms))
+        return TokenDone(revision, changed=True)
+
+    def load(self, token: Token) -> None:
+        """Add a token. Raises ValueError if its name or its hash is taken."""
+        if token.name in self._by_name or token.digest in self._by_digest:
+            raise ValueError(f"the token {token.name!r} occurs twice")
+        self._by_name[token.name] = self._by_digest[token.digest] = token

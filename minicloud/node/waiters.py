@@ -1,0 +1,200 @@
+"""The requests that wait for a lock. The leader holds them, and takes the lock for each when its turn has come.
+
+The queues are in the store (:mod:`minicloud.kv.queues`), so their order outlasts elections. Only the leader knows which tickets have a
+request waiting. It removes those that have had none for a while: their clients have died, or have given up without a word.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import islice, takewhile
+
+from attrs import define, field
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.kv.commands import MAX_OPERATIONS, Acquire, Command, Leave, NotAcquired, Outcome
+from minicloud.kv.history import WatchedKeys
+from minicloud.kv.queues import Waiter
+from minicloud.node.driver import Driver
+from minicloud.node.errors import NodeError, NotLeader, fire
+from minicloud.node.proposals import OnOutcome
+from minicloud.node.watches import Watch
+from minicloud.raft.role import Role
+from minicloud.wire.commands import check_command
+
+GRACE_S = 2.0
+"""A ticket that is next for a free lock loses its place after this long without a request. That is enough to find a new leader.
+All dead waiters together delay a lock by about this much."""
+
+ABSENCE_S = 60.0
+"""Any other ticket loses its place after this long without a request."""
+
+SWEEP_S = 0.25
+"""Time between two looks at all queues. A change of a lock's key is noticed at once."""
+
+
+@define(eq=False)
+class _Request:
+    """A call of :meth:`Waiters.acquire`."""
+
+    command: Acquire
+    timeout_s: float
+    until_s: float
+    done: Deferred[Outcome] = field(init=False)
+    timer: IDelayedCall | None = None
+    """Runs while the request waits for its turn; None while its command is under way."""
+
+
+@define(eq=False)
+class _Lock:
+    """The requests for one key, by ticket. A ticket has several if its client has left a node that does not respond."""
+
+    watch: Watch
+    requests: dict[str, list[_Request]] = field(factory=dict)
+
+
+class Waiters:
+    """See the module."""
+
+    def __init__(
+        self, driver: Driver, submit: Callable[[Command, float, OnOutcome], None], reactor: IReactorTime
+    ) -> None:
+        self._driver = driver
+        self._submit = submit
+        self._reactor = reactor
+        self._locks: dict[str, _Lock] = {}
+        self._absent_since_s: dict[Waiter, float] = {}
+        self._leaving: set[str] = set()
+        """The keys for which a Leave is under way."""
+        self._swept_s = 0.0
+
+    def acquire(self, command: Acquire, wait_s: float, timeout_s: float) -> Deferred[Outcome]:
+        """See Node.acquire."""
+        check_command(command)
+        key, store = command.key, self._driver.store
+        request = _Request(command, timeout_s, self._reactor.seconds() + wait_s)
+        request.done = Deferred(lambda _done: self._forget(request))
+        if key not in self._locks:
+            keys = WatchedKeys(key, is_prefix=False)
+            self._locks[key] = _Lock(self._driver.watches.add(keys, None, partial(self._serve, key)))
+        self._locks[key].requests.setdefault(command.ticket, []).append(request)
+        self._absent_since_s.pop(Waiter(key, command.ticket), None)
+        # A client that goes on waiting needs no log entry. But a Leave under way may be about to remove its ticket.
+        if self._leads and wait_s and store.queues.has(key, command.ticket) and key not in self._leaving:
+            self._wait(request)
+        else:
+            self._submit(command, timeout_s, partial(self._applied, request))
+        return request.done
+
+    @property
+    def _leads(self) -> bool:
+        return self._driver.raft.role is Role.LEADER and self._driver.rejection() is None
+
+    def _applied(self, request: _Request, outcome: Outcome | NodeError) -> None:
+        is_queued = isinstance(outcome, NotAcquired) and outcome.is_queued
+        if is_queued and not request.done.called and self._reactor.seconds() < request.until_s:
+            self._wait(request)
+        else:
+            self._end(request, outcome)
+
+    def _wait(self, request: _Request) -> None:
+        left_s = max(0.0, request.until_s - self._reactor.seconds())
+        request.timer = self._reactor.callLater(left_s, self._give_up, request)
+        self._serve(request.command.key)
+
+    def _give_up(self, request: _Request) -> None:
+        self._end(request, self._driver.store.not_acquired(request.command.key, request.command.ticket))
+
+    def _serve(self, key: str) -> None:
+        """Take a free lock for its first waiter, if that has a request here."""
+        store, lock = self._driver.store, self._locks.get(key)
+        if lock is not None and store.is_free(key):
+            for request in list(lock.requests.get(store.queues.first(key) or "", ())):
+                self._resume(request)
+
+    def _resume(self, request: _Request) -> None:
+        if request.timer is not None:
+            self._stop_timer(request)
+            self._submit(replace(request.command, mode="resume"), request.timeout_s, partial(self._applied, request))
+
+    @staticmethod
+    def _stop_timer(request: _Request) -> None:
+        if request.timer is not None and request.timer.active():
+            request.timer.cancel()
+        request.timer = None
+
+    def _end(self, request: _Request, result: Outcome | NodeError) -> None:
+        if not request.done.called:
+            self._forget(request)
+            fire(request.done, result)
+
+    def _forget(self, request: _Request) -> None:
+        self._stop_timer(request)
+        key, ticket = request.command.key, request.command.ticket
+        lock = self._locks[key]
+        lock.requests[ticket].remove(request)
+        if not lock.requests[ticket]:
+            del lock.requests[ticket]
+        if not lock.requests:
+            self._locks.pop(key).watch.stop()
+
+    def _waiting(self) -> list[_Request]:
+        requests = (each for lock in self._locks.values() for of_ticket in lock.requests.values() for each in of_ticket)
+        return [request for request in requests if request.timer is not None]
+
+    def fail_all(self, error: NodeError) -> None:
+        """End the requests that wait for their turn. The others end with their proposals."""
+        for request in self._waiting():
+            self._end(request, error)
+
+    def leave(self, command: Leave, timeout_s: float) -> Deferred[Outcome]:
+        """See Node.leave."""
+        left: Deferred[Outcome] = Deferred()
+
+        def applied(outcome: Outcome | NodeError) -> None:
+            self._serve(command.key)
+            fire(left, outcome)
+
+        self._submit(command, timeout_s, applied)
+        return left
+
+    def tick(self) -> None:
+        """Send the requests to a new leader, or remove absent waiters. Called at each tick."""
+        store, now = self._driver.store, self._reactor.seconds()
+        if not (self._locks or store.queues or self._absent_since_s):
+            return
+        if not self._leads:
+            self._absent_since_s = {}
+            self.fail_all(self._driver.rejection() or NotLeader(self._driver.leader()))
+        elif now >= self._swept_s + SWEEP_S:
+            self._swept_s = now
+            for request in self._waiting():
+                if not store.queues.has(request.command.key, request.command.ticket):
+                    self._resume(request)  # It has left, a restore has dropped it, or its other request holds the lock.
+            since_s, self._absent_since_s = self._absent_since_s, {}
+            for key in list(store.queues.locks):
+                self._serve(key)
+                self._remove_absent(key, since_s, now)
+
+    def _remove_absent(self, key: str, since_s: dict[Waiter, float], now: float) -> None:
+        store, lock = self._driver.store, self._locks.get(key)
+        absent_s = {}
+        for ticket in store.queues.tickets(key):
+            if lock is None or ticket not in lock.requests:
+                waiter = Waiter(key, ticket)
+                absent_s[ticket] = now - self._absent_since_s.setdefault(waiter, since_s.get(waiter, now))
+        gone = [ticket for ticket, seconds in absent_s.items() if seconds >= ABSENCE_S]
+        if absent_s and store.is_free(key):
+            gone += takewhile(lambda ticket: absent_s.get(ticket, 0.0) >= GRACE_S, store.queues.tickets(key))
+        if gone and key not in self._leaving:
+            self._leaving.add(key)
+            command = Leave(key, tuple(islice(dict.fromkeys(gone), MAX_OPERATIONS)))
+            self._submit(command, DEFAULT_TIMEOUT_S, partial(self._removed, key))
+
+    def _removed(self, key: str, _outcome: Outcome | NodeError) -> None:
+        self._leaving.discard(key)
+        self._serve(key)
