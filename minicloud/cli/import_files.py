@@ -130,7 +130,7 @@ class KeyFile:
 
     def _list(self, numbered: Iterable[tuple[int, Any]]) -> _Entries:
         items = list(numbered)
-        if not self._chosen and any(isinstance(item, dict) and {"flags", "Flags"} & set(item) for _, item in items):
+        if not self._chosen and any(_is_consuls(item) for _, item in items):
             self.format = "consul"
         if self.format == "consul":
             return _each(items, self._consul_entry)
@@ -141,9 +141,8 @@ class KeyFile:
         fields = {name.lower(): value for name, value in found.items()} if isinstance(found, dict) else {}
         if not isinstance(fields.get("key"), str) or "value" not in fields:
             raise BadInput("expected an object with key and value, as 'consul kv export' prints it")
-        if fields.get("flags", "0") != "0":
-            self._warn("Consul's flags are not kept.")
-        return str(fields["key"]), entries.from_base64("value", "" if fields["value"] is None else fields["value"]), 0
+        value = entries.from_base64("value", "" if fields["value"] is None else fields["value"])
+        return Entry(str(fields["key"]), value, flags=entries.flags_of(fields.get("flags")))
 
     def _etcd(self, document: dict[str, Any]) -> _Entries:
         """Read the output of ``etcdctl get -w json``. It omits empty values, and ``kvs`` if there are no keys."""
@@ -154,17 +153,17 @@ class KeyFile:
         if items and not self._chosen and not any("value" in each for each in items):
             raise BadInput("no key has a value, as with --keys-only. If all values are empty, use --format etcd")
         if document.get("more"):
-            self._warn("etcd has more keys than this file, which was made with --limit.")
+            self.warn("etcd has more keys than this file, which was made with --limit.")
         return _each([(0, each) for each in items], self._etcd_entry)
 
     def _etcd_entry(self, found: dict[str, Any]) -> Entry:
         if found.get("lease", "0") != "0":
-            self._warn("Keys with an etcd lease become permanent: the file does not say when they expire.")
+            self.warn("Keys with an etcd lease become permanent: the file does not say when they expire.")
         try:
             key = entries.from_base64("key", found.get("key")).decode("utf-8")
         except UnicodeDecodeError:
             raise BadInput("expected a key in UTF-8") from None
-        return key, entries.from_base64("value", found.get("value", "")), 0
+        return Entry(key, entries.from_base64("value", found.get("value", "")))
 
     def _yaml(self) -> _Entries:
         text = self._file.text()
@@ -179,10 +178,11 @@ class KeyFile:
     def _env(self) -> _Entries:
         for line, name, value in env_text.assignments(self._file.text()):
             if "${" in value:
-                self._warn("Variables such as ${NAME} are stored as they are written, not expanded.")
-            yield line, (name, value.encode("utf-8"), 0)
+                self.warn("Variables such as ${NAME} are stored as they are written, not expanded.")
+            yield line, Entry(name, value.encode("utf-8"))
 
-    def _warn(self, text: str) -> None:
+    def warn(self, text: str) -> None:
+        """Add a warning, unless it is there already."""
         if text not in self.warnings:
             self.warnings.append(text)
 
@@ -207,6 +207,13 @@ def _lone_entry(found: dict[str, Any]) -> Entry:
 def _is_entry(found: dict[str, Any]) -> bool:
     """Return whether an object is meant as an entry. One field is enough, so that a misspelled entry is not taken for settings."""
     return any(name.lower() in _ENTRY_FIELDS for name in found)
+
+
+def _is_consuls(item: Any) -> bool:
+    """Our own items may have flags, too, but their values are not base64."""
+    return (
+        isinstance(item, dict) and bool({"flags", "Flags"} & set(item)) and not {"revision", "value_base64"} & set(item)
+    )
 
 
 def _is_etcd(document: dict[str, Any]) -> bool:
@@ -241,7 +248,7 @@ def _settings(document: dict[str, Any]) -> _Entries:
             )
         except BadInput as error:
             raise BadInput(f"{json_text.describe(key)}: {error.reason}") from None
-        yield 0, (key, data, 0)
+        yield 0, Entry(key, data)
 
 
 def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:
@@ -270,7 +277,7 @@ class PreparedImport:
         self.lines = lines
         self.skipped = 0
         """How many keys of the file were not selected."""
-        self.largest: Entry = ("", b"", 0)
+        self.largest = Entry("", b"")
         """The entry with the longest value."""
         self._origins = array("Q")
         """For each line, its line in the user's file, or 0."""
@@ -281,22 +288,25 @@ class PreparedImport:
     def add(self, file: KeyFile, only: Sequence[str], prefix: str, show: Callable[[], object]) -> None:
         """Add the keys that begin with one of ``only``, or all, and put ``prefix`` before them. Raises BadInput and OSError."""
         selected = tuple(only) or ("",)
-        for count, (line, (key, value, ttl_ms)) in enumerate(file.entries()):
+        for count, (line, entry) in enumerate(file.entries()):
             if not count % _PROGRESS_KEYS:
                 show()
-            if not key.startswith(selected):
+            if not entry.key.startswith(selected):
                 self.skipped += 1
                 continue
-            key = prefix + key
+            if entry.is_lock:
+                file.warn("The file has locks. They are left out, because nobody would release them.")
+                continue
+            key, value = prefix + entry.key, entry.value
             try:
                 check_key(key)
                 if len(value) > MAX_VALUE_BYTES_LIMIT:
                     raise BadInput(f"a value has at most {MAX_VALUE_BYTES_LIMIT} bytes, this one has {len(value)}")
             except BadInput as error:
                 raise BadInput(error.reason if line else f"the key {key[:60]!r}: {error.reason}", line) from None
-            if len(value) > len(self.largest[1]):
-                self.largest = key, value, ttl_ms
-            self.lines.write(_line(key, value, ttl_ms))
+            if len(value) > len(self.largest.value):
+                self.largest = Entry(key, value)
+            self.lines.write(_line(key, value, entry.ttl_ms, entry.flags))
             self._origins.append(line)
         self.lines.seek(0)
 
@@ -312,11 +322,11 @@ class PreparedImport:
         return next(f"The key {key!r}" for each, key in enumerate(self.keys()) if each == position)
 
 
-def _line(key: str, value: bytes, ttl_ms: int) -> bytes:
-    """Return a line that nodes of every release accept."""
+def _line(key: str, value: bytes, ttl_ms: int, flags: int) -> bytes:
+    """Return a line that nodes of every release accept, unless it has flags."""
     fields: dict[str, Any] = {"key": key}
     try:
-        fields["value"] = value.decode("utf-8")
+        fields |= {"flags": flags, "value_base64": value} if flags else {"value": value.decode("utf-8")}
     except UnicodeDecodeError:
         fields["value_base64"] = value
     if ttl_ms:

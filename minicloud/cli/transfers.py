@@ -260,7 +260,7 @@ async def _check_largest(client: TwistedClient, prepared: PreparedImport) -> Non
     """Raise ErrorResponse if the largest value is too large. Only the nodes know their limit, so try a write that cannot succeed."""
     from minicloud.client import ErrorResponse
 
-    key, value, _ = prepared.largest
+    key, value = prepared.largest.key, prepared.largest.value
     if len(value) > SMALL_VALUE_BYTES and len(prepared) > 1:
         try:
             await client.put(key, value, if_revision=_UNREACHABLE_REVISION)

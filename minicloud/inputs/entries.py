@@ -4,20 +4,34 @@ from __future__ import annotations
 
 import re
 from base64 import b64decode
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from minicloud.durations import parse_ttl_ms
 from minicloud.inputs import json_text
 from minicloud.inputs.json_text import as_text, describe
 from minicloud.inputs.text import BadInput, decode
 
-Entry: TypeAlias = tuple[str, bytes, int]
-"""A key, its value and its ``ttl_ms``, which is 0 for a permanent key."""
+
+class Entry(msgspec.Struct, frozen=True, gc=False):
+    """A key to be stored."""
+
+    key: str
+    value: bytes
+    ttl_ms: int = 0
+    """0 for a permanent key."""
+    flags: int = 0
+    is_lock: bool = False
+    """A lock is left out, because its holder does not know of the copy, and would never release it."""
+
 
 MAX_KEY_BYTES = 1024
 """The same as in the store, which ``cloudctl`` does not import."""
+
+MAX_FLAGS = 2**64 - 1
+"""Likewise."""
 
 _SHORT_LINE_BYTES = 64 * 1024
 """The slow parser needs at most a few milliseconds for a line of this length."""
@@ -25,7 +39,8 @@ _SHORT_LINE_BYTES = 64 * 1024
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 _FIELDS = ("key", "value", "value_base64", "expires_in", "ttl")
-_IGNORED_FIELDS = ("revision", "create_revision", "version", "size_bytes")
+_RARE_FIELDS = ("flags", "lock")
+_IGNORED_FIELDS = ("lease", "revision", "create_revision", "version", "size_bytes")
 
 
 class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -38,6 +53,9 @@ class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     revision: int = 0
     create_revision: int = 0
     version: int = 0
+    lease: int = 0
+    flags: int | None = None
+    lock: bool = False
 
 
 _decode = msgspec.json.Decoder(_KeyLine).decode
@@ -53,6 +71,8 @@ def from_line(text: bytes) -> Entry:
     # The fast decoder keeps the last of two fields with one name. A second parse would slow every import down, so count first.
     if text.count(b'"key"') > 1 or text.count(b'"value') > 1 or text.count(b'"expires_in"') > 1:
         return _from_unusual_line(text)
+    if line.flags is not None or line.lock:
+        return _from_unusual_line(text)
     return _entry(line.key, line.value, line.value_base64, line.expires_in)
 
 
@@ -66,7 +86,7 @@ def _from_unusual_line(text: bytes) -> Entry:
 def _is_flat(text: bytes) -> bool:
     try:
         return len(msgspec.json.decode(text, type=dict[str, str | int | float | bool | None])) <= len(
-            _FIELDS + _IGNORED_FIELDS
+            _FIELDS + _RARE_FIELDS + _IGNORED_FIELDS
         )
     except (msgspec.DecodeError, UnicodeDecodeError):
         return False
@@ -80,15 +100,29 @@ def from_object(found: Any) -> Entry:
     if len(fields) < len(found):
         raise BadInput("a field occurs twice, in upper and in lower case")
     for name in fields:
-        if name not in _FIELDS and name not in _IGNORED_FIELDS:
+        if name not in _FIELDS + _RARE_FIELDS + _IGNORED_FIELDS:
             raise BadInput(f"unknown field {describe(name)}; expected {', '.join(_FIELDS[:-1])} or {_FIELDS[-1]}")
     key, value, encoded, expires_in, ttl = (_text(name, fields.get(name)) for name in _FIELDS)
     if key is None:
         raise BadInput("expected the field `key`")
     if expires_in is not None and ttl is not None:
         raise BadInput("expected either expires_in or ttl")
+    if "flags" in fields and value is not None and "revision" not in fields:
+        raise BadInput("with flags, expected value_base64. If this is from Consul, use --format consul")
     raw = None if encoded is None else from_base64("value_base64", encoded)
-    return _entry(key, value, raw, ttl if expires_in is None else expires_in)
+    entry = _entry(key, value, raw, ttl if expires_in is None else expires_in)
+    lock = _text("lock", fields.get("lock"))
+    if lock not in (None, "true", "false"):
+        raise BadInput(f"lock: expected true or false, not {describe(lock)}")
+    return replace(entry, flags=flags_of(fields.get("flags")), is_lock=lock == "true")
+
+
+def flags_of(value: Any) -> int:
+    """Read the field ``flags``. Raises BadInput."""
+    text = _text("flags", value) or "0"
+    if not re.fullmatch("[0-9]{1,20}", text) or int(text) > MAX_FLAGS:
+        raise BadInput(f"flags: expected a number from 0 to {MAX_FLAGS}, not {describe(value)}")
+    return int(text)
 
 
 def _text(name: str, value: Any) -> str | None:
@@ -105,7 +139,7 @@ def _entry(key: str, text: str | None, raw: bytes | None, ttl: str | None) -> En
     ttl_ms = 0 if ttl is None else parse_ttl_ms(ttl)
     if ttl_ms is None:
         raise BadInput(f"ttl: expected a duration such as 500ms, 30s or 5m, not {describe(ttl)}")
-    return key, raw or b"" if text is None else to_bytes(text), ttl_ms
+    return Entry(key, raw or b"" if text is None else to_bytes(text), ttl_ms)
 
 
 def check_key(key: str) -> None:

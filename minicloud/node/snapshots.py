@@ -66,6 +66,28 @@ RETRY_S = 10.0
 _log = Logger()
 
 
+def payloads_of(view: FrozenView) -> Iterator[bytes]:
+    """Yield the payloads of a snapshot that follow its header. Each takes about a millisecond."""
+    other_count = len(view.others)
+    while others := view.next_others():
+        yield encode_others(others)
+    while records := view.next_records():
+        yield encode_items(records)
+    yield from map(encode_clock, view.clock_parts())
+    outcome_count = 0
+    while outcomes := view.next_outcomes():
+        yield encode_outcomes(outcomes)
+        outcome_count += len(outcomes)
+    staged_count = 0
+    if view.staged is not None:
+        yield encode_staged(view.restore_id, {})
+        while records := view.staged.next_records():
+            yield encode_staged(view.restore_id, records)
+        staged_count = view.staged.count
+    footer = SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset, other_count)
+    yield encode_snapshot_footer(footer)
+
+
 class RestoredStore:
     """Builds a store from the payloads of a snapshot, one by one."""
 
@@ -230,36 +252,10 @@ class SnapshotTaker:
     def _steps(self, meta: SnapshotMeta, view: FrozenView) -> Iterator[None]:
         started_s = self._reactor.seconds()
         writer = self._writer = self._storage.create_snapshot(meta)
-
-        def write(payload: bytes) -> None:
+        for payload in payloads_of(view):
             writer.write(payload)
             self._written_bytes += len(payload)
-
-        other_count = len(view.others)
-        while others := view.next_others():
-            write(encode_others(others))
             yield
-        while records := view.next_records():
-            write(encode_items(records))
-            yield
-        for part in view.clock_parts():
-            write(encode_clock(part))
-            yield
-        outcome_count = 0
-        while outcomes := view.next_outcomes():
-            write(encode_outcomes(outcomes))
-            outcome_count += len(outcomes)
-            yield
-        staged_count = 0
-        if view.staged is not None:
-            write(encode_staged(view.restore_id, {}))
-            while records := view.staged.next_records():
-                write(encode_staged(view.restore_id, records))
-                yield
-            staged_count = view.staged.count
-        footer = SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset, other_count)
-        write(encode_snapshot_footer(footer))
-        yield
         is_newest = writer.commit()
         self._writer = self._view = self._work = None
         if is_newest:

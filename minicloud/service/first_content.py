@@ -15,8 +15,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from minicloud.backups import BadBackup, verify
+from minicloud.inputs.entries import Entry
 from minicloud.inputs.text import BadInput, TextFile
-from minicloud.kv.commands import Record
+from minicloud.kv.contents import records_of
 from minicloud.kv.revisions import first_revision
 from minicloud.kv.views import FrozenView
 from minicloud.raft.configuration import Configuration
@@ -25,6 +26,7 @@ from minicloud.service.errors import StartError
 from minicloud.storage.snapshot_format import snapshot_record, snapshot_start
 from minicloud.storage.storage import Storage
 from minicloud.web.routes.backup import BackupKeys
+from minicloud.web.routes.bulk import puts_of
 from minicloud.wire.snapshots import SnapshotFooter, encode_items, encode_snapshot_footer
 
 FIRST_TERM = 1
@@ -74,11 +76,11 @@ class FirstContent:
                 record = snapshot_record(size, payload)
                 size += len(record)
                 yield record
-            count += len(puts)
+            count += sum(not put.is_lock for put in puts)
         footer = snapshot_record(size, encode_snapshot_footer(SnapshotFooter(count)))
         yield footer + snapshot_record(size + len(footer), b"")
 
-    def _parts(self) -> Iterator[tuple[int, list[tuple[str, bytes, int]]]]:
+    def _parts(self) -> Iterator[tuple[int, list[Entry]]]:
         """Yield the keys in batches, each with the snapshot's index. Raises StartError."""
         keys = BackupKeys()
         try:
@@ -100,8 +102,8 @@ def _readable(file: TextFile) -> TextFile:
     return file
 
 
-def _payloads(index: int, puts: list[tuple[str, bytes, int]]) -> Iterator[bytes]:
-    records = {key: Record(value, index, index, 1, ttl_ms, index if ttl_ms else 0) for key, value, ttl_ms in puts}
+def _payloads(index: int, puts: list[Entry]) -> Iterator[bytes]:
+    records = records_of(*puts_of(puts), index)
     view = FrozenView(index, len(records), 0, [records])
     while part := view.next_records():
         yield encode_items(part)

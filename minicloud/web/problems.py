@@ -11,11 +11,13 @@ from minicloud.http.messages import RETRY_SOON, Problem, bad_request, overloaded
 from minicloud.kv.commands import (
     FenceLost,
     KeyReused,
+    NoLease,
     NotANumber,
     Outcome,
     PreconditionNotMet,
     RestoreLost,
     ResultsTooLarge,
+    TooMany,
 )
 from minicloud.node import errors
 from minicloud.raft.configuration import Member
@@ -92,6 +94,12 @@ def rejected(outcome: Outcome | ResultsTooLarge) -> Problem:
             detail = f"Another request used this Idempotency-Key at revision {outcome.revision}; use a new one for each request."
             extra = {"revision": outcome.revision}
             return Problem(422, "idempotency_key_reused", "Idempotency-Key reused", detail, extra=extra)
+        case NoLease():
+            detail = f"The lease {outcome.lease} has expired, was revoked, or never existed; nothing was changed."
+            return Problem(404, "lease_not_found", "Lease not found", detail, extra={"lease": outcome.lease})
+        case TooMany():
+            detail = f"The limit of {outcome.limit} {outcome.what} is reached; nothing was changed."
+            return Problem(409, "too_many", "Too many", detail, extra={"limit": outcome.limit})
         case RestoreLost():
             detail = "A newer restore replaced this one, or no data arrived for too long; nothing was changed."
             return Problem(409, "restore_lost", "Restore was dropped", detail)

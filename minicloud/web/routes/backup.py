@@ -23,6 +23,7 @@ from minicloud.backups import (
     end_document,
 )
 from minicloud.http.messages import Problem, Response, Result, json_line, json_response, overloaded
+from minicloud.inputs.entries import Entry
 from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.revisions import REVISION_GAP, first_revision
@@ -32,7 +33,7 @@ from minicloud.web.limits import MAX_IMPORTS
 from minicloud.web.options import ClusterOptions
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest, require_type
-from minicloud.web.routes.bulk import NDJSON_TYPE, BadLine, BodyLines, ExportedLines, KeyLines, stream_lines
+from minicloud.web.routes.bulk import NDJSON_TYPE, BadLine, BodyLines, ExportedLines, KeyLines, puts_of, stream_lines
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -94,8 +95,8 @@ class BackupKeys:
         """The revision of the backup; 0 until its first line has arrived."""
         return 0 if self._backup.start is None else self._backup.start.revision
 
-    def add(self, lines: Iterable[bytes]) -> list[tuple[str, bytes, int]]:
-        """Parse the next lines, and return the key, value and ``ttl_ms`` of each. Raises BadBackup.
+    def add(self, lines: Iterable[bytes]) -> list[Entry]:
+        """Parse the next lines, and return their keys. Raises BadBackup.
 
         The newest line is held back until the next call, because it may be the line with the checksum.
         """
@@ -106,9 +107,9 @@ class BackupKeys:
                 put = self._key_lines.parse(text)
             except BadLine as error:
                 raise BadBackup(self._backup.line_number(number), str(error)) from None
-            if put[0] <= self._last_key:
+            if put.key <= self._last_key:
                 raise BadBackup(self._backup.line_number(number), "its key does not come after the previous key")
-            self._last_key = put[0]
+            self._last_key = put.key
             puts.append(put)
         return puts
 
@@ -209,8 +210,9 @@ class _RestoreRequest:
             detail += f" {IF_RESAVED}"
         return Problem(400, "bad_backup", "Damaged backup", detail, extra={"line": error.line})
 
-    async def _stage(self, puts: list[tuple[str, bytes, int]]) -> None:
-        outcome = await self._site.node.propose(Stage(self._id, self._staged, tuple(puts)), self._timeout_s)
+    async def _stage(self, entries: list[Entry]) -> None:
+        puts, flags = puts_of(entries)
+        outcome = await self._site.node.propose(Stage(self._id, self._staged, puts, flags), self._timeout_s)
         if not isinstance(outcome, StageDone):
             raise rejected(outcome)
         self._staged += len(puts)

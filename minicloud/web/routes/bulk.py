@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from copy import copy
 from functools import partial
 from http import HTTPStatus
@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 
 from minicloud.http.messages import NO_STORE, Problem, Response, StreamedResponse, json_response, overloaded
 from minicloud.http.output import Pieces, PieceSender, Stream
-from minicloud.inputs.entries import from_line
+from minicloud.inputs.entries import Entry, from_line
 from minicloud.inputs.text import BadInput, GarbledText, Recoder, reject_garbled
 from minicloud.kv.commands import PutMany, PutManyDone
 from minicloud.kv.ranges import KeyRange
@@ -111,17 +111,24 @@ class KeyLines:
         self.max_line_bytes = max_value_bytes * LONGEST_ESCAPE + MAX_LINE_FRAME_BYTES
         """Length of the longest valid line, in bytes."""
 
-    def parse(self, text: bytes) -> tuple[str, bytes, int]:
-        """Return the key, the value and the ``ttl_ms`` of a line. Raises BadLine."""
+    def parse(self, text: bytes) -> Entry:
+        """Return the key in a line. Raises BadLine."""
         if len(text) > self.max_line_bytes:
             raise BadLine(f"the line has more than {self.max_line_bytes} bytes")
         try:
             entry = from_line(text)
         except BadInput as error:
             raise BadLine(error.reason) from None
-        if len(entry[1]) > self._max_value_bytes:
+        if len(entry.value) > self._max_value_bytes:
             raise BadLine(value_too_large(self._max_value_bytes).detail)
         return entry
+
+
+def puts_of(entries: Iterable[Entry]) -> tuple[tuple[tuple[str, bytes, int], ...], tuple[int, ...]]:
+    """Return ``puts`` and ``flags`` for a PutMany or a Stage. Locks are left out."""
+    kept = [entry for entry in entries if not entry.is_lock]
+    flags = tuple([entry.flags for entry in kept])
+    return tuple([(entry.key, entry.value, entry.ttl_ms) for entry in kept]), flags if any(flags) else ()
 
 
 class BodyLines:
@@ -242,7 +249,8 @@ class _Import:
         """Write a batch. Return a response only if the client must send the import to another node."""
         # If this process was paused, the client may have retried elsewhere. This old batch could then overwrite newer writes.
         self._site.node.check_age(has_begun=True)
-        command = PutMany(tuple(self._parse(batch)), self._options.fence)
+        puts, flags = puts_of(self._parse(batch))
+        command = PutMany(puts, self._options.fence, flags)
 
         def send_to_leader(failure: Failure) -> Response | Deferred[Response] | Failure:
             part = copy(self._request)
@@ -267,7 +275,7 @@ class _Import:
         self._revision = revision
         self._request.progress = {"written": self._written}
 
-    def _parse(self, batch: list[bytes]) -> Iterator[tuple[str, bytes, int]]:
+    def _parse(self, batch: list[bytes]) -> Iterator[Entry]:
         for number, text in enumerate(batch, start=self._read + 1):
             if not text.strip():
                 continue

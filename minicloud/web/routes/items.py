@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET, Struct, UnsetType
 
 from minicloud.durations import format_ttl, parse_ttl_ms
-from minicloud.kv.commands import Record
+from minicloud.kv.commands import ExtraRecord, Record
 from minicloud.node.node import Node
 from minicloud.web.request import bad_body, value_too_large
 from minicloud.wire import commands as wire
@@ -28,6 +28,12 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     version: int
     expires_in: str | None
     """None for a permanent key."""
+    lease: int | UnsetType = UNSET
+    """Only if the key is attached to a lease."""
+    flags: int | UnsetType = UNSET
+    """Only if a client of Consul's API has set them."""
+    lock: bool | UnsetType = UNSET
+    """Only for a lock. A restore and an import leave it out."""
 
 
 def item(node: Node, key: str, record: Record) -> KeyDocument:
@@ -43,8 +49,8 @@ def item(node: Node, key: str, record: Record) -> KeyDocument:
 
 def item_without_value(node: Node, key: str, record: Record) -> KeyDocument:
     """Return a key as ``keys_only`` shows it: with the value's size instead of the value."""
-    left_s = node.expires_in(key, record) if record.ttl_ms else None
-    return KeyDocument(
+    left_s = node.expires_in(key, record) if record.ttl_ms or type(record) is ExtraRecord else None
+    shown = KeyDocument(
         key=key,
         size_bytes=len(record.value),
         revision=record.revision,
@@ -52,6 +58,10 @@ def item_without_value(node: Node, key: str, record: Record) -> KeyDocument:
         version=record.version,
         expires_in=None if left_s is None else format_ttl(left_s),
     )
+    if type(record) is ExtraRecord:
+        extras = record.extras
+        shown.lease, shown.flags, shown.lock = extras.lease or UNSET, extras.flags or UNSET, extras.is_lock or UNSET
+    return shown
 
 
 def check_key(key: str) -> None:

@@ -23,6 +23,7 @@ from minicloud.http.messages import (
     Result,
     json_line,
 )
+from minicloud.kv.commands import ExtraRecord
 from minicloud.kv.history import Position, WatchedKeys
 from minicloud.node.errors import NodeStopping
 from minicloud.node.node import Node
@@ -170,10 +171,10 @@ def _respond(site: Site, request: KvRequest, options: GetOptions, header_lines: 
         raise Problem(404, "key_not_found", "Key not found", detail, retryable=is_unsure, header_lines=header_lines)
     revision = record.revision
     lines, identity = b'ETag: "%d"\r\n%b%b' % (revision, REVALIDATE, header_lines), site.identity_lines(revision)
-    if record.ttl_ms:
-        lines += b"Minicloud-Expires-In: %b\r\n" % format_ttl(site.node.expires_in(request.key, record) or 0.0).encode(
-            "ascii"
-        )
+    if (record.ttl_ms or type(record) is ExtraRecord) and (
+        left_s := site.node.expires_in(request.key, record)
+    ) is not None:
+        lines += b"Minicloud-Expires-In: %b\r\n" % format_ttl(left_s).encode("ascii")
     if mismatched(headers, revision):
         raise condition_failed(revision)
     if not_modified(headers, revision):

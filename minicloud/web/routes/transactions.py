@@ -227,7 +227,8 @@ def _body(node: Node, command: Transaction, outcome: TransactionDone) -> bytes:
 
 def _result(node: Node, key: str, result: PutDone | DeleteDone | AddDone | GetDone) -> Any:
     if isinstance(result, GetDone):
-        return None if result.record is None else item(node, key, result.record)
+        record = result.whole_record
+        return None if record is None else item(node, key, record)
     return document(key, result)
 
 

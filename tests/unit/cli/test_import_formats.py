@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from minicloud.cli.import_files import KeyFile
+from minicloud.inputs.entries import Entry
 from minicloud.inputs.text import BadInput, TextFile
 from tests.support.saved_files import SAVED, powershell, random_text
 from tests.support.scripted_servers import Network, document, problem
@@ -47,7 +48,7 @@ FILES = {
 
 def read(content: str | bytes, chosen: str | None = None) -> dict[str, bytes]:
     file = TextFile(BytesIO(content.encode() if isinstance(content, str) else content))
-    return {key: value for _, (key, value, _) in KeyFile(file, chosen=chosen).entries()}
+    return {entry.key: entry.value for _, entry in KeyFile(file, chosen=chosen).entries()}
 
 
 @pytest.fixture
@@ -106,7 +107,7 @@ def test_comments_and_anchors_of_yaml_are_no_dropped_values() -> None:
 
 def test_an_export_of_one_key_is_no_settings_whatever_its_name() -> None:
     file = KeyFile(TextFile(BytesIO(b'{"key":"a","value":"1"}\n')), "keys.yaml")
-    assert list(file.entries()) == [(1, ("a", b"1", 0))]
+    assert list(file.entries()) == [(1, Entry("a", b"1"))]
 
 
 def test_the_format_decides_what_is_ambiguous() -> None:
@@ -203,8 +204,14 @@ def test_a_dry_run_lists_the_keys_and_sends_nothing(run, network: Network) -> No
     assert done.err == "2 keys would be written (format: consul). Nothing was changed.\n"
 
 
+def test_consuls_flags_are_kept_and_its_base64_is_never_taken_for_text(run, network: Network) -> None:
+    assert run("import", '[{"key":"a","flags":18446744073709551615,"value":"MQ=="}]').status == 0
+    assert network.seen[-1].body == b'{"key":"a","flags":18446744073709551615,"value_base64":"MQ=="}\n'
+    assert "--format consul" in run("import", '{"key":"a","flags":0,"value":"MQ=="}\n' * 2).err
+
+
 def test_what_an_import_does_not_keep_is_named(run) -> None:
-    assert "flags are not kept" in run("import", FILES["Consul"].replace(":0", ":42")).err
+    assert "has locks" in run("import", '{"key":"a","value":"","lock":true}\n{"key":"b","value":""}').err
     assert "become permanent" in run("import", FILES["etcd"].replace('"value"', '"lease":7,"value"')).err
     assert "not expanded" in run("import", "A=${B}").err
     assert "has no keys" in run("import", "").err, "a failed export leaves an empty file"

@@ -83,7 +83,7 @@ def test_an_entry_has_the_same_meaning_for_the_fast_and_the_slow_parser_and_for_
         for extra in ({}, {"ttl": None}):
             line = json.dumps({"key": key, "value": value, **extra}, ensure_ascii=random.random() < 0.5).encode()
             if key_problem(key.encode()) is None:
-                assert entries.from_line(line) == (key, value.encode(), 0)
+                assert entries.from_line(line) == entries.Entry(key, value.encode())
             else:
                 with pytest.raises(BadInput, match="a key"):
                     entries.from_line(line)
@@ -91,7 +91,7 @@ def test_an_entry_has_the_same_meaning_for_the_fast_and_the_slow_parser_and_for_
 
 @pytest.mark.parametrize("written", ["8080", "1.10", "-0", "1e3", "123456789012345678901234567890", "true"])
 def test_a_number_or_a_boolean_stays_as_it_is_written(written):
-    assert entries.from_line(f'{{"key": "a", "value": {written}}}'.encode())[1] == written.encode()
+    assert entries.from_line(f'{{"key": "a", "value": {written}}}'.encode()).value == written.encode()
     assert yaml_text.parse(f"a: {written}")[0] == {"a": written}
     assert json_text.dump(json_text.parse(f"[{written}]")) == f"[{written}]"
 
@@ -129,7 +129,9 @@ def test_damaged_input_raises_nothing_but_bad_input(read, sample):
 
 
 def test_a_long_line_reaches_the_slow_parser_only_if_it_is_flat():
-    assert entries.from_line(b'{"key":"a","ttl":1,"value":"%b"}' % (b"," * 100_000)) == ("a", b"," * 100_000, 1000)
+    assert entries.from_line(b'{"key":"a","ttl":1,"value":"%b"}' % (b"," * 100_000)) == entries.Entry(
+        "a", b"," * 100_000, 1000
+    )
     with pytest.raises(BadInput, match="without lists"):
         entries.from_line(b'{"key":"a","value":[%b1]}' % (b"1," * 100_000))
 

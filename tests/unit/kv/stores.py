@@ -16,6 +16,8 @@ def store_of(*commands):
 def restored(store):
     """Return a copy of the store, made as from a snapshot."""
     view, builder = store.freeze(), StoreBuilder()
+    while others := view.next_others():
+        builder.add_others(others)
     while records := view.next_records():
         builder.add(records)
     while remembered := view.next_outcomes():

@@ -7,7 +7,20 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from minicloud.durations import parse_ttl_ms
-from minicloud.kv.commands import Abandon, Delete, Put, StageDone
+from minicloud.kv.commands import (
+    Abandon,
+    Acquire,
+    Delete,
+    DeletePrefix,
+    Extras,
+    GrantLease,
+    Put,
+    Session,
+    StageDone,
+    Step,
+    Steps,
+    extras_of,
+)
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.node.errors import ProposalUnresolved
@@ -219,3 +232,33 @@ def test_a_change_of_leader_in_the_middle_changes_nothing(world):
     assert contents(world) == contents(world, "follower") == before
     assert restore(world, backup).json["restored"] == len(MANY)
     assert list(contents(world, "follower")) == MANY
+
+
+@pytest.mark.parametrize("way", ["restore", "import"])
+def test_a_copy_keeps_flags_and_expiring_keys_but_no_locks(world, way):
+    world.apply(
+        GrantLease(60_000), GrantLease(60_000, session=Session()), GrantLease(0, session=Session(releases=False))
+    )
+    lease, releasing, deleting = (each.id for each in world.node().store.leases)
+    world.apply(
+        Acquire("lock", b"", 60_000, "ticket"),
+        Put("expiring", b"", ttl_ms=60_000),
+        Put("leased", b"", lease=lease),
+        Steps(
+            (Step("lock", "released", flags=2**64 - 1, session=releasing), Step("lock", "deleted", session=deleting))
+        ),
+    )
+    backup = download(world)
+    world.apply(DeletePrefix(""))
+    if way == "restore":
+        assert restore(world, backup).code == 200
+    else:
+        assert world.ask("POST", "/kv", NDJSON, b"".join(lines_of(backup)[1:-1])).code == 200
+    found = {
+        key: (0 < record.ttl_ms <= 60_000, extras_of(record)) for key, record in world.node().store.items(KeyRange())
+    }
+    assert found == {
+        "expiring": (True, Extras()),
+        "leased": (True, Extras()),
+        "released": (False, Extras(flags=2**64 - 1)),
+    }

@@ -1,0 +1,150 @@
+"""Requests that wait for a lock, and the expiry of leases and tokens. The simulated clocks are up to 3 % off."""
+
+import pytest
+
+from minicloud.kv.commands import (
+    Acquire,
+    Acquired,
+    CreateToken,
+    Delete,
+    GrantLease,
+    Leave,
+    NotAcquired,
+    Put,
+    RenewLease,
+    Session,
+    Step,
+    Steps,
+)
+from minicloud.node.errors import NodeStopping, NotLeader, StoreFull
+from minicloud.node.waiters import ABSENCE_S, GRACE_S
+from tests.sim.stage import ask, elect, leader_of, result, world_of
+
+
+@pytest.fixture
+def world():
+    world = world_of()
+    elect(world, "n1")
+    return world
+
+
+def run(world, command):
+    return result(world, leader_of(world).node.propose(command, 5.0))
+
+
+def wait(world, ticket, wait_s=200.0):
+    leader = leader_of(world)
+    response = ask(leader, lambda: leader.node.acquire(Acquire("k", b"", 500_000, ticket, "queue"), wait_s, 5.0))
+    world.run(0.1)
+    return response
+
+
+def store(world):
+    return leader_of(world).node.store
+
+
+def test_each_acquisition_costs_three_entries_however_many_wait(world):
+    responses = [wait(world, f"t{number}") for number in range(20)]
+    for number, response in enumerate(responses):
+        world.until(lambda response=response: response.is_there, 0.2, "the next waiter gets the lock")
+        assert isinstance(response.result, Acquired)
+        assert not any(later.is_there for later in responses[number + 1 :])
+        run(world, Delete("k"))
+    assert store(world).applied_index <= 3 * 20 + 6
+
+
+def test_a_waiter_keeps_its_place_between_requests_without_a_log_entry(world):
+    wait(world, "holder")
+    assert wait(world, "first", wait_s=0.05).result == NotAcquired(True, store(world).get("k").revision)
+    second = wait(world, "second")
+    world.run(2 * GRACE_S)
+    index = store(world).applied_index
+    first = wait(world, "first")
+    assert store(world).applied_index == index
+    run(world, Delete("k"))
+    world.run(0.2)
+    assert (first.is_there, second.is_there) == (True, False)
+
+
+def test_the_order_outlasts_a_change_of_leader(world):
+    _holder, *old = [wait(world, ticket) for ticket in ("holder", "first", "second")]
+    elect(world, "n2")
+    world.run(0.1)
+    assert all(isinstance(response.error, NotLeader) for response in old)
+    run(world, Delete("k"))
+    second, first = wait(world, "second"), wait(world, "first")
+    assert (first.is_there, second.is_there) == (True, False)
+
+
+def test_many_dead_waiters_delay_a_lock_by_one_grace(world):
+    wait(world, "holder")
+    for number in range(5):
+        wait(world, f"dead{number}", wait_s=0.6)
+    alive = wait(world, "alive")
+    run(world, Delete("k"))
+    world.until(lambda: alive.is_there, 0.6 + GRACE_S + 0.8, "the living waiter gets the lock")
+    assert isinstance(alive.result, Acquired)
+    assert not store(world).queues
+
+
+def test_a_dead_waiter_is_removed_although_the_lock_stays_held():
+    world = world_of(1)
+    elect(world)
+    wait(world, "holder")
+    wait(world, "dead", wait_s=0)
+    world.run(0.9 * ABSENCE_S)
+    assert len(store(world).queues) == 1
+    world.until(lambda: not store(world).queues, 0.2 * ABSENCE_S, "it is removed")
+
+
+def test_when_the_first_waiter_leaves_the_next_has_its_turn(world):
+    wait(world, "holder")
+    wait(world, "first", wait_s=0)
+    second = wait(world, "second")
+    run(world, Delete("k"))
+    result(world, leader_of(world).node.leave(Leave("k", ("first",), releases=True), 5.0))
+    world.until(lambda: second.is_there, 0.1, "it gets the lock")
+
+
+def test_a_request_ends_when_its_ticket_has_left_or_the_node_stops(world):
+    _holder, left, stopped = [wait(world, ticket) for ticket in ("holder", "left", "stopped")]
+    run(world, Leave("k", ("left",)))
+    world.until(lambda: left.is_there, 0.5, "it ends")
+    assert not left.result.is_queued
+    leader_of(world).node.stop()
+    assert isinstance(stopped.error, NodeStopping)
+
+
+def test_a_lease_keeps_its_keys_while_it_is_renewed_and_ends_across_an_election(world):
+    lease = run(world, GrantLease(2000)).lease
+    run(world, Put("k", b"", lease=lease))
+    for _ in range(2):
+        world.run(1.5)
+        run(world, RenewLease(lease))
+    world.run(1.0)
+    elect(world, "n2")
+    assert 0.5 < leader_of(world).node.expires_in("k", store(world).get("k")) < 1.1
+    world.until(lambda: all(not process.node.store for process in world.up), 1.4, "the key goes")
+
+
+def test_the_delay_of_a_session_and_a_token_run_out(world):
+    session = run(world, GrantLease(500, session=Session(delay_ms=1000))).lease
+    run(world, Steps((Step("lock", "k", session=session),)))
+    run(world, CreateToken("app", b"d" * 32, ttl_ms=1500))
+    world.run(1.3)
+    assert (store(world).leases.is_delayed("k"), len(store(world).tokens)) == (True, 1)
+    world.run(0.5)
+    assert (store(world).leases.is_delayed("k"), len(store(world).tokens)) == (False, 0)
+
+
+def test_a_full_store_takes_locks_but_no_more_data():
+    world = world_of(1, store_limits=(("n1", 20_000),))
+    elect(world)
+    run(world, Put("filler", b"v" * 19_600))
+    session = run(world, GrantLease(9000, session=Session())).lease
+    assert not run(world, Steps((Step("lock", "consul", session=session),))).failures
+    assert isinstance(wait(world, "native").result, Acquired)
+    for data in (Put("new", b"", lease=session), Steps((Step("set", "new"),))):
+        response = ask(leader_of(world), lambda data=data: leader_of(world).node.propose(data, 5.0))
+        world.until(lambda response=response: response.is_there, 1.0)
+        assert isinstance(response.error, StoreFull)
