@@ -23,6 +23,12 @@ that the node is closing."""
 MAX_TOKEN_BYTES = 4096
 """Longest bearer token. It is sent in a header, and many servers limit a header line to 8 KiB."""
 
+MAX_SECRETS = 8
+"""How many tokens, and how many cluster secrets, a node accepts at once. A rotation needs two."""
+
+CERTIFICATE_WARNING_S = 30 * 24 * 60 * 60
+"""How long before a certificate expires the warnings begin. ``alerts.yml`` has the same number."""
+
 
 def is_token(text: str) -> bool:
     """Return whether the text is a valid bearer token: printable ASCII without spaces, and not too long."""

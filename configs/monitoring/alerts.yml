@@ -216,3 +216,26 @@ groups:
             long: look for "no snapshot was taken" in the node's log, and check the free space in data_dir and
             raft_snapshot_duration_seconds. A long log makes restarts slow. If you have set
             snapshot_trailing_entries, add it to each 100000 in this rule.
+
+      - alert: MinicloudCertificateExpiring
+        expr: tls_certificate_expires_in_seconds{job="minicloud"} < 30 * 24 * 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.setting }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: >-
+            Once it has expired, clients or the other nodes cannot connect to this node. Replace the file with a
+            renewed certificate: the node loads it without a restart. For tls.ca and tls.peer_ca, see "Change the CA"
+            in docs/operations.md.
+
+      - alert: MinicloudReloadFailed
+        expr: credentials_reload_failed{job="minicloud"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the new files of {{ $labels.setting }}."
+          description: >-
+            The node goes on with what it loaded before, so a token that you took out still works, and a restart may
+            fail. Look for "keeps what it loaded before" in its log: that line says what is wrong with the files.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -13,14 +12,13 @@ from attrs import frozen
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds
-from minicloud.inputs.env_text import assignments
+from minicloud.inputs.secret_lines import secrets_in
 from minicloud.inputs.text import BadInput, to_utf8
-from minicloud.limits import is_token
+from minicloud.limits import MAX_SECRETS, is_token
 
 _MAX_TOKEN_FILE_BYTES = 1024 * 1024
 """How much of a token file is read. It may be a ``.env`` file with other variables."""
 
-_TOKEN_ASSIGNMENT = re.compile(r"^[ \t]*(?:export[ \t]+)?(?:MINICLOUD_)?AUTH_TOKEN[ \t]*=.*", re.MULTILINE)
 
 FORMATS = ("plain", "json", "table")
 
@@ -170,9 +168,11 @@ def _read_token(path: str) -> str:
 
 
 def _token_in(text: str) -> str:
-    """Return the value of ``AUTH_TOKEN=`` if the text has such a line, otherwise the whole text. Raises BadInput."""
-    values = {name: value for _, name, value in assignments("\n".join(_TOKEN_ASSIGNMENT.findall(text)))}
-    return values.get("AUTH_TOKEN") or values.get("MINICLOUD_AUTH_TOKEN", "") if values else text.strip()
+    """Return the first token of a file such as a node's ``auth_token_file``; empty if it is no such file. Raises BadInput."""
+    tokens = secrets_in(text, "auth_token")
+    if not tokens and text.lstrip().startswith("#"):
+        return text.strip()  # one word is a token, not a comment
+    return tokens[0] if 0 < len(tokens) <= MAX_SECRETS and all(map(is_token, tokens)) else ""
 
 
 def _invalid_token(source: str) -> click.UsageError:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import difflib
 import os
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 import yaml
-from attrs import NOTHING, Attribute, field, fields, frozen
+from attrs import NOTHING, Attribute, evolve, field, fields, frozen
 
 from minicloud.addresses import parse_address
 from minicloud.config.sources import (
@@ -26,7 +26,7 @@ from minicloud.config.sources import (
 from minicloud.durations import parse_seconds
 from minicloud.inputs.json_text import Literal
 from minicloud.inputs.yaml_text import Unquoted
-from minicloud.limits import MAX_TOKEN_BYTES, is_token
+from minicloud.limits import MAX_SECRETS, MAX_TOKEN_BYTES, is_token
 from minicloud.wire.fields import is_id
 
 _VISIBLE_ASCII = re.compile(r"[!-~]*")
@@ -135,7 +135,7 @@ class Section:
             return self._nested(declared.name, value).read(kind)
         if kind.form is Form.YAML:
             value = _typed(value, is_milliseconds=declared.name.endswith("_ms"))
-        elif _is_unquoted_boolean(value) and not declared.repr:
+        elif not declared.repr and any(map(_is_unquoted_boolean, value if isinstance(value, list) else [value])):
             raise self.error(declared.name, "a secret, not a word for true or false; for no secret, omit the key")
         try:
             if kind.is_valid(value):
@@ -144,7 +144,7 @@ class Section:
         except ValueError as error:
             expected, wrong = error.args if len(error.args) == 2 else (str(error), value)
         found = f", got {describe(wrong)}" if declared.repr else ""
-        if kind in (PATH, PEM_FILE) and isinstance(wrong, str) and _ESCAPED.search(wrong):
+        if kind in (PATH, PEM_FILE, FILE) and isinstance(wrong, str) and _ESCAPED.search(wrong):
             found += "; put a path with backslashes in single quotes"
         raise self.error(declared.name, expected + found)
 
@@ -216,6 +216,21 @@ def _items(value: str | list[str]) -> list[str]:
     return [item.strip() for item in items if item.strip()]
 
 
+def _are_secrets(value: Any, is_valid: Callable[[str], bool]) -> bool:
+    """Validate one secret, or a list. An empty list or item is rejected: it would turn the protection off by accident."""
+    items = value if isinstance(value, list) else [value]
+    return 0 < len(items) <= MAX_SECRETS and all(isinstance(item, str) and is_valid(item) for item in items)
+
+
+def as_tuple(value: str | Sequence[str]) -> tuple[str, ...]:
+    """Return the distinct values of a setting that may be a list, in order."""
+    return tuple(dict.fromkeys(str(item) for item in ([value] if isinstance(value, str) else value) if item))
+
+
+def _text_or_tuple(value: str | list[str]) -> str | tuple[str, ...]:
+    return str(value) if isinstance(value, str) else as_tuple(value)
+
+
 def _http_url(text: str) -> str:
     try:
         parts = urlsplit(text)
@@ -228,7 +243,6 @@ def _http_url(text: str) -> str:
 
 
 BOOLEAN = Kind("true or false", lambda value: isinstance(value, bool))
-TEXT = Kind("a string (quote it if it looks like something else)", _is_text, form=Form.TEXT)
 NODE_ID = Kind("a name for this node, 1 to 64 of A-Z a-z 0-9 . _ -", _is_node_id, form=Form.TEXT)
 ADDRESS = Kind("host:port, such as 127.0.0.1:9001", _is_text, parse_address, Form.TEXT)
 PATH = Kind("a path", _is_path, expand_home, Form.TEXT)
@@ -238,6 +252,7 @@ PEM_FILE = Kind(
     expand_home,
     Form.TEXT,
 )
+FILE = evolve(PEM_FILE, expected="the path of a file that exists")
 HOST_NAMES = Kind(
     "a host name, or several (a list, or commas between them)",
     _is_text_or_list,
@@ -250,10 +265,17 @@ HTTP_URLS = Kind(
     lambda value: tuple(_http_url(item) for item in _items(value)),
     Form.LIST,
 )
-TOKEN = Kind(
-    f"a string of at most {MAX_TOKEN_BYTES} printable ASCII characters, without spaces",
-    lambda value: isinstance(value, str) and (not value or is_token(value)),
-    form=Form.TEXT,
+TOKENS = Kind(
+    f"1 to {MAX_SECRETS} tokens, each of at most {MAX_TOKEN_BYTES} printable ASCII characters, without spaces",
+    lambda value: _are_secrets(value, is_token),
+    _text_or_tuple,
+    Form.SECRETS,
+)
+SECRETS = Kind(
+    f"1 to {MAX_SECRETS} strings that are not empty (quote one if it looks like something else)",
+    lambda value: _are_secrets(value, bool),
+    _text_or_tuple,
+    Form.SECRETS,
 )
 
 

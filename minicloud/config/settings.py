@@ -6,20 +6,22 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from attrs import Factory, frozen
+from attrs import Factory, evolve, frozen
 
 from minicloud.addresses import MAX_PORT, RAFT_PORT_OFFSET, Address
 from minicloud.config.keys import (
     ADDRESS,
     BOOLEAN,
+    FILE,
     HOST_NAMES,
     HTTP_URLS,
     NODE_ID,
     PATH,
     PEM_FILE,
-    TEXT,
-    TOKEN,
+    SECRETS,
+    TOKENS,
     Section,
+    as_tuple,
     integer,
     integer_or_auto,
     integer_pair,
@@ -27,6 +29,7 @@ from minicloud.config.keys import (
     setting,
     variables_of,
 )
+from minicloud.config.secret_files import read_secrets
 from minicloud.config.sources import read_file, with_environment
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
@@ -87,6 +90,7 @@ class Settings:
     listen_addr: Address = setting(ADDRESS)
     advertise_addr: Address = setting(ADDRESS, Factory(lambda settings: settings.listen_addr, takes_self=True))
     raft_addr: Address = setting(ADDRESS, Factory(_default_raft_addr, takes_self=True))
+    raft_listen_addr: Address = setting(ADDRESS, Factory(lambda settings: settings.raft_addr, takes_self=True))
     data_dir: Path = setting(PATH, Factory(lambda settings: Path("data") / settings.node_id, takes_self=True))
     bootstrap: bool = setting(BOOLEAN, False)
     bootstrap_expect: int = setting(integer(0, MAX_MEMBERS), 0)
@@ -94,10 +98,14 @@ class Settings:
     bootstrap_from: Path | None = setting(PATH, None)
     """Backup file with the initial data for a new cluster."""
     join_url: tuple[str, ...] = setting(HTTP_URLS, ())
-    auth_token: str = setting(TOKEN, "", alias="AUTH_TOKEN", is_secret=True)
+    auth_token: str | tuple[str, ...] = setting(TOKENS, "", alias="AUTH_TOKEN", is_secret=True)
+    """With ``auth_token_file``, what that file held at the start. The same goes for ``cluster_secret``."""
+    auth_token_file: Path | None = setting(FILE, None, is_secret=True)
+    """Not shown in messages, because people put the token itself here by mistake."""
     auth_reads: bool = setting(BOOLEAN, False)
     allow_open_writes: bool = setting(BOOLEAN, False)
-    cluster_secret: str = setting(TEXT, "", is_secret=True)
+    cluster_secret: str | tuple[str, ...] = setting(SECRETS, "", is_secret=True)
+    cluster_secret_file: Path | None = setting(FILE, None, is_secret=True)
     allowed_hosts: tuple[str, ...] = setting(HOST_NAMES, ())
     """Names accepted in the ``Host`` header, besides IP addresses, localhost and the host of ``advertise_addr``."""
     follower_writes: str = setting(one_of("redirect", "forward"), "redirect")
@@ -114,6 +122,16 @@ class Settings:
     tls: TlsSettings = setting(TlsSettings, TlsSettings())
 
     @property
+    def tokens(self) -> tuple[str, ...]:
+        """The values of ``auth_token``."""
+        return as_tuple(self.auth_token)
+
+    @property
+    def secrets(self) -> tuple[str, ...]:
+        """The values of ``cluster_secret``."""
+        return as_tuple(self.cluster_secret)
+
+    @property
     def http_base(self) -> str:
         """The URL at which others reach this node's HTTP port."""
         return f"{'https' if self.tls.serves_https else 'http'}://{self.advertise_addr}"
@@ -128,11 +146,22 @@ def load_settings(path: Path | None, environ: Mapping[str, str]) -> Settings:
     """
     in_file = {} if path is None else read_file(path)
     section = Section(str(path or ""), with_environment(in_file, environ, variables_of(Settings)))
-    settings = section.read(Settings)
+    settings = _with_secret_files(section, section.read(Settings))
     _check_files(section, settings)
     _check_addresses(section, settings)
     _check_exposure(section, settings)
     _check_timeouts(section, settings)
+    return settings
+
+
+def _with_secret_files(section: Section, settings: Settings) -> Settings:
+    for name in ("auth_token", "cluster_secret"):
+        if section.has(name) and section.has(f"{name}_file"):
+            raise section.error(name, f"no value, because {name}_file is set")
+    if settings.auth_token_file is not None:
+        settings = evolve(settings, auth_token=read_secrets(settings.auth_token_file, "auth_token"))
+    if settings.cluster_secret_file is not None:
+        settings = evolve(settings, cluster_secret=read_secrets(settings.cluster_secret_file, "cluster_secret"))
     return settings
 
 
@@ -165,9 +194,10 @@ def _check_addresses(section: Section, settings: Settings) -> None:
         raise section.error(
             "raft_addr", f"host:port, because the default (the HTTP port + {RAFT_PORT_OFFSET}) is above {MAX_PORT}"
         )
-    same_host = settings.raft_addr.host == settings.listen_addr.host or settings.listen_addr.is_wildcard
-    if same_host and settings.raft_addr.port == settings.listen_addr.port:
-        raise section.error("raft_addr", f"another port than listen_addr ({settings.listen_addr})")
+    http, raft = settings.listen_addr, settings.raft_listen_addr
+    if (raft.host == http.host or http.is_wildcard or raft.is_wildcard) and raft.port == http.port:
+        name = "raft_listen_addr" if section.has("raft_listen_addr") else "raft_addr"
+        raise section.error(name, f"another port than listen_addr ({http})")
 
 
 def _check_exposure(section: Section, settings: Settings) -> None:
@@ -180,12 +210,13 @@ def _check_exposure(section: Section, settings: Settings) -> None:
         )
     if settings.auth_reads and not settings.auth_token:
         raise section.error("auth_token", "a token, because auth_reads is true")
-    if not settings.raft_addr.is_loopback and not settings.cluster_secret:
-        raise section.error(
-            "cluster_secret",
-            f"a secret that all nodes share, because raft_addr {settings.raft_addr} can be reached from other machines "
-            "(MINICLOUD_CLUSTER_SECRET sets it)",
-        )
+    for name, address in (("raft_addr", settings.raft_addr), ("raft_listen_addr", settings.raft_listen_addr)):
+        if not address.is_loopback and not settings.cluster_secret:
+            raise section.error(
+                "cluster_secret",
+                f"a secret that all nodes share, because {name} {address} can be reached from other machines "
+                "(MINICLOUD_CLUSTER_SECRET sets it)",
+            )
 
 
 def _check_timeouts(section: Section, settings: Settings) -> None:

@@ -38,6 +38,8 @@ _REFERENCE_OF_A_SHELL = re.compile(r"\$(?:env:)?(\w+)|%(\w+)%")
 _SWALLOWED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!|>])")
 """What follows a key if YAML takes the text of its value for a comment, an anchor, a tag or the header of a block."""
 
+_LIST_OF_SECRETS = re.compile(r"(?s)\[.*\]")
+
 _POSSIBLE_SECRET = re.compile(r"(?is)((?:auth.?token|cluster.?secret)[:= ]).+|(//|:(?!//))[^/]*(?=@)")
 """A secret that a typing error has made part of another key or value, as in ``auth_token:abc``, or a password in a URL."""
 
@@ -64,6 +66,8 @@ class Form(enum.Enum):
     """Not parsed."""
     LIST = "list"
     """YAML if it begins with ``[``, otherwise comma-separated text."""
+    SECRETS = "secrets"
+    """YAML if it is in brackets and has a comma, otherwise not parsed: a secret may contain any of these characters."""
     YAML = "yaml"
 
 
@@ -192,13 +196,22 @@ def read_environment(environ: Mapping[str, str], variables: Mapping[str, Variabl
             origin = f"environment: {name}"
             if not _is_unicode(text):
                 raise ConfigError(f"{origin}: expected text in UTF-8")
-            is_yaml = variable.form is Form.YAML or (variable.form is Form.LIST and text.lstrip().startswith("["))
-            found[variable.key] = Sourced(_parse(origin, text) if is_yaml else text, origin)
+            found[variable.key] = Sourced(_value_of(variable.form, origin, text), origin)
     for name, text in environ.items():
         if text and name.startswith(ENVIRONMENT_PREFIX) and name not in variables and not _is_for_others(name, text):
             # Without upper(), the misspelled MINICLOUD_heartbeat_ms would match the key heartbeat_ms and be accepted.
             found[name.removeprefix(ENVIRONMENT_PREFIX).upper()] = Sourced(text, f"environment: {name}")
     return found
+
+
+def _value_of(form: Form, origin: str, text: str) -> Any:
+    if form is Form.SECRETS and _LIST_OF_SECRETS.fullmatch(text.strip()) and "," in text:
+        try:
+            return yaml_text.parse(text)[0]
+        except BadInput:  # its message may quote a secret
+            raise ConfigError(f"{origin}: expected a list such as ['old', 'new']") from None
+    is_yaml = form is Form.YAML or (form is Form.LIST and text.lstrip().startswith("["))
+    return _parse(origin, text) if is_yaml else text
 
 
 def _is_unicode(text: str) -> bool:

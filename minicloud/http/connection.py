@@ -63,6 +63,7 @@ class Connection(Protocol):
         """Whether this connection will be closed at once, because the server is full."""
         self._reader = Reader()
         self._request: Request | None = None
+        self._streamed_request: Request | None = None
         self._keeps_alive = True
         self._is_lost = False
         self.is_half_closed = False
@@ -352,6 +353,7 @@ class Connection(Protocol):
         self.output.write(response.encode(request, self._server.common_lines, keeps_alive=False)[0])
         self._count(response.status)
         self.phase = Phase.STREAMING
+        self._streamed_request = request
         self.stream = Stream(
             self.output, self._server.turns, self.close, self.abort, is_chunked=not request.is_http_1_0
         )
@@ -475,6 +477,13 @@ class Connection(Protocol):
         is_at_work = self.phase in (_RESPONDING, Phase.STREAMING) and not self._only_reads
         is_waiting = self.phase is _IDLE and self._reader.unread_bytes > 0
         return self.output.is_blocked or not (is_active or is_waiting or is_at_work)
+
+    @property
+    def lasting_request(self) -> Request | None:
+        """The current request if it can last long: a stream, a read that waits, or an upload. Not a write that is being executed."""
+        if self.phase is Phase.STREAMING:
+            return self._streamed_request
+        return self._request if self._only_reads or self.phase is _BODY else None
 
     @property
     def _only_reads(self) -> bool:

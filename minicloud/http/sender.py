@@ -136,6 +136,14 @@ class Sender:
         self._reactor = reactor
         self._pool = make_pool(reactor) if agent is None else None
         self._http = HTTPClient(agent or make_agent(reactor, self._pool, authority), cast(Any, _NoCookies()))
+        self._authority = authority
+
+    def trust(self, authority: bytes) -> None:
+        """Trust other CA certificates, see ``make_agent``. Requests in progress go on."""
+        if self._pool is not None and authority != self._authority:
+            self._authority = authority
+            self._http = HTTPClient(make_agent(self._reactor, self._pool, authority), cast(Any, _NoCookies()))
+            self.close()
 
     async def fetch(
         self,

@@ -207,6 +207,12 @@ class Server(protocol.Factory):
             self.counters.shed += 1
             stalled.abort()
 
+    def abort_requests(self, is_unwanted: Callable[[Any], bool]) -> None:
+        """Abort the connections whose ``lasting_request`` is unwanted."""
+        for connection in list(self.connections):
+            if (request := connection.lasting_request) is not None and is_unwanted(request):
+                connection.abort()
+
     def forget(self, connection: Connection) -> None:
         """Forget a closed connection."""
         self.handshakes.pop(connection, None)

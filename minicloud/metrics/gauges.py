@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from attrs import frozen
 from prometheus_client.core import GaugeMetricFamily
@@ -57,6 +57,28 @@ class NodeGauges(Collector):
         if tolerance is not None:
             yield _gauge("raft_failure_tolerance", "Voters that may fail before the quorum is lost.", tolerance)
         yield from _peers(status.node_id, members)
+
+
+@frozen
+class CredentialGauges(Collector):
+    """The state of a node's secrets and certificates. Both functions return values by the name of a setting."""
+
+    seconds_left: Callable[[], Mapping[str, float]]
+    failures: Callable[[], Mapping[str, bool]]
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the gauges. A node without such files has no samples."""
+        left = GaugeMetricFamily(
+            "tls_certificate_expires_in_seconds", "Time until a certificate in use expires.", labels=["setting"]
+        )
+        for name, seconds in self.seconds_left().items():
+            left.add_metric([f"tls.{name}"], round(seconds))
+        failed = GaugeMetricFamily(
+            "credentials_reload_failed", "1 if the files are bad, and older ones are in use.", labels=["setting"]
+        )
+        for name, has_failed in self.failures().items():
+            failed.add_metric([name], has_failed)
+        return left, failed
 
 
 @frozen

@@ -23,7 +23,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from minicloud.addresses import Address, parse_address
 from minicloud.http.connecting import host_endpoint
 from minicloud.limits import CONNECT_TIMEOUT_S
-from minicloud.peer.tls import PeerConnections, PeerTls
+from minicloud.peer.tls import PeerConnections
 
 
 class Endpoints(Protocol):
@@ -39,18 +39,15 @@ class Endpoints(Protocol):
 class TcpEndpoints:
     """Connections over IPv4 and IPv6."""
 
-    def __init__(self, reactor: Any, tls: PeerTls | None = None) -> None:
+    def __init__(self, reactor: Any, tls: PeerConnections | None = None) -> None:
         """Prepare for connections.
 
         Args:
             reactor: provides TCP, time, and name resolution.
-            tls: files for mutual TLS; None for connections without TLS.
-
-        Raises:
-            PeerTlsError: one of the files cannot be used.
+            tls: for mutual TLS; None for connections without TLS.
         """
         self._reactor = reactor
-        self._tls: PeerConnections | None = PeerConnections(tls) if tls is not None else None
+        self._tls = tls
 
     def client(self, raft_addr: str) -> IStreamClientEndpoint:
         """Return the endpoint for a peer's address, ``host:port``."""

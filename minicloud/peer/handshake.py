@@ -25,7 +25,7 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.peer.identity import LocalPeer, RemotePeer
-from minicloud.peer.proofs import ACCEPTOR, DIALLER, is_proof, prove
+from minicloud.peer.proofs import ACCEPTOR, DIALLER, Keyring, LinkProofs, prove
 from minicloud.wire.handshake import (
     PROTOCOL_VERSION,
     Challenge,
@@ -115,7 +115,7 @@ class DiallerHandshake:
     def __init__(
         self,
         local: LocalPeer,
-        secret: bytes,
+        keyring: Keyring,
         to_id: str,
         instance_id: str,
         nonce: str,
@@ -125,13 +125,17 @@ class DiallerHandshake:
 
         Args:
             local: this side.
-            secret: the cluster secret; empty if none is set.
+            keyring: the cluster secrets.
             to_id: node id of the peer that is dialled.
             instance_id: the instance id that the peer must have; empty accepts any.
             nonce: hex digits, fresh from the operating system's random source.
             certificate_names: see CertificateNames.
         """
-        self._secret = secret
+        self._keyring = keyring
+        self.secrets = keyring.secrets
+        """The secrets that this side proves."""
+        self.proofs: LinkProofs | None = None
+        """Set once the other side has sent its proofs."""
         self._instance_id = instance_id
         self._local = local
         self._certificate_names = certificate_names
@@ -150,6 +154,7 @@ class DiallerHandshake:
             max_store_bytes=local.max_store_bytes,
             introduction=local.introduce(to_id, instance_id),
             claim=local.claim(),
+            reads_other_proofs=True,
         )
         """The first line; send it at once."""
 
@@ -175,8 +180,13 @@ class DiallerHandshake:
         )
         if problem := _certificate_problem(self._certificate_names(), hello.to_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
-        if not is_proof(challenge.proof, self._secret, ACCEPTOR, hello, challenge):
-            return _reject(Cause.WRONG_SECRET, _secret_problem(challenge.proof, self._secret))
+        proofs = self.proofs = LinkProofs(DIALLER, hello, challenge, challenge)
+        self.secrets = self._keyring.secrets
+        shared = proofs.shared(self.secrets)
+        if shared is None:
+            return _reject(Cause.WRONG_SECRET, _secret_problem(challenge.proof, self.secrets[0]))
+        if challenge.other_proofs is None:
+            self._keyring.guess(hello.to_id, shared)
         if hello.instance_id != self._local.instance_id:
             return _reject(Cause.OLD_COPY, "this node has just replaced its data folder", remote)
         is_other_instance = self._instance_id not in ("", challenge.instance_id)
@@ -191,7 +201,7 @@ class DiallerHandshake:
         # Send the proof even if the acceptor reports another cluster. The acceptor may be one of our members that lost its data
         # and founded its own cluster. It will reject us, but first it learns that we list it as a member (see PeerEvents.claimed).
         self._remote = remote
-        return Reply(Proof(prove(self._secret, DIALLER, hello, challenge)))
+        return Reply(proofs.ours([shared, *(each for each in self.secrets if each != shared)]))
 
     def _is_foreign(self, remote: RemotePeer) -> bool:
         return remote.cluster_id not in ("", self.hello.cluster_id)
@@ -203,7 +213,7 @@ class AcceptorHandshake:
     def __init__(
         self,
         local: LocalPeer,
-        secret: bytes,
+        keyring: Keyring,
         nonce: str,
         certificate_names: CertificateNames,
         admit: Callable[[RemotePeer], RejectionReason | None],
@@ -212,14 +222,19 @@ class AcceptorHandshake:
 
         Args:
             local: this side.
-            secret: the cluster secret; empty if none is set.
+            keyring: the cluster secrets.
             nonce: hex digits, fresh from the operating system's random source.
             certificate_names: see CertificateNames.
             admit: called once, for a dialler that has proved the secret; returns None to accept it. It checks the cluster
                 again, because this node may have joined one since the dialler's first line.
         """
         self._local = local
-        self._secret = secret
+        self._keyring = keyring
+        self.secrets = keyring.secrets
+        self.proofs: LinkProofs | None = None
+        """For these two, see DiallerHandshake."""
+        self._next_guess: bytes | None = None
+        """The secret to offer next time, if the dialler reads only one proof and rejects it."""
         self._nonce = nonce
         self._certificate_names = certificate_names
         self._admit = admit
@@ -231,6 +246,8 @@ class AcceptorHandshake:
     def receive(self, line: HandshakeMessage) -> Step:
         """Process the dialler's next line."""
         if isinstance(line, Rejection):
+            if line.code == Cause.WRONG_SECRET.value and self._next_guess is not None:
+                self._keyring.guess(self.claimed_id, self._next_guess)
             return Failed(Cause.REJECTED, _said(line), rejection=line)
         if isinstance(line, Hello) and self._said is None:
             return self._challenge(line)
@@ -267,13 +284,19 @@ class AcceptorHandshake:
             max_store_bytes=local.max_store_bytes,
             introduction=local.introduce(hello.from_id, hello.instance_id),
         )
-        challenge = replace(unproved, proof=prove(self._secret, ACCEPTOR, hello, unproved))
+        self.secrets = self._keyring.secrets
+        offered = self._keyring.in_order_for(hello.from_id)
+        if len(offered) > 1 and not hello.reads_other_proofs:
+            self._next_guess = offered[1]
+        first, *others = (prove(secret, ACCEPTOR, hello, unproved) for secret in offered)
+        challenge = replace(unproved, proof=first, other_proofs=tuple(others))
         self._said = (hello, challenge)
         return Reply(challenge)
 
     def _decide(self, line: Proof, hello: Hello, challenge: Challenge) -> Step:
-        if not is_proof(line.proof, self._secret, DIALLER, hello, challenge):
-            return _reject(Cause.WRONG_SECRET, _secret_problem(line.proof, self._secret))
+        proofs = self.proofs = LinkProofs(ACCEPTOR, hello, challenge, line)
+        if proofs.shared(self._keyring.secrets) is None:
+            return _reject(Cause.WRONG_SECRET, _secret_problem(line.proof, self.secrets[0]))
         remote = RemotePeer(
             hello.from_id,
             hello.instance_id,

@@ -21,6 +21,7 @@ from minicloud.peer.handshake import (
 )
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.lines import CONFIRMATION, LAST_PIECE, MARK, PIECE, LineProtocol
+from minicloud.peer.proofs import LinkProofs
 from minicloud.peer.tls import certificate_names
 from minicloud.peer.window import Window
 from minicloud.raft.errors import ProtocolViolation
@@ -31,6 +32,7 @@ from minicloud.wire.handshake import (
     MemberList,
     decode_handshake,
     decode_members,
+    decode_proof,
     encode_handshake,
     encode_members,
 )
@@ -54,6 +56,9 @@ _KEEP_ALIVE = b""
 
 _MEMBERS = b"="
 """First byte of a line with a MemberList."""
+
+_PROOFS = b"%"
+"""First byte of a line with new proofs, see ``Link.use_secrets``."""
 
 _STILL_THERE = b">"
 _STILL_HERE = b"<"
@@ -143,6 +148,9 @@ class Link(LineProtocol):
         """Ends the connection when the handshake or the close takes too long."""
         self._waiting: Deferred[None] | None = None
         self._sender = ""
+        self._proofs: LinkProofs | None = None
+        self._secrets: tuple[bytes, ...] = ()
+        """The secrets that we have proved last."""
         self._long_line = bytearray()
         """The pieces of an incomplete line that have arrived so far."""
         self._handlers: dict[bytes, Callable[[bytes], None]] = {
@@ -152,6 +160,7 @@ class Link(LineProtocol):
             MARK: self._take_mark,
             CONFIRMATION: self._take_confirmation,
             _MEMBERS: self._take_members,
+            _PROOFS: self._take_proofs,
             _STILL_THERE: self._take_question,
             _STILL_HERE: self._take_answer,
         }
@@ -205,6 +214,21 @@ class Link(LineProtocol):
         assert self.remote is not None, "established"
         if self.remote.format >= OWN_LINES_FORMAT:
             self.send_line(_MEMBERS + encode_members(members))
+
+    def use_secrets(self, secrets: tuple[bytes, ...]) -> None:
+        """Prove our secrets again if they have changed. Close the link if the other side has proved none of them."""
+        if not self.is_up or self._proofs is None or secrets == self._secrets:
+            return
+        self._secrets = secrets
+        if self._check_secrets() and self._proofs.theirs.other_proofs is not None:
+            self.send_line(_PROOFS + encode_handshake(self._proofs.ours(secrets)))
+
+    def _check_secrets(self) -> bool:
+        assert self._proofs is not None, "established"
+        if self._proofs.shared(self._secrets) is not None:
+            return True
+        self.fail(Failed(Cause.WRONG_SECRET, "the two nodes no longer have a secret in common"))
+        return False
 
     def has_outlived(self, twin_id: str) -> bool:
         """Return whether the other side has answered since the first call with that process id. If not, ask it.
@@ -329,6 +353,11 @@ class Link(LineProtocol):
     def _take_members(self, line: bytes) -> None:
         self._owner.told_members(self, decode_members(line))
 
+    def _take_proofs(self, line: bytes) -> None:
+        assert self._proofs is not None, "established"
+        self._proofs.theirs = decode_proof(line)
+        self._check_secrets()
+
     def _take_question(self, twin: bytes) -> None:
         if self.has_room:
             self.send_line(_STILL_HERE + twin)
@@ -354,7 +383,9 @@ class Link(LineProtocol):
             self._establish(step.remote)
 
     def _establish(self, remote: RemotePeer) -> None:
+        assert self._handshake is not None
         self._clear_deadline()
+        self._proofs, self._secrets = self._handshake.proofs, self._handshake.secrets
         self._handshake = None
         self.remote = remote
         self._sender = remote.node_id

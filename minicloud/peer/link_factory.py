@@ -19,6 +19,7 @@ from minicloud.peer.handshake import AcceptorHandshake, CertificateNames, Dialle
 from minicloud.peer.identity import LocalPeer, RemotePeer
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.link import Link, LinkClosed, LinkOwner
+from minicloud.peer.proofs import Keyring
 from minicloud.wire.handshake import NONCE_BYTES
 
 
@@ -28,7 +29,7 @@ class LinkFactory:
 
     reactor: Any
     local: LocalPeer
-    secret: bytes
+    keyring: Keyring
     jitter: random.Random
     new_nonce: Callable[[], str]
     endpoints: Endpoints
@@ -38,7 +39,9 @@ class LinkFactory:
         """Return a dialler for the peer. The caller must start it. For ``elsewhere``, see Dialler."""
 
         def begin(names: CertificateNames) -> DiallerHandshake:
-            return DiallerHandshake(self.local, self.secret, node_id, made.address.instance_id, self.new_nonce(), names)
+            return DiallerHandshake(
+                self.local, self.keyring, node_id, made.address.instance_id, self.new_nonce(), names
+            )
 
         def attempt_failed(raft_addr: str, failure: Failure) -> None:
             error = failure.value
@@ -65,7 +68,7 @@ class LinkFactory:
         """
 
         def begin(names: CertificateNames) -> AcceptorHandshake:
-            return AcceptorHandshake(self.local, self.secret, self.new_nonce(), names, admit)
+            return AcceptorHandshake(self.local, self.keyring, self.new_nonce(), names, admit)
 
         return self.endpoints.listen(raft_addr, _Acceptor(lambda: Link(self.owner, self.reactor, begin)))
 

@@ -21,6 +21,7 @@ from minicloud.peer.identity import LocalPeer, RemotePeer
 from minicloud.peer.interface import PeerAddress, PeerEvents, PeerIdentity
 from minicloud.peer.link import KEEP_ALIVE_INTERVAL_S, Link
 from minicloud.peer.link_factory import LinkFactory, fresh_nonce
+from minicloud.peer.proofs import Keyring
 from minicloud.peer.throttled_log import ThrottledLog
 from minicloud.raft.messages import AppendEntries, InstallSnapshot, Message
 from minicloud.wire.handshake import MemberList, Rejection
@@ -63,7 +64,7 @@ class PeerLinks:
         Args:
             reactor: provides time and timers.
             local: this node.
-            secret: the cluster secret; empty if none is set.
+            secret: the cluster secret; empty if none is set. See also ``use_secrets``.
             events: receives the events of the links.
             jitter: draws the random part of the pauses between attempts.
             endpoints: connect to peers and accept them.
@@ -76,7 +77,7 @@ class PeerLinks:
         self._log = log if log is not None else Logger()
         self._warnings = ThrottledLog(reactor, self._log)
         self._admission = Admission(local, events)
-        self._factory = LinkFactory(reactor, local, secret, jitter, new_nonce, endpoints, self)
+        self._factory = LinkFactory(reactor, local, Keyring(secret), jitter, new_nonce, endpoints, self)
         self._diallers: dict[str, Dialler] = {}
         self._accepted: dict[str, Link] = {}
         """The newest established incoming link of each peer, by node id."""
@@ -120,6 +121,14 @@ class PeerLinks:
             link.close()
         self._note_if_all_closed()
         return gatherResults([everything_closed, *(each for each in ending if each is not None)]).addCallback(_nothing)
+
+    def use_secrets(self, secrets: Sequence[bytes]) -> None:
+        """Replace the cluster secrets. A link stays open if its peer has one of them."""
+        self._factory.keyring.secrets = tuple(secrets)
+        for link in list(self._open):
+            link.use_secrets(self._factory.keyring.secrets)
+        for dialler in self._diallers.values():
+            dialler.dial_now()
 
     def abort_all(self) -> None:
         """Abort all connections, because this node leaves their cluster. No further line of them is read."""
@@ -296,6 +305,7 @@ class PeerLinks:
         else:
             self._accept(link)
         self._tell_members(link)
+        link.use_secrets(self._factory.keyring.secrets)  # they may have changed during the handshake
 
     def _prevails(self, dialled: Link) -> bool:
         """Return whether to keep a new outgoing link. If a twin has dialled us, the process at the member's address wins."""

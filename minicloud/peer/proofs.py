@@ -8,6 +8,10 @@ that both sides have sent so far. So nobody can reuse a proof:
 - The ids tie the proof to these nodes, data folders and clusters.
 - Each field has a length prefix, so bytes cannot be moved from one field to the next.
 
+A node may have several secrets, so that an old and a new one overlap. It sends a proof for each, and one secret in common is enough.
+When its secrets change, it sends new proofs on its open links. So a link outlasts the secret that opened it, but it closes once
+the two nodes have none in common.
+
 The proof authenticates a peer only when the link opens. An attacker who can change packets can take over the link later. An
 attacker who sees an acceptor's proof can test guesses of the secret offline. So use a long random secret, and mutual TLS across
 untrusted networks.
@@ -17,8 +21,12 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+from collections.abc import Sequence
 
-from minicloud.wire.handshake import FIRST_FORMAT, Challenge, Hello
+from attrs import define
+
+from minicloud.wire.handshake import FIRST_FORMAT, Challenge, Hello, Proof
+from minicloud.wire.limits import MAX_MEMBERS
 
 ACCEPTOR = "acceptor"
 DIALLER = "dialler"
@@ -63,6 +71,52 @@ def prove(secret: bytes, role: str, hello: Hello, challenge: Challenge) -> str:
 def is_proof(claimed: str, secret: bytes, role: str, hello: Hello, challenge: Challenge) -> bool:
     """Return whether the other side's proof is correct. The comparison takes constant time."""
     return hmac.compare_digest(claimed.encode(), prove(secret, role, hello, challenge).encode())
+
+
+class Keyring:
+    """The cluster secrets of a node. A node without a secret has one empty one."""
+
+    def __init__(self, *secrets: bytes) -> None:
+        self.secrets = secrets
+        self._guesses: dict[str, bytes] = {}
+        """The secret that each node of minicloud 0.2 probably has, by node id. As a dialler, such a node reads only one proof."""
+
+    def in_order_for(self, node_id: str) -> list[bytes]:
+        """Return the secrets, beginning with the best guess for a node that has only one."""
+        guess = self._guesses.get(node_id)
+        first = self.secrets.index(guess) if guess in self.secrets else 0
+        return [*self.secrets[first:], *self.secrets[:first]]
+
+    def guess(self, node_id: str, secret: bytes) -> None:
+        """Offer this secret first to that node from now on."""
+        if len(self._guesses) > MAX_MEMBERS:  # strangers can claim any id
+            self._guesses.clear()
+        self._guesses[node_id] = secret
+
+
+@define
+class LinkProofs:
+    """The proofs of one link, from one side's view."""
+
+    role: str
+    hello: Hello
+    challenge: Challenge
+    theirs: Challenge | Proof
+    """The line with the other side's newest proofs."""
+
+    def ours(self, secrets: Sequence[bytes]) -> Proof:
+        """Return our proofs."""
+        first, *others = (prove(secret, self.role, self.hello, self.challenge) for secret in secrets)
+        return Proof(first, tuple(others))
+
+    def shared(self, secrets: Sequence[bytes]) -> bytes | None:
+        """Return the first of our secrets that the other side has proved; None if there is none."""
+        role = ACCEPTOR if self.role == DIALLER else DIALLER
+        claims = (self.theirs.proof, *(self.theirs.other_proofs or ()))
+        for secret in secrets:
+            if any(is_proof(claim, secret, role, self.hello, self.challenge) for claim in claims):
+                return secret
+        return None
 
 
 def _transcript(role: str, hello: Hello, challenge: Challenge) -> bytes:

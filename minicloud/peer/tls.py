@@ -8,7 +8,6 @@ Host names are not checked, because the acceptor cannot know the dialler's host 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import TypeAlias
 
@@ -65,22 +64,16 @@ class PeerConnections:
     """Makes the TLS side of each connection, in both directions. Raises PeerTlsError if a file cannot be used."""
 
     def __init__(self, files: PeerTls) -> None:
-        self._files = files
-        self._context = files.load()
+        self.context = files.load()
+        """Replace it when the files are renewed. Open connections keep the old one."""
 
     def clientConnectionForTLS(self, protocol: TLSMemoryBIOProtocol) -> SSL.Connection:
-        """Return the TLS side of a connection that this node dialled.
-
-        This reads the files again, because they may have been renewed. Incoming connections do not trigger a reload: otherwise, an
-        attacker could keep the node busy reading files by opening many connections.
-        """
-        with suppress(PeerTlsError):  # a renewal may have replaced only some files; keep the old context
-            self._context = self._files.load()
-        return SSL.Connection(self._context, None)
+        """Return the TLS side of a connection that this node dialled."""
+        return SSL.Connection(self.context, None)
 
     def serverConnectionForTLS(self, protocol: TLSMemoryBIOProtocol) -> SSL.Connection:
         """Return the TLS side of a connection that this node accepted."""
-        return SSL.Connection(self._context, None)
+        return SSL.Connection(self.context, None)
 
 
 def certificate_names(certificate: crypto.X509 | None) -> frozenset[str]:

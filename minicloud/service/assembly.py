@@ -6,6 +6,7 @@ import os
 import random
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from attrs import evolve
@@ -16,15 +17,15 @@ from minicloud.client.exchange import Exchange
 from minicloud.config import Settings
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
-from minicloud.metrics import ConnectionCounters, Metrics, NodeGauges
+from minicloud.metrics import ConnectionCounters, CredentialGauges, Metrics, NodeGauges
 from minicloud.node.node import Node
 from minicloud.node.settings import MemoryBudget, NodeSettings
 from minicloud.peer.endpoints import Endpoints
 from minicloud.peer.identity import LocalPeer
 from minicloud.peer.links import PeerLinks
-from minicloud.peer.proofs import member_proof, secret_from_token
+from minicloud.peer.proofs import member_proof
+from minicloud.service.credentials import Credentials
 from minicloud.service.errors import StartError
-from minicloud.service.https import authority_pem
 from minicloud.service.joining import Dependencies, MemberClient, rebuild
 from minicloud.service.leader_reach import LeaderReach
 from minicloud.service.participation import Participation
@@ -35,7 +36,7 @@ from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from minicloud.web.app import make_server
 from minicloud.web.events.rates import Rates
-from minicloud.web.settings import WebSettings, both
+from minicloud.web.settings import Resources, WebSettings, both
 
 ID_BYTES = 16
 """Number of random bytes in a cluster id or instance id: enough to make every id unique."""
@@ -52,6 +53,7 @@ class Assembly:
     def __init__(
         self,
         settings: Settings,
+        credentials: Credentials,
         reactor: Any,
         endpoints: Endpoints,
         on_failed: Callable[[Exception], None],
@@ -64,11 +66,11 @@ class Assembly:
         self._random = random.Random(os.urandom(ID_BYTES))
         self._memory = _memory_budget(settings)
         self._files = RealFiles(settings.data_dir)
-        self._secret = settings.cluster_secret.encode("utf-8") or secret_from_token(settings.auth_token)
-        self._web_settings = _web_settings(settings, self._secret)
+        self._credentials = credentials
+        self._web_settings = _web_settings(settings, credentials)
         self._sender = Sender(reactor, authority=self._web_settings.tls_ca)
         members = MemberClient(
-            settings.join_url, str(settings.advertise_addr), settings.auth_token, Exchange(self._sender)
+            settings.join_url, str(settings.advertise_addr), credentials.tokens, Exchange(self._sender)
         )
         self._dependencies = Dependencies(members, reactor, self._random, _new_id)
         self.is_open = False
@@ -110,8 +112,9 @@ class Assembly:
             claim=lambda: self.node.claim(str(settings.advertise_addr)),
             verdicts=self.node.rivals.verdicts,
         )
-        self._links = PeerLinks(reactor, local, self._secret, self.node, self._random, self._endpoints)
+        self._links = PeerLinks(reactor, local, self._credentials.secrets[0], self.node, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))
+        self._metrics.register(CredentialGauges(self._credentials.seconds_left, self._credentials.failures))
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self.server = self._make_server()
         self.server.max_body_bytes = self._memory.in_flight_bytes(self.server.max_body_bytes)
@@ -121,6 +124,19 @@ class Assembly:
         self._participation = Participation(
             settings, self._storage, self.node, self._links, self._dependencies, self._on_failed
         )
+        self._credentials.on_changed = self._use_credentials
+        self._use_credentials()
+
+    def _use_credentials(self) -> None:
+        credentials = self._credentials
+        self._links.use_secrets(credentials.secrets)
+        self._web_settings.secrets.use(credentials.tokens, [member_proof(each) for each in credentials.secrets])
+        self._dependencies.members.tokens = credentials.tokens
+        self._sender.trust(credentials.authority)
+
+    def _resources(self, meter: ResourceMeter) -> Resources:
+        left_s = min(self._credentials.seconds_left().values(), default=None)
+        return evolve(meter.read(), certificate_expires_in_seconds=None if left_s is None else round(left_s))
 
     def _make_node(self, on_failed: Callable[[Exception], None]) -> Node:
         settings = self._settings
@@ -152,7 +168,7 @@ class Assembly:
                 operations=self._metrics.operations,
                 on_requests=self._metrics.requests.finished,
                 rates=self._rates,
-                resources=ResourceMeter(self._settings.data_dir, self._reactor.seconds).read,
+                resources=partial(self._resources, ResourceMeter(self._settings.data_dir, self._reactor.seconds)),
                 sender=self._sender,
             )
         except (OSError, ValueError) as error:
@@ -162,6 +178,7 @@ class Assembly:
 
     def start(self) -> None:
         """Find out which cluster this node belongs to, and take part in it."""
+        self._credentials.start()
         self._lag.start()
         self._reach.start()
         self.node.record_start(self._begun_s)
@@ -179,6 +196,7 @@ class Assembly:
     @inlineCallbacks
     def stop(self) -> Any:
         """Stop the node and its links, then close the data folder."""
+        self._credentials.stop()
         self._lag.stop()
         self._reach.stop()
         self.node.stop()
@@ -203,18 +221,18 @@ def _memory_budget(settings: Settings) -> MemoryBudget:
     return budget
 
 
-def _web_settings(settings: Settings, secret: bytes) -> WebSettings:
+def _web_settings(settings: Settings, credentials: Credentials) -> WebSettings:
     allowed = allowance()
     return WebSettings(
         advertise_addr=str(settings.advertise_addr),
-        auth_token=settings.auth_token,
-        member_proof=member_proof(secret),
+        auth_token=next(iter(credentials.tokens), ""),
+        member_proof=member_proof(credentials.secrets[0]),
         auth_reads=settings.auth_reads,
         allowed_hosts=settings.allowed_hosts,
         forward_writes=settings.follower_writes == "forward",
         max_value_bytes=settings.max_value_bytes,
         tls=settings.tls.serves_https,
-        tls_ca=authority_pem(settings.tls),
+        tls_ca=credentials.authority,
         max_connections=allowed.clients,
         max_forwards=allowed.forwards,
     )

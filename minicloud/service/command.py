@@ -83,7 +83,8 @@ def makeService(options: Options) -> IService:
         settings = load_settings(path, os.environ)
     except ConfigError as error:
         give_up(str(error))
-    observer = take_over_logging(options.parent, settings, reactor)
+    redacted = [*settings.tokens, *settings.secrets]
+    observer = take_over_logging(options.parent, settings, reactor, redacted)
     tell = say
     if _becomes_daemon(options.parent):
         tell = log_and_say
@@ -97,7 +98,7 @@ def makeService(options: Options) -> IService:
 
     if path != named:
         reactor.callWhenRunning(_warn_of_shipped_config, named, path, settings)
-    return NodeService(settings, path, reactor, say=tell, on_start_failed=fail, observer=observer)
+    return NodeService(settings, path, reactor, say=tell, on_start_failed=fail, observer=observer, redacted=redacted)
 
 
 def _warn_of_shipped_config(named: Path, shipped: Path, settings: Settings) -> None:
@@ -158,15 +159,16 @@ def give_up(reason: str, tell: Callable[[str], None] = say) -> NoReturn:
     raise SystemExit(1)
 
 
-def take_over_logging(parent: Any, settings: Settings, reactor: Any) -> LineObserver | None:
+def take_over_logging(
+    parent: Any, settings: Settings, reactor: Any, secrets: Sequence[str] = ()
+) -> LineObserver | None:
     """Make the log use ``settings.log_format``. Return the observer to install in twistd's application, or None if none is needed.
 
     ``parent`` holds the command-line options of twistd or twist. If the user chose an observer with ``--logger`` or ``--syslog``, we
-    keep that observer.
+    keep that observer. ``secrets`` are redacted.
     """
 
     def observe(stream: TextSink) -> LineObserver:
-        secrets = (settings.auth_token, settings.cluster_secret)
         observer = LineObserver(stream, settings.node_id, settings.log_format == "json", secrets)
         return evolve(observer, stream=never_blocking(stream, observer.dropped_line))
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, cast
 
-from attrs import frozen
+from attrs import define
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
@@ -62,11 +62,12 @@ class HttpsAcceptor(TlsAcceptor):
 
 
 @implementer(IOpenSSLServerConnectionCreator)
-@frozen(eq=False)
+@define(eq=False)
 class HttpsConnections:
     """Makes the TLS side of each connection to the HTTP port."""
 
     context: SSL.Context
+    """Replace it when the files are renewed. Open connections keep the old one."""
 
     def serverConnectionForTLS(self, tlsProtocol: TLSMemoryBIOProtocol) -> SSL.Connection:
         """Return the TLS side of a connection that was accepted."""

@@ -92,16 +92,16 @@ class _Status(msgspec.Struct):
 class MemberClient:
     """Sends requests to members on behalf of a node.
 
-    ``bases`` are the members' base URLs. ``http_addr`` is this node's advertised address. ``token`` is the cluster's bearer token, or
-    empty. Only join requests carry the token, and they go only to ``bases``, to the member given to :meth:`prefer`, and
+    ``bases`` are the members' base URLs. ``http_addr`` is this node's advertised address. ``tokens`` are the cluster's bearer tokens,
+    if any. Only join requests carry a token, and they go only to ``bases``, to the member given to :meth:`prefer`, and
     to the members that it lists.
     """
 
-    def __init__(self, bases: Sequence[str], http_addr: str, token: str, exchange: Exchange) -> None:
+    def __init__(self, bases: Sequence[str], http_addr: str, tokens: Sequence[str], exchange: Exchange) -> None:
         self._bases = bases
         self._preferred: tuple[str, ...] = ()
         self._http_addr = http_addr
-        self._token = token
+        self.tokens = tokens
         self._exchange = exchange
         self._logged: dict[str, str] = {}
         """The last result that was logged for each URL."""
@@ -179,7 +179,10 @@ class MemberClient:
         body = json.dumps(fields).encode("ascii")
         request = ClientRequest("POST", "/raft/join", (("Content-Type", "application/json"),), body)
         try:
-            response = await self._exchange.send(base, request, self._token, JOIN_TIMEOUT_S)
+            for token in self.tokens or ("",):  # during a rotation, the member may have only one of them
+                response = await self._exchange.send(base, request, token, JOIN_TIMEOUT_S)
+                if response.status != 401:
+                    break
         except (NotSent, NoResponse) as error:
             return 0, str(error)
         return response.status, f"status {response.status}{_detail(response.body)}"

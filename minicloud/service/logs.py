@@ -18,7 +18,7 @@ import stat
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Protocol
@@ -78,8 +78,8 @@ class LineObserver:
     stream: TextSink
     node_id: str
     as_json: bool = False
-    secrets: tuple[str, ...] = field(default=(), repr=False)
-    """Texts to redact. Those shorter than MIN_REDACTED_CHARACTERS are not redacted."""
+    secrets: Sequence[str] = field(default=(), repr=False)
+    """Texts to redact. Those shorter than MIN_REDACTED_CHARACTERS are not redacted. A list may grow while the node runs."""
 
     def __call__(self, event: LogEvent) -> None:
         """Write one event and flush it at once, because the process may end at any moment."""
@@ -87,7 +87,7 @@ class LineObserver:
         if level < _lowest_level(event):
             return
         line = self._as_json(event, level.name) if self.as_json else self._as_text(event, level.name)
-        for secret in self.secrets:
+        for secret in sorted(self.secrets, key=len, reverse=True):  # one may be a part of another
             if len(secret) >= MIN_REDACTED_CHARACTERS:
                 escaped = json.dumps(secret)[1:-1]
                 line = line.replace(secret, _REDACTED).replace(escaped, _REDACTED)

@@ -29,10 +29,10 @@ from twisted.logger import ILogObserver, Logger
 from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.peer.endpoints import TcpEndpoints
-from minicloud.peer.tls import PeerTls, PeerTlsError
+from minicloud.peer.tls import PeerTlsError
 from minicloud.service.assembly import Assembly
+from minicloud.service.credentials import Credentials
 from minicloud.service.errors import StartError
-from minicloud.service.https import server_tls
 from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort
 from minicloud.service.process import EndingSignals
 from minicloud.storage.errors import Damaged, DiskFull, StorageError
@@ -63,7 +63,8 @@ class NodeService(Service):
     """One node.
 
     ``config`` is the config file, for messages, or None. ``say`` prints one line for the operator. ``on_start_failed`` prints why the node
-    cannot start, and ends the process. ``observer`` becomes the log observer of the application.
+    cannot start, and ends the process. ``observer`` becomes the log observer of the application. Secrets that are reloaded are added to
+    ``redacted``, the list that the log hides.
     """
 
     name = "minicloud"
@@ -78,6 +79,7 @@ class NodeService(Service):
         say: Callable[[str], object],
         on_start_failed: Callable[[str], NoReturn],
         observer: Any | None = None,
+        redacted: list[str] | None = None,
     ) -> None:
         self._settings = settings
         self._config_file = config
@@ -86,6 +88,7 @@ class NodeService(Service):
         self._say = say
         self._on_start_failed = on_start_failed
         self._observer = observer
+        self._redacted = [] if redacted is None else redacted
         self._http_port: HttpPort | None = None
         self._endpoints: BoundEndpoints | None = None
         self._assembly: Assembly | None = None
@@ -132,16 +135,17 @@ class NodeService(Service):
 
     def _bind(self) -> None:
         settings = self._settings
-        https = server_tls(settings.tls)
-        endpoints = TcpEndpoints(self._reactor, _peer_tls(settings))
+        self._credentials = Credentials(settings, self._reactor, self._redacted)
+        endpoints = TcpEndpoints(self._reactor, self._credentials.peer_tls)
         try:
-            self._http_port = HttpPort(self._reactor, settings.listen_addr, https)
+            self._http_port = HttpPort(self._reactor, settings.listen_addr, self._credentials.https)
         except CannotBind as error:
             raise StartError(f"listen_addr: expected {error}") from None
         try:
-            self._endpoints = BoundEndpoints(endpoints, settings.raft_addr)
+            self._endpoints = BoundEndpoints(endpoints, settings.raft_listen_addr)
         except CannotBind as error:
-            raise StartError(f"raft_addr: expected {error}") from None
+            name = "raft_addr" if settings.raft_listen_addr == settings.raft_addr else "raft_listen_addr"
+            raise StartError(f"{name}: expected {error}") from None
 
     def _assemble(self) -> None:
         assert self._http_port is not None, "bound before"
@@ -149,7 +153,7 @@ class NodeService(Service):
         gc.set_threshold(*GC_THRESHOLDS)
         if platform.libc_ver()[0] == "glibc":
             ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
-        self._assembly = Assembly(self._settings, self._reactor, self._endpoints, self._node_failed)
+        self._assembly = Assembly(self._settings, self._credentials, self._reactor, self._endpoints, self._node_failed)
         try:
             self._assembly.open()
         except Damaged as damage:
@@ -243,10 +247,3 @@ def _storage_reason(error: StorageError) -> str:
     """Return the one-line message for a storage error."""
     advice = "; make room, and start this node again" if isinstance(error, DiskFull) else ""
     return f"data_dir: {error}{advice}"
-
-
-def _peer_tls(settings: Settings) -> PeerTls | None:
-    tls = settings.tls
-    if tls.peer_cert is None or tls.peer_key is None or tls.peer_ca is None:
-        return None
-    return PeerTls(str(tls.peer_cert), str(tls.peer_key), str(tls.peer_ca))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import ipaddress
 import re
 
@@ -43,8 +42,7 @@ class AccessControl:
     """Checks requests. The ``check_…`` methods raise Problem."""
 
     def __init__(self, settings: WebSettings) -> None:
-        self._token = settings.auth_token.encode("utf-8")
-        self._member_proof = settings.member_proof.encode("ascii")
+        self._secrets = settings.secrets
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()
         """The access levels that need the token."""
@@ -88,7 +86,7 @@ class AccessControl:
 
     def is_member_proof(self, proof: bytes) -> bool:
         """Return whether a value of the MEMBER_PROOF header is valid."""
-        return bool(self._member_proof) and hmac.compare_digest(proof, self._member_proof)
+        return self._secrets.has_member_proof(proof)
 
     def check_access(self, access: Access, headers: Headers) -> None:
         """Reject a request without the right token if the route needs one (RFC 6750, section 2.1)."""
@@ -99,7 +97,7 @@ class AccessControl:
         scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
         if scheme.lower() != b"bearer" or not token.strip(b" "):
             raise _unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")
-        if not hmac.compare_digest(token.strip(b" "), self._token):
+        if not self._secrets.has_token(token.strip(b" ")):
             raise _unauthorized("The token is wrong.")
 
 

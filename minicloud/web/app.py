@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -81,7 +82,7 @@ def make_server(
         sender=sender,
         wall_clock=wall_clock,
     )
-    return Server(
+    server = Server(
         site,
         reactor,
         request_id_prefix=request_id_prefix or secrets.token_hex(4),
@@ -92,3 +93,5 @@ def make_server(
         on_stop=site.stop,
         on_stopped=sender.close,
     )
+    settings.secrets.on_changed = partial(server.abort_requests, site.has_lost_access)
+    return server

@@ -145,8 +145,7 @@ class Forwarder:
             if name.lower().encode("ascii") in sent
         ]
         headers += [("X-Request-ID", request.request_id), (FORWARDED_FROM, self._node.node_id.encode("ascii"))]
-        if self._settings.member_proof:
-            headers.append((MEMBER_PROOF, self._settings.member_proof.encode("ascii")))
+        headers += [(MEMBER_PROOF, proof) for proof in self._settings.secrets.member_proofs[:1]]
         try:
             received = await self._sender.fetch(
                 request.method.decode("ascii"),

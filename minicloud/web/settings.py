@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import hmac
+from collections.abc import Callable, Iterable
 from typing import ParamSpec
 
-from attrs import define, frozen
+from attrs import Factory, define, field, frozen
 
 from minicloud.http.limits import DEFAULT_CONNECTIONS
 
@@ -14,6 +15,31 @@ DEFAULT_MAX_VALUE_BYTES = 1024 * 1024
 
 MAX_FORWARDS = 512
 """Limit on requests that are forwarded at the same time. More would only delay each other."""
+
+
+class WebSecrets:
+    """The values of ``auth_token`` and ``member_proof`` that are valid now. There are several during a rotation."""
+
+    def __init__(self, token: str, member_proof: str) -> None:
+        self.on_changed: Callable[[], object] = lambda: None
+        self.use([token], [member_proof])
+
+    def use(self, tokens: Iterable[str], member_proofs: Iterable[str]) -> None:
+        """Replace the values. This node sends the first proof."""
+        self._tokens = [each.encode("utf-8") for each in tokens if each]
+        self.member_proofs = [each.encode("ascii") for each in member_proofs if each]
+        self.on_changed()
+
+    def has_token(self, sent: bytes) -> bool:
+        """Return whether this is a token of the administrator."""
+        for token in self._tokens:  # noqa: SIM110 - any() would slow each write
+            if hmac.compare_digest(sent, token):
+                return True
+        return False
+
+    def has_member_proof(self, sent: bytes) -> bool:
+        """Return whether this is the proof of a member."""
+        return any(hmac.compare_digest(sent, proof) for proof in self.member_proofs)
 
 
 @frozen
@@ -43,6 +69,12 @@ class WebSettings:
     """How many connections may be open at the same time."""
     max_forwards: int = MAX_FORWARDS
     """How many requests may be forwarded to the leader at the same time. More get a 503."""
+    secrets: WebSecrets = field(
+        default=Factory(lambda self: WebSecrets(self.auth_token, self.member_proof), takes_self=True),
+        init=False,
+        eq=False,
+    )
+    """Check requests against these: ``auth_token`` and ``member_proof`` are only the values at the start."""
 
     @property
     def scheme(self) -> str:
@@ -64,7 +96,7 @@ class Operations:
 
 @frozen
 class Resources:
-    """The memory and the disk space of this node. None means unknown."""
+    """The memory, the disk space and the certificates of this node. None means unknown."""
 
     memory_bytes: int | None = None
     """Resident memory of the process."""
@@ -73,6 +105,8 @@ class Resources:
     disk_free_bytes: int | None = None
     """Space that this process may still use on the data folder's disk."""
     disk_total_bytes: int | None = None
+    certificate_expires_in_seconds: int | None = None
+    """Time until the first certificate in use expires; negative if it has. None without TLS."""
 
 
 _Arguments = ParamSpec("_Arguments")

@@ -157,6 +157,17 @@ class Site:
             request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # classes are in fact hashable
         return None if declared.begin is None else declared.begin(self, request)
 
+    def has_lost_access(self, request: KvRequest) -> bool:
+        """Return whether the token of a request that has begun is no longer valid."""
+        if b"authorization" not in request.headers:
+            return False
+        try:
+            _, declared, _ = self._routes.find(request.method, request.target.partition(b"?")[0])
+            self.access_control.check_access(declared.access, request.headers)
+        except (Problem, HTTPException) as error:
+            return isinstance(error, Problem)
+        return False
+
     def respond(self, request: KvRequest) -> Result:
         """Let Klein run the function of the route."""
         result: Result = self._execute(request.endpoint, request)

@@ -50,6 +50,8 @@ class RaftStatusDocument(msgspec.Struct):
     data_dir_bytes: int | None
     disk_free_bytes: int | None
     disk_total_bytes: int | None
+    certificate_expires_in_seconds: int | None
+    """Time until the first of this node's certificates expires; negative if it has. None without TLS."""
     store_bytes: int
     """Size of this node's store, including the overhead of each key."""
     max_store_bytes: int | None

@@ -21,6 +21,7 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
+from minicloud.limits import MAX_SECRETS
 from minicloud.wire.fields import ENCODER, Count, HostPort, Id, OptionalId, Positive, decode_line
 from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES, MAX_MEMBERS
 
@@ -56,6 +57,7 @@ MAX_RIVALS = 256
 
 Nonce: TypeAlias = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]
 ProofDigits: TypeAlias = Annotated[str, Meta(pattern=r"\A(?:[0-9a-f]{64})?\Z")]
+Proofs: TypeAlias = Annotated[tuple[ProofDigits, ...], Meta(max_length=MAX_SECRETS)]
 
 
 class Introduction(Struct, frozen=True, gc=False):
@@ -114,6 +116,8 @@ class Hello(HandshakeLine, frozen=True, tag="hello"):
     """The largest store that the dialler can hold, in bytes; 0 if it reports no limit."""
     introduction: Introduction | None = None
     claim: Claim = Claim()
+    reads_other_proofs: bool = False
+    """Whether the dialler looks at ``Challenge.other_proofs``. minicloud 0.2 does not."""
 
 
 class Challenge(HandshakeLine, frozen=True, tag="challenge"):
@@ -130,12 +134,16 @@ class Challenge(HandshakeLine, frozen=True, tag="challenge"):
     max_store_bytes: Count = 0
     """The largest store that the acceptor can hold, in bytes; 0 if it reports no limit."""
     introduction: Introduction | None = None
+    other_proofs: Proofs | None = None
+    """A proof for each further secret of the sender. None from minicloud 0.2, which has only one, and never changes it."""
 
 
-class Proof(HandshakeLine, frozen=True, tag="proof"):
+class Proof(HandshakeLine, frozen=True, tag="proof", omit_defaults=True):
     """The dialler's proof that it knows the secret."""
 
     proof: ProofDigits
+    other_proofs: Proofs | None = None
+    """See Challenge."""
 
 
 class Welcome(HandshakeLine, frozen=True, tag="welcome"):
@@ -169,6 +177,7 @@ class MemberList(Struct, frozen=True, gc=False):
 HandshakeMessage: TypeAlias = Hello | Challenge | Proof | Welcome | Rejection
 
 _DECODER: msgspec.json.Decoder[HandshakeMessage] = msgspec.json.Decoder(HandshakeMessage)
+_PROOFS_DECODER = msgspec.json.Decoder(Proof)
 _MEMBERS_DECODER = msgspec.json.Decoder(MemberList)
 
 
@@ -190,6 +199,11 @@ def decode_handshake(line: bytes) -> HandshakeMessage:
         WireError: it is not a valid line of the handshake.
     """
     return decode_line(_DECODER, line, MAX_HANDSHAKE_LINE_BYTES, "handshake")
+
+
+def decode_proof(line: bytes) -> Proof:
+    """Decode a Proof that is sent again on an open link, because the sender's secrets have changed. Raises WireError."""
+    return decode_line(_PROOFS_DECODER, line, MAX_HANDSHAKE_LINE_BYTES, "proof")
 
 
 def encode_members(members: MemberList) -> bytes:

@@ -8,6 +8,7 @@ import pytest
 
 from minicloud.peer.handshake import Complete, DiallerHandshake, Reply, Step
 from minicloud.peer.identity import LocalPeer
+from minicloud.peer.proofs import Keyring
 from minicloud.raft.messages import Heartbeat
 from minicloud.wire.handshake import decode_handshake, encode_handshake
 from minicloud.wire.messages import encode_message
@@ -42,7 +43,7 @@ def _add_member(node: Node, name: str) -> None:
 def _dial(port: int, cluster_id: str, secret: bytes, message: Heartbeat) -> Step:
     """Connect as a newer leader of that cluster. Returns the last step of the handshake."""
     intruder = LocalPeer("intruder", "its-disk", lambda: cluster_id, lambda: 10**9)
-    handshake = DiallerHandshake(intruder, secret, "n", "", "0" * 32, lambda: None)
+    handshake = DiallerHandshake(intruder, Keyring(secret), "n", "", "0" * 32, lambda: None)
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
         lines = connection.makefile("rwb", buffering=0)
         step: Step = Reply(handshake.hello)

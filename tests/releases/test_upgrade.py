@@ -64,3 +64,36 @@ def test_a_node_can_go_back_until_the_last_one_is_upgraded(source_of, tmp_path):
         restart(cluster, load, "node2")
         assert_nothing_lost(cluster, load.finish().written)
         assert_no_node_was_rebuilt(cluster)
+
+
+def test_the_secret_changes_while_a_node_of_the_last_release_is_a_member(source_of, tmp_path):
+    old = {"PYTHONPATH": str(source_of(list(RELEASES)[-1]))}
+    file = tmp_path / "secrets"
+    file.write_text("old secret")
+    with (
+        cluster_of(tmp_path, **old, MINICLOUD_CLUSTER_SECRET="old secret") as cluster,
+        load_on(cluster, count=1) as load,
+    ):
+        upgraded, kept = [cluster.members["node1"], cluster.members["node2"]], cluster.members["node3"]
+
+        def use(text):
+            reloads = [node.log.count("reloaded") for node in upgraded]
+            file.write_text(text)
+            for node, before in zip(upgraded, reloads, strict=True):
+                node.wait_until(lambda node=node, before=before: node.log.count("reloaded") > before, "it reloads")
+
+        for node in upgraded:
+            node.kill()
+            node.start(MINICLOUD_CLUSTER_SECRET_FILE=str(file)).wait_ready()
+        use("old secret\nnew secret")
+        kept.kill()
+        logged = len(kept.log)
+        kept.start(**old, MINICLOUD_CLUSTER_SECRET="new secret").wait_ready()
+        for node in upgraded:
+            kept.wait_until(
+                lambda node=node: f"linked with node {node.name}, outgoing" in kept.log[logged:], "it dials"
+            )
+        use("new secret")
+        load.wait_acknowledged(WRITES)
+        assert_nothing_lost(cluster, load.finish().written)
+        assert "lost the link" not in kept.log[logged:]

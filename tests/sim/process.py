@@ -126,7 +126,7 @@ class AnyProcess(Protocol):
 
 def _dependencies(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> Dependencies:
     settings = machine.settings()
-    members = MemberClient(settings.join_url, machine.http_addr, "", SimExchange(process, clock))
+    members = MemberClient(settings.join_url, machine.http_addr, (), SimExchange(process, clock))
     return Dependencies(members, clock, random, process.world.new_id)
 
 

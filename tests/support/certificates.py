@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from minicloud.peer.tls import PeerTls
 
 _START = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
+_END = _START.replace(year=2100)
 _SIGNS_CERTIFICATES = x509.KeyUsage(False, False, False, False, False, True, False, False, False)
 
 
@@ -26,13 +27,13 @@ class Authority:
         builder = self._builder(name, self._key).add_extension(x509.BasicConstraints(True, None), True)
         self.file = self._write(f"{name}.pem", builder.add_extension(_SIGNS_CERTIFICATES, True))
 
-    def issue(self, *names: str, expired: bool = False) -> tuple[Path, Path]:
+    def issue(self, *names: str, expired: bool = False, until: datetime.datetime = _END) -> tuple[Path, Path]:
         """Return the files of a certificate and of its key. The same names give the same files.
 
         The certificate is for these DNS names and 127.0.0.1. Without names, it has no subject alternative name at all.
         """
         key = ec.generate_private_key(ec.SECP256R1())
-        builder = self._builder("a node", key, expired)
+        builder = self._builder("a node", key, _START.replace(year=2021) if expired else until)
         if names:
             alternatives = [x509.IPAddress(ipaddress.ip_address("127.0.0.1")), *map(x509.DNSName, names)]
             builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), False)
@@ -50,7 +51,9 @@ class Authority:
         certificate, key = self.issue(*names, expired=expired)
         return PeerTls(str(certificate), str(key), str(self.file))
 
-    def _builder(self, subject: str, key: ec.EllipticCurvePrivateKey, expired: bool = False) -> x509.CertificateBuilder:
+    def _builder(
+        self, subject: str, key: ec.EllipticCurvePrivateKey, until: datetime.datetime = _END
+    ) -> x509.CertificateBuilder:
         builder = x509.CertificateBuilder().subject_name(_common_name(subject)).issuer_name(_common_name(self._name))
         builder = builder.public_key(key.public_key()).serial_number(x509.random_serial_number())
         # Since Python 3.13, clients require these identifiers, and the key usage of the authority.
@@ -58,7 +61,7 @@ class Authority:
         builder = builder.add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), False
         )
-        return builder.not_valid_before(_START).not_valid_after(_START.replace(year=2021 if expired else 2100))
+        return builder.not_valid_before(_START).not_valid_after(until)
 
     def _write(self, name: str, builder: x509.CertificateBuilder) -> Path:
         path = self._folder / name

@@ -173,3 +173,18 @@ tests:
         eval_time: 16m
         exp_samples:
           - {labels: 'ALERTS{alertname="MinicloudLogGrowing", alertstate="firing", severity="warning", job="minicloud", instance="node2:9001"}', value: 1}
+
+  - name: a certificate expires within 30 days, and its renewal cannot be loaded at first
+    interval: 1m
+    input_series:
+      - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '2592090-60x9 7776000x5'}
+      - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.ca"}', values: '99000000-60x15'}
+      - {series: 'credentials_reload_failed{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '0x1 1x7 0x5'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 1m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudCertificateExpiring", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", setting="tls.cert"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudReloadFailed", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", setting="tls.cert"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 12m, exp_samples: []}

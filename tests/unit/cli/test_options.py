@@ -81,10 +81,21 @@ def test_the_longest_token_is_accepted_in_each_encoding(
         assert cloudctl("get", "k", "--token-file", str(file)).status == status
 
 
+@pytest.mark.parametrize(("text", "token"), [("# the new one\nnew\nold\n", "new"), ("#word\n", "#word")])
+def test_the_first_token_of_a_file_is_used(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path, text: str, token: str
+) -> None:
+    network.serve(A, always=found(b"v", 1))
+    (tmp_path / "token").write_text(text)
+    cloudctl("get", "k", "--token-file", str(tmp_path / "token"))
+    assert [seen.headers["authorization"] for seen in network.seen] == [f"Bearer {token}"]
+
+
 INVALID_TOKENS = [
     b"",
     b" \n",
-    b"two\nlines",
+    b"token\ntwo words",
+    b"many\n" * 9,
     b"\xff",
     b"x" * 5000,
     b"\xef\xbb\xbf\r\n",
@@ -93,6 +104,7 @@ INVALID_TOKENS = [
     "\ufefft\u00e9".encode(),
     "t\u00e9".encode("utf-16"),
     b"AUTH_TOKEN=\n",
+    b"# only a comment\n",
 ]
 
 

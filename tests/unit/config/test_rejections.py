@@ -22,7 +22,7 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("heartbeat_ms: 50.5\n", "heartbeat_ms: expected a whole number from 10 to 600000, got 50.5"),
         ("snapshot_entries: true\n", "snapshot_entries: expected auto or a whole number from 1 to 10000000, got true"),
         ("max_value_bytes: 8388609\n", "max_value_bytes: expected a whole number from 1 to 8388608, got 8388609"),
-        ("auth_token: [a]\n", "auth_token: expected a string of at most 4096 printable"),
+        ("auth_token: [[a]]\n", "auth_token: expected 1 to 8 tokens, each of at most 4096 printable"),
         ("data_dir: false\n", "data_dir: expected a path, got false"),
         ("data_dir: node.yaml\n", "data_dir: expected a folder, but node.yaml is a file"),
         ('data_dir: "a\\0b"\n', "data_dir: expected a path, got 'a\\x00b'"),
@@ -121,7 +121,7 @@ def test_the_error_names_the_file_and_what_was_expected(complaint, text: str, li
 def test_the_error_does_not_contain_the_secret(complaint) -> None:
     assert complaint("auth_token: 'hush hush'\n").endswith("at most 4096 printable ASCII characters, without spaces")
     assert "1234567" not in complaint("auth_token: 1234567 8\n")
-    assert "1234567" not in complaint("cluster_secret: [1234567]\n")
+    assert "1234567" not in complaint("cluster_secret: [[1234567]]\n")
 
 
 def test_the_error_shortens_a_long_value(complaint) -> None:
@@ -142,7 +142,7 @@ def test_the_error_stays_one_line_when_the_value_has_a_line_break(complaint) -> 
         ),
         ("MINICLOUD_ELECTION_TIMEOUT_MS", "[1", "MINICLOUD_ELECTION_TIMEOUT_MS: line 1, column 3: expected valid YAML"),
         ("MINICLOUD_TLS", "{cert: no.pem}", "MINICLOUD_TLS.cert: expected the path of a PEM file that exists, got"),
-        ("AUTH_TOKEN", "two words", "AUTH_TOKEN: expected a string of at most 4096 printable"),
+        ("AUTH_TOKEN", "two words", "AUTH_TOKEN: expected 1 to 8 tokens, each of at most 4096 printable"),
         ("MINICLOUD_JOIN_URL", "[http://a", "MINICLOUD_JOIN_URL: line 1, column 10: expected valid YAML"),
     ],
 )

@@ -17,7 +17,7 @@ from minicloud.peer.handshake import (
     Reply,
 )
 from minicloud.peer.identity import LocalPeer, RemotePeer
-from minicloud.peer.proofs import ACCEPTOR, DIALLER, is_proof, prove
+from minicloud.peer.proofs import ACCEPTOR, DIALLER, Keyring, is_proof, prove
 from minicloud.wire.handshake import (
     FIRST_FORMAT,
     FORMAT,
@@ -46,12 +46,16 @@ def remote(node_id, cluster_id="c1", index=0):
     return RemotePeer(node_id, f"{node_id}-disk", cluster_id, index, FORMAT)
 
 
+def ring(secret):
+    return secret if isinstance(secret, Keyring) else Keyring(secret)
+
+
 def dialler(node_id="n1", to_id="n2", secret=SECRET, instance_id="", names=None, **how):
-    return DiallerHandshake(local(node_id, **how), secret, to_id, instance_id, nonce(), lambda: names)
+    return DiallerHandshake(local(node_id, **how), ring(secret), to_id, instance_id, nonce(), lambda: names)
 
 
 def acceptor(node_id="n2", secret=SECRET, names=None, admit=lambda remote: None, **how):
-    return AcceptorHandshake(local(node_id, **how), secret, nonce(), lambda: names, admit)
+    return AcceptorHandshake(local(node_id, **how), ring(secret), nonce(), lambda: names, admit)
 
 
 def shake(one, other):
@@ -320,3 +324,40 @@ def test_a_line_out_of_order_ends_the_handshake(line):
         if not isinstance(line, expected):
             step = machine.receive(line)
             assert isinstance(step, Failed) and step.cause is Cause.BAD_LINE and step.line is None, expected
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs"), [("a", "ab"), ("a", "ba"), ("ab", "ba"), ("ab", "bc"), ("abcdefgh", "ijklmnoh")]
+)
+def test_one_secret_in_common_is_enough(ours, theirs):
+    for one, other in ((ours, theirs), (theirs, ours)):
+        steps = shake(dialler(secret=Keyring(*map(str.encode, one))), acceptor(secret=Keyring(*map(str.encode, other))))
+        assert [type(step) for step in steps[:2]] == [Complete, Complete]
+
+
+def test_lists_without_a_secret_in_common_do_not_link():
+    ours, _, _ = shake(dialler(secret=Keyring(b"a", b"b")), acceptor(secret=Keyring(b"c", b"d")))
+    assert ours.cause is Cause.WRONG_SECRET
+
+
+def test_a_dialler_cannot_send_the_acceptors_other_proofs_back():
+    other = acceptor(secret=Keyring(b"a", b"b"))
+    challenge = other.receive(dialler().hello).line
+    assert other.receive(Proof(challenge.proof, challenge.other_proofs)).cause is Cause.WRONG_SECRET
+
+
+def test_an_acceptor_that_reads_one_proof_gets_the_right_one():
+    one, old = dialler(secret=Keyring(b"new", SECRET)), acceptor()
+    proof = one.receive(replace(old.receive(one.hello).line, other_proofs=None)).line
+    assert isinstance(old.receive(replace(proof, other_proofs=None)), Complete)
+
+
+def test_a_dialler_that_reads_one_proof_is_offered_each_secret_in_turn_and_then_the_one_that_worked():
+    keyring = Keyring(b"newest", b"newer", SECRET)
+
+    def attempt():
+        old, other = dialler(), acceptor(secret=keyring)
+        challenge = other.receive(replace(old.hello, reads_other_proofs=False)).line
+        return type(other.receive(old.receive(replace(challenge, other_proofs=None)).line))
+
+    assert [attempt() for _ in range(4)] == [Failed, Failed, Complete, Complete]

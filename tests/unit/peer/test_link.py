@@ -12,6 +12,7 @@ from twisted.python.failure import Failure
 from minicloud.peer.handshake import AcceptorHandshake, DiallerHandshake
 from minicloud.peer.identity import LocalPeer
 from minicloud.peer.link import Link, LinkClosed
+from minicloud.peer.proofs import Keyring
 from minicloud.raft.messages import Heartbeat, TimeoutNow
 from minicloud.wire.handshake import PROTOCOL_VERSION, Challenge, Hello, Proof, Rejection, Welcome, encode_handshake
 from minicloud.wire.messages import encode_message
@@ -46,7 +47,9 @@ def local(node_id):
 
 
 def dialling(owner):
-    return Link(owner, Clock(), lambda names: DiallerHandshake(local("n1"), b"s", "n2", "", "1" * 32, names), "n2")
+    return Link(
+        owner, Clock(), lambda names: DiallerHandshake(local("n1"), Keyring(b"s"), "n2", "", "1" * 32, names), "n2"
+    )
 
 
 def accepting(owner, admitted=None):
@@ -54,7 +57,7 @@ def accepting(owner, admitted=None):
         if admitted is not None:
             admitted.append(remote)
 
-    return Link(owner, Clock(), lambda names: AcceptorHandshake(local("n2"), b"s", "2" * 32, names, admit))
+    return Link(owner, Clock(), lambda names: AcceptorHandshake(local("n2"), Keyring(b"s"), "2" * 32, names, admit))
 
 
 class Wire(StringTransport):

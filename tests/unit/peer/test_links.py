@@ -286,3 +286,23 @@ def test_responses_to_a_leader_are_accepted_only_from_members(world):
     world.advance(0.1)
     assert late.driver.received[-1] == ("n1", AppendReply(1, True, 9))
     assert late.driver.count("up", "n1") >= 1
+
+
+def test_links_outlast_the_secret_that_opened_them(world):
+    nodes = world.pair(secret=b"old")
+    for secrets in ([b"old", b"new"], [b"new"], [b"newer", b"new"], [b"newer"]):
+        for node in nodes:
+            node.links.use_secrets(secrets)
+            world.advance(0.1)
+    assert [(node.driver.count("lost"), node.warnings()) for node in nodes] == [(0, [])] * 2
+
+
+def test_a_peer_with_only_a_removed_secret_is_cut_off_until_it_has_the_new_one(world):
+    one, other = world.pair(secret=b"old")
+    one.links.use_secrets([b"new"])
+    world.advance(1)
+    assert one.links.linked("n2") is other.links.linked("n1") is None
+    assert any("no longer have a secret in common" in line for line in one.warnings())
+    other.links.use_secrets([b"old", b"new"])
+    world.advance(0.1)
+    assert one.links.linked("n2") is not None

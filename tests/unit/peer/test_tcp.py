@@ -21,7 +21,7 @@ from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.peer.identity import LocalPeer
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.links import PeerLinks
-from minicloud.peer.tls import PeerTls, PeerTlsError
+from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
 from minicloud.raft.entries import Entry
 from minicloud.raft.messages import AppendEntries, Heartbeat
 from minicloud.wire.messages import decode_message, encode_message
@@ -41,7 +41,10 @@ class TcpNode:
         self.addr = f"{f'[{host}]' if ':' in host else host}:{port or free_ports(1, host)[0]}"
         local = LocalPeer(node_id, f"{node_id}-disk", lambda: self.driver.cluster_id, lambda: 1)
         log = Logger(observer=self.logged.append)
-        self.links = PeerLinks(reactor, local, secret, self.driver, random.Random(1), TcpEndpoints(reactor, tls), log)
+        self.tls = tls and PeerConnections(tls)
+        self.links = PeerLinks(
+            reactor, local, secret, self.driver, random.Random(1), TcpEndpoints(reactor, self.tls), log
+        )
 
     async def listen(self):
         await self.links.listen(self.addr.replace("localhost", "127.0.0.1"))
@@ -215,7 +218,7 @@ async def test_with_tls_a_factory_can_reject_connections(tmp_path):
 
     tls = Authority(tmp_path).peer_tls("n2")
     addr = f"127.0.0.1:{free_ports(1)[0]}"
-    port = await TcpEndpoints(reactor, tls).listen(addr, Closed())
+    port = await TcpEndpoints(reactor, PeerConnections(tls)).listen(addr, Closed())
     one = TcpNode("n1", tls=tls)
     one.links.set_peers({"n2": PeerAddress(addr, "")}, 1)
     await until(lambda: one.said("cannot reach node n2"), "closed")
@@ -278,8 +281,8 @@ async def test_with_tls_nodes_use_renewed_certificates_without_a_restart(tmp_pat
     one.knows(other)
     other.knows(one)
     await until(lambda: one.said("cannot reach node n2"), "expired")
-    authority.issue("n1")
-    authority.issue("n2")
+    for node in (one, other):
+        node.tls.context = authority.peer_tls(node.node_id).load()
     await until(lambda: all(node.driver.count("up") for node in (one, other)), "linked")
     await stopped(one, other)
 
@@ -301,7 +304,7 @@ def test_wrong_tls_files_are_named(tmp_path):
         (PeerTls(n1.certificate_file, not_for_tls, n1.ca_file), not_for_tls),
     ):
         with pytest.raises(PeerTlsError) as caught:
-            TcpEndpoints(reactor, files)
+            PeerConnections(files)
         assert str(caught.value).startswith(named + ": expected the ")
         assert "\n" not in str(caught.value)
 

@@ -126,7 +126,7 @@ class Startup:
             **settings,
         )
         self.files = files or MemoryFiles()
-        members = MemberClient(join_url, "kv.example:9001", "t0ken", exchange or self.others)
+        members = MemberClient(join_url, "kv.example:9001", ["t0ken"], exchange or self.others)
         self.ids = iter(["a-cluster", "another-cluster", "a-third"])
         self.dependencies = Dependencies(members, self.clock, FixedRandom(chance), lambda: next(self.ids))
         self.failures: list[Exception] = []

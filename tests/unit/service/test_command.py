@@ -148,8 +148,8 @@ class TestLogging:
     def test_twistd_in_the_foreground_logs_to_standard_output(self, settings) -> None:
         parent = ServerOptions()
         parent["nodaemon"] = True
-        observer = take_over_logging(parent, settings, reactor)
-        assert observer == LineObserver(sys.stdout, "node1", as_json=True, secrets=("hush-hush", ""))
+        observer = take_over_logging(parent, settings, reactor, ["hush-hush"])
+        assert observer == LineObserver(sys.stdout, "node1", as_json=True, secrets=["hush-hush"])
 
     def test_twistd_logs_to_the_given_file(self, settings, tmp_path: Path) -> None:
         parent = ServerOptions()

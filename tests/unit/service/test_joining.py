@@ -146,3 +146,12 @@ def test_an_invalid_status_counts_as_no_response(invalid: object) -> None:
     startup.start()
     assert startup.storage.identity.cluster_id == ""
     assert "may be in one, but does not respond" in startup.node.status().problem
+
+
+def test_a_member_that_rejects_one_token_is_asked_with_the_next() -> None:
+    startup = Startup()
+    startup.dependencies.members.tokens = ["new", "old"]
+    startup.others.join = {A: 401, B: 503}
+    startup.start()
+    assert [server for _, server in startup.others.join_attempts] == [A, A, B]
+    assert {("POST", "new"), ("POST", "old")} <= startup.others.tokens

@@ -79,6 +79,7 @@ def test_raft_status_of_the_leader(world):
         "data_dir_bytes",
         "disk_free_bytes",
         "disk_total_bytes",
+        "certificate_expires_in_seconds",
         "store_bytes",
         "max_store_bytes",
         "memory_limit_bytes",

@@ -5,6 +5,7 @@ import pytest
 from minicloud.web.access import host_of
 from tests.support.memory_http import encode_request
 from tests.unit.web.credentials import BEARER, TOKEN
+from tests.unit.web.watchers import Watcher
 
 
 @pytest.fixture
@@ -190,3 +191,19 @@ def test_the_cache_of_hosts_has_a_maximum_size(world):
         assert world.ask("GET", "/health", host=f"127.0.0.1:{n + 1}").code == 200
     assert world.ask("GET", "/health", host="evil.example").code == 421
     assert len(world.servers[world.id_of("leader")].application.access_control.known_hosts) <= 64
+
+
+def test_a_token_that_is_taken_out_loses_its_watches_and_uploads_and_the_other_keeps_them(make_world):
+    world = make_world(auth_token="old", auth_reads=True)
+    secrets = world.servers[world.id_of("leader")].application.settings.secrets
+    secrets.use(["old", "new"], [])
+    old, new = ({"Authorization": f"Bearer {token}"} for token in ("old", "new"))
+    watchers = [Watcher(world, headers=headers) for headers in (old, new)]
+    upload = world.connect()
+    upload.send(encode_request("PUT", "/kv/late", old | {"Content-Length": "1"}))
+    world.put("before", headers=old)
+    secrets.use(["new"], [])
+    assert world.ask("PUT", "/kv/a", old, b"x").problem == "unauthorized"
+    world.put("after", headers=new)
+    assert [[data["key"] for _, _, data in each.events()] for each in watchers] == [["before"], ["before", "after"]]
+    assert upload.closing

@@ -1,0 +1,43 @@
+"""Reads ``auth_token_file`` and ``cluster_secret_file``: at the start, and whenever they change."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from minicloud.config.keys import SECRETS, TOKENS, as_tuple
+from minicloud.config.sources import ConfigError
+from minicloud.inputs.secret_lines import secrets_in
+from minicloud.inputs.text import BadInput, decode, to_utf8
+
+MAX_FILE_BYTES = 64 * 1024
+"""Limit on the size of a file of secrets. If the file is larger, the path is probably wrong."""
+
+_YAML_LIST = re.compile(r"\[.*,.*\]|- .*")
+"""A list as the config file has it. Taken for a secret, it would cut the node off from its cluster."""
+
+_KINDS = {"auth_token": TOKENS, "cluster_secret": SECRETS}
+
+
+def read_secrets(path: Path, setting: str) -> tuple[str, ...]:
+    """Return the values of ``auth_token`` or ``cluster_secret`` in a file: at least one. Raises ConfigError, which quotes none."""
+    origin = f"{setting}_file: {path}"
+    try:
+        with path.open("rb") as file:
+            content = file.read(MAX_FILE_BYTES + 1)
+        if len(content) > MAX_FILE_BYTES:
+            raise BadInput(f"expected at most {MAX_FILE_BYTES} bytes")
+        found = secrets_in(decode(to_utf8(content)), setting)
+        if any("\0" in each for each in found):
+            raise BadInput("expected text, found a zero byte; save it as UTF-8")
+    except OSError as error:
+        raise ConfigError(f"{origin}: expected a readable file: {error.strerror or error}") from None
+    except BadInput as error:
+        raise ConfigError(f"{origin}: {error}") from None
+    if not found:
+        raise ConfigError(f"{origin}: expected one value on each line, found none; # begins a comment")
+    if any(map(_YAML_LIST.fullmatch, found)):
+        raise ConfigError(f"{origin}: expected one value on each line, not a list in YAML")
+    if not _KINDS[setting].is_valid(found):
+        raise ConfigError(f"{origin}: expected one value on each line: {_KINDS[setting].expected}")
+    return as_tuple(found)

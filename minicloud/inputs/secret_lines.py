@@ -1,0 +1,26 @@
+"""Parses a file of tokens or secrets, for nodes and for ``cloudctl``."""
+
+from __future__ import annotations
+
+import re
+
+from minicloud.inputs.env_text import assignments
+
+_ASSIGNMENT = re.compile(r"(?:export[ \t]+)?(?:(?:MINICLOUD_)?AUTH_TOKEN|MINICLOUD_CLUSTER_SECRET)[ \t]*=")
+
+VARIABLES = {"auth_token": ("AUTH_TOKEN", "MINICLOUD_AUTH_TOKEN"), "cluster_secret": ("MINICLOUD_CLUSTER_SECRET",)}
+"""The variables of each setting. The first one that is set counts."""
+
+
+def secrets_in(text: str, setting: str) -> list[str]:
+    """Return the lines of a text, except empty ones and comments. Raises BadInput, which quotes no secret.
+
+    If the text assigns one of VARIABLES, it is a ``.env`` file, and only the last value for ``setting`` counts.
+    """
+    # Joining files can leave a byte order mark at the start of any line.
+    lines = [line.lstrip("\ufeff").strip() for line in text.split("\n")]
+    assigned = [line if _ASSIGNMENT.match(line) else "" for line in lines]
+    if any(assigned):
+        values = {name: value for _, name, value in assignments("\n".join(assigned))}
+        return [values[name] for name in VARIABLES[setting] if values.get(name)][:1]
+    return [line for line in lines if line and not line.startswith("#")]

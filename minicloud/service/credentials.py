@@ -1,0 +1,250 @@
+"""The tokens, secrets and certificates of a node. They are loaded again when their files change.
+
+Files are compared by content, because their times and inodes mislead: Kubernetes swaps a symbolic link above them, and ``cp -p`` keeps
+the time. A change counts once two looks in a row agree, so a file that is being written is not used. If the new files are bad, the node
+says so once, and keeps what it has.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from math import inf
+from pathlib import Path
+
+from attrs import define
+from cryptography import x509
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from minicloud.config import ConfigError, Settings
+from minicloud.config.secret_files import read_secrets
+from minicloud.limits import CERTIFICATE_WARNING_S
+from minicloud.peer.proofs import secret_from_token
+from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
+from minicloud.service.certificates import Chain, names_host, names_node
+from minicloud.service.errors import StartError
+from minicloud.service.https import HttpsConnections, authority_pem, server_tls
+
+LOOK_INTERVAL_S = 0.5
+"""Time between two looks at the files. A change takes effect within twice this time."""
+
+RETRY_S = 30.0
+"""How often rejected files are tried again although they have not changed: a certificate may have become valid meanwhile."""
+
+DAY_S = 24 * 60 * 60
+
+_COMPARED_BYTES = 1024 * 1024
+"""How much of a file is compared. That is four times a system's list of CAs."""
+
+_log = Logger()
+
+
+@define
+class _Source:
+    """Files that are loaded together."""
+
+    name: str
+    """The setting, for the log and the metrics."""
+    paths: Sequence[Path]
+    load: Callable[[], None]
+    """Uses the files. If it raises one of _BAD_FILES, it has changed nothing."""
+    in_use: object = None
+    seen: object = None
+    """Results of ``look``: before the last successful load, and the newest."""
+    problem: str = ""
+    retry_at_s: float = -inf
+
+    def look(self) -> object:
+        """Return a value that changes when one of the files does."""
+        return [_digest(path) for path in self.paths]
+
+
+_BAD_FILES = (ConfigError, StartError, PeerTlsError, OSError)
+
+
+class Credentials:
+    """What a node proves itself with, and what it accepts from others. Raises StartError or PeerTlsError if a file cannot be used.
+
+    Each secret that is read is added to ``redacted``, the log's list. ``wall_clock`` returns the Unix time.
+    """
+
+    def __init__(
+        self, settings: Settings, clock: IReactorTime, redacted: list[str], wall_clock: Callable[[], float] = time.time
+    ) -> None:
+        self._settings = settings
+        self._clock = clock
+        self._redacted = redacted
+        self._wall_clock = wall_clock
+        self.tokens = settings.tokens
+        """The administrator's tokens; empty if there is none."""
+        self._secrets = settings.secrets
+        self._derived: dict[str, bytes] = {}
+        """The secret of each token. Deriving one is slow on purpose."""
+        self.https: HttpsConnections | None = None
+        self.authority = b""
+        """See ``authority_pem``."""
+        self.peer_tls: PeerConnections | None = None
+        self.on_changed: Callable[[], object] = lambda: None
+        """Called after a reload. ``https`` and ``peer_tls`` have been updated in place."""
+        self._chains: dict[str, Chain] = {}
+        """The certificates in use, by the prefix of their settings under ``tls``."""
+        self._warned_at_s: dict[tuple[str, float], float] = {}
+        self.expiries: dict[str, float] = {}
+        """When the certificates in use expire, in Unix time, by their setting under ``tls``."""
+        self._looking = LoopingCall(self._look)
+        self._looking.clock = clock
+        self._sources = self._make_sources()
+        for source in self._sources:
+            source.in_use = source.seen = source.look()
+            try:
+                source.load()
+            except ConfigError as error:
+                raise StartError(str(error)) from None
+
+    def _make_sources(self) -> list[_Source]:
+        settings, tls = self._settings, self._settings.tls
+        possible = (
+            ("auth_token_file", [settings.auth_token_file], self._load_tokens),
+            ("cluster_secret_file", [settings.cluster_secret_file], self._load_secrets),
+            ("tls.cert", [tls.cert, tls.key, tls.ca], self._load_https),
+            ("tls.peer_cert", [tls.peer_cert, tls.peer_key, tls.peer_ca], self._load_peer_tls),
+        )
+        return [_Source(name, list(filter(None, paths)), load) for name, paths, load in possible if any(paths)]
+
+    @property
+    def secrets(self) -> tuple[bytes, ...]:
+        """The cluster secrets, derived from the tokens if none is set. Without either, there is one empty secret."""
+        if self._secrets:
+            return tuple(each.encode("utf-8") for each in self._secrets)
+        self._derived = {each: self._derived.get(each) or secret_from_token(each) for each in self.tokens or ("",)}
+        return tuple(self._derived.values())
+
+    def seconds_left(self) -> dict[str, float]:
+        """Return the time until each of ``expiries``; negative if it has passed."""
+        return {name: at - self._wall_clock() for name, at in self.expiries.items()}
+
+    def failures(self) -> dict[str, bool]:
+        """Return for each watched setting whether its files are bad, so that older contents are in use."""
+        return {source.name: bool(source.problem) for source in self._sources}
+
+    def start(self) -> None:
+        """Begin to watch the files."""
+        if self._sources:
+            self._looking.start(LOOK_INTERVAL_S)
+
+    def stop(self) -> None:
+        """Stop watching."""
+        if self._looking.running:
+            self._looking.stop()
+
+    # Watching
+
+    def _look(self) -> None:
+        for source in self._sources:
+            before, source.seen = source.seen, source.look()
+            if source.seen != before:
+                source.retry_at_s = -inf
+            elif source.seen == source.in_use:
+                source.problem = ""
+            elif self._clock.seconds() >= source.retry_at_s:
+                with _log.failuresHandled("{name} could not be reloaded", name=source.name):
+                    self._reload(source)
+        self._warn_of_expiry()
+
+    def _reload(self, source: _Source) -> None:
+        source.retry_at_s = self._clock.seconds() + RETRY_S
+        try:
+            if missing := [path for path in source.paths if not path.is_file()]:
+                raise StartError(f"{source.name}: expected a file at {missing[0]}")
+            source.load()
+        except _BAD_FILES as error:
+            if source.problem != str(error):
+                _log.warn("{problem}; this node keeps what it loaded before", problem=str(error))
+            source.problem = str(error)
+            return
+        source.in_use, source.problem = source.seen, ""
+        self.on_changed()
+        _log.info("reloaded {files}", files=", ".join(map(str, source.paths)))
+
+    def _warn_of_expiry(self) -> None:
+        """Log each certificate that expires soon, once a day."""
+        now_s = self._clock.seconds()
+        for name, left_s in self.seconds_left().items():
+            key = name, self.expiries[name]
+            if left_s < CERTIFICATE_WARNING_S and now_s >= self._warned_at_s.get(key, -inf) + DAY_S:
+                self._warned_at_s[key] = now_s
+                _log.warn(
+                    "the certificate in {path} (tls.{name}) {expires} on {date}: renew it. The node needs no restart",
+                    path=str(getattr(self._settings.tls, name)),
+                    name=name,
+                    expires="expires" if left_s > 0 else "has expired",
+                    date=f"{datetime.fromtimestamp(self.expiries[name], UTC):%Y-%m-%d %H:%M} UTC",
+                )
+
+    # Loading
+
+    def _load_tokens(self) -> None:
+        self.tokens = self._read(self._settings.auth_token_file, "auth_token")
+
+    def _load_secrets(self) -> None:
+        self._secrets = self._read(self._settings.cluster_secret_file, "cluster_secret")
+
+    def _read(self, path: Path | None, setting: str) -> tuple[str, ...]:
+        assert path is not None, "it is a source"
+        found = read_secrets(path, setting)
+        self._redacted += [each for each in found if each not in self._redacted]
+        return found
+
+    def _load_https(self) -> None:
+        tls, address = self._settings.tls, self._settings.advertise_addr
+        https, authority = server_tls(tls), authority_pem(tls)
+        if https is not None and tls.cert is not None:
+            self._accept("", tls.cert, tls.ca, address.host, partial(names_host, address))
+            self.https = self.https or https
+            self.https.context = https.context
+        self.authority = authority
+
+    def _load_peer_tls(self) -> None:
+        tls, node_id = self._settings.tls, self._settings.node_id
+        assert tls.peer_cert is not None, "it is a source"
+        connections = PeerConnections(PeerTls(str(tls.peer_cert), str(tls.peer_key), str(tls.peer_ca)))
+        self._accept("peer_", tls.peer_cert, tls.peer_ca, node_id, partial(names_node, node_id))
+        self.peer_tls = self.peer_tls or connections
+        self.peer_tls.context = connections.context
+
+    def _accept(
+        self, prefix: str, path: Path, ca_path: Path | None, name: str, has_name: Callable[[x509.Certificate], bool]
+    ) -> None:
+        """Record new certificates. Raises StartError if they have a flaw that those in use do not have.
+
+        A flaw that both have may be none: clients may use another name, or trust another CA, than this node does.
+        """
+        old, now = self._chains.get(prefix), self._wall_clock()
+        try:
+            new = Chain.read(path, ca_path)
+        except (OSError, ValueError, x509.InvalidVersion) as error:
+            if old is not None:
+                raise StartError(f"tls.{prefix}cert: expected certificates in PEM in {path} and its CA file") from error
+            # OpenSSL has accepted the files, and it is the more lenient of the two parsers.
+            _log.warn("cannot tell when the certificate in {path} expires: {error}", path=str(path), error=str(error))
+            return
+        if old is not None and (flaws := new.flaws(now, name, has_name) - old.flaws(now, name, has_name)):
+            raise StartError(f"tls.{prefix}cert: the certificate in {path} {' and '.join(sorted(flaws))}")
+        self._chains[prefix] = new
+        expiries = self.expiries | {f"{prefix}cert": new.expires_at, f"{prefix}ca": new.authority_expires_at}
+        self.expiries = {setting: at for setting, at in expiries.items() if at is not None}
+
+
+def _digest(path: Path) -> bytes | None:
+    try:
+        if not path.is_file():  # opening a pipe would block
+            return None
+        with path.open("rb") as file:
+            return hashlib.sha256(file.read(_COMPARED_BYTES)).digest()
+    except OSError:
+        return None

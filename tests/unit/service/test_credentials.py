@@ -1,0 +1,151 @@
+"""Secrets and certificates are reloaded when their files change. Simulated time."""
+
+import os
+import shutil
+import sys
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from twisted.internet.task import Clock
+from twisted.logger import capturedLogs, formatEvent
+
+from minicloud.addresses import Address
+from minicloud.config import Settings, TlsSettings
+from minicloud.peer.proofs import secret_from_token
+from minicloud.service.credentials import DAY_S, LOOK_INTERVAL_S, RETRY_S, Credentials
+from tests.support.certificates import Authority
+from tests.support.mounted_secret import mount
+
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
+
+
+class Watched:
+    """The credentials of node1."""
+
+    def __init__(self, now: datetime = NOW, **settings) -> None:
+        self.clock, self.redacted, self.changes = Clock(), [], []
+        own = Settings("node1", Address("127.0.0.1", 9001), **settings)
+        self.credentials = Credentials(own, self.clock, self.redacted, lambda: now.timestamp() + self.clock.seconds())
+        self.credentials.on_changed = lambda: self.changes.append(self.clock.seconds())
+        self.credentials.start()
+
+    def wait(self, step_s: float = LOOK_INTERVAL_S, steps: int = 3) -> list[str]:
+        """Let time pass, and return what is logged."""
+        with capturedLogs() as events:
+            self.clock.pump([step_s] * steps)
+        return [formatEvent(event) for event in events]
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    (tmp_path / "values").write_text("old-value\n")
+    return tmp_path / "values"
+
+
+def test_a_change_is_noticed_although_size_and_time_are_the_same(file: Path) -> None:
+    node, before = Watched(cluster_secret_file=file), file.stat()
+    assert node.wait() == []
+    file.write_text("new-value\n")
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert node.wait() == [f"reloaded {file}"]
+    assert (node.credentials.secrets, len(node.changes)) == ((b"new-value",), 1)
+    assert node.redacted == ["old-value", "new-value"]
+
+
+def test_each_token_gives_a_secret_if_none_is_set(file: Path) -> None:
+    node = Watched(auth_token_file=file)
+    file.write_text("a\nb\n")
+    node.wait()
+    assert node.credentials.secrets[1:] == (secret_from_token("b"),)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege there")
+def test_a_swapped_symbolic_link_is_followed(tmp_path: Path) -> None:
+    mount(tmp_path, token="old")
+    node = Watched(auth_token_file=tmp_path / "token")
+    mount(tmp_path, token="new")
+    node.wait()
+    assert node.credentials.tokens == ("new",)
+
+
+def test_a_file_that_is_being_written_is_not_used(file: Path) -> None:
+    node = Watched(auth_token_file=file)
+    for text in ("n", "ne", "new"):
+        file.write_text(text)
+        node.wait(steps=1)
+    assert node.credentials.tokens == ("old-value",)
+
+
+@pytest.mark.parametrize("content", [None, b"", b"not a token", b"\xff"])
+def test_a_bad_file_is_reported_once_and_changes_nothing(file: Path, content: bytes | None) -> None:
+    node = Watched(auth_token_file=file)
+    file.unlink() if content is None else file.write_bytes(content)
+    (line,) = node.wait(RETRY_S, 5)
+    assert line.startswith("auth_token_file: ")
+    assert line.endswith("keeps what it loaded before")
+    assert (node.credentials.tokens, node.credentials.failures()) == (("old-value",), {"auth_token_file": True})
+    file.write_text("old-value\n")
+    node.wait()
+    assert (node.changes, node.credentials.failures()) == ([], {"auth_token_file": False})
+
+
+class Certified(Watched):
+    """With one certificate, for HTTPS or for peers."""
+
+    def __init__(self, folder: Path, prefix: str, now: datetime = NOW, **issue) -> None:
+        self.prefix, self.authority = prefix, Authority(folder)
+        self.cert, self.key = self.authority.issue("node1", **issue)
+        files = {"cert": self.cert, "key": self.key, "ca": self.authority.file}
+        super().__init__(now, tls=TlsSettings(**{prefix + name: path for name, path in files.items()}))
+
+    @property
+    def context(self):
+        return (self.credentials.peer_tls if self.prefix else self.credentials.https).context
+
+    def install(self, cert: Path, key: Path) -> None:
+        shutil.copy(cert, self.cert)
+        shutil.copy(key, self.key)
+
+
+each_use = pytest.mark.parametrize("prefix", ["", "peer_"], ids=["HTTPS", "peers"])
+
+MISTAKES = {
+    "has expired": lambda node: node.authority.issue("node1", expired=True),
+    "does not name": lambda node: node.install(*node.authority.issue()),
+    "is not signed by a CA": lambda node: node.install(*Authority(node.cert.parent, "other").issue("node1")),
+    "private key": lambda node: shutil.copy(node.authority.issue("node2")[1], node.key),
+    "in PEM": lambda node: node.authority.file.write_text("nothing"),
+}
+
+
+@each_use
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_a_bad_certificate_is_not_used(tmp_path: Path, prefix: str, mistake: str) -> None:
+    node = Certified(tmp_path, prefix)
+    before = node.context, dict(node.credentials.expiries)
+    MISTAKES[mistake](node)
+    (line,) = node.wait()
+    assert mistake in line
+    assert (node.context, node.credentials.expiries, node.changes) == (*before, [])
+
+
+@each_use
+def test_a_certificate_that_expires_soon_is_logged_daily_until_it_is_renewed(tmp_path: Path, prefix: str) -> None:
+    node = Certified(tmp_path, prefix, until=NOW + timedelta(days=31))
+    assert node.wait() == []
+    lines = node.wait(DAY_S / 2, 5)
+    assert len(lines) == 2
+    assert f"(tls.{prefix}cert) expires on 2030-02-01" in lines[0]
+    assert node.credentials.seconds_left()[f"{prefix}cert"] == pytest.approx(28.5 * DAY_S, abs=5)
+    before = node.context
+    node.authority.issue("node1")
+    assert node.wait()[0].startswith("reloaded")
+    assert node.context is not before
+    assert node.wait(DAY_S) == []
+
+
+def test_the_ca_that_signed_the_certificate_expires_too(tmp_path: Path) -> None:
+    node = Certified(tmp_path, "peer_", datetime(2099, 11, 1, tzinfo=UTC), until=datetime(2200, 1, 1, tzinfo=UTC))
+    (line,) = node.wait(40 * DAY_S, 1)
+    assert "(tls.peer_ca) expires on 2100-01-01" in line
