@@ -37,6 +37,7 @@ ELSEWHERE = {
     "monitoring": "tests/shipped/containers/monitoring.py",
     "systemd": "tests/shipped/test_packaging.py",
     "systemd-recover": "tests/shipped/test_packaging.py",
+    "kubernetes": "tests/shipped/test_kubernetes.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
     "cron-job": "tests/shipped/guides/test_python_programs.py",

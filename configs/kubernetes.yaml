@@ -1,0 +1,149 @@
+# Three nodes in Kubernetes. The steps are in docs/deployment.md. Clients use http://minicloud:9001.
+
+# The keys auth_token and cluster_secret are left out: the pods wait until you add them, and applying this file again keeps them.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: minicloud
+  labels: {app.kubernetes.io/name: minicloud}
+type: Opaque
+---
+# Gives each pod a name that stays when its address changes.
+apiVersion: v1
+kind: Service
+metadata:
+  name: minicloud-peers
+  labels: {app.kubernetes.io/name: minicloud}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true   # a node is ready only after it has found the others
+  selector: {app.kubernetes.io/name: minicloud}
+  ports:
+    - {name: http, port: 9001, targetPort: http}
+    - {name: raft, port: 9011, targetPort: raft}
+---
+# For clients: leads to the nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: minicloud
+  labels: {app.kubernetes.io/name: minicloud}
+spec:
+  selector: {app.kubernetes.io/name: minicloud}
+  ports:
+    - {name: http, port: 9001, targetPort: http}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: minicloud
+  labels: {app.kubernetes.io/name: minicloud}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: minicloud}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: minicloud
+  labels: {app.kubernetes.io/name: minicloud}
+spec:
+  serviceName: minicloud-peers
+  replicas: 3
+  podManagementPolicy: Parallel   # the first pod cannot become ready alone
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app.kubernetes.io/name: minicloud}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: minicloud}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30   # a node hands over leadership, and finishes its requests within 10 s
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: minicloud}
+      containers:
+        - name: minicloud
+          image: registry.example.com/minicloud:0.3.0   # build it from the Dockerfile, and push it to your registry
+          command: [twistd, --nodaemon, minicloud]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: PEERS, value: "minicloud-peers.$(POD_NAMESPACE).svc"}
+            - {name: MINICLOUD_NODE_ID, value: "$(POD_NAME)"}
+            # The node never looks up its own name, which may be unknown at first, or lead to the previous pod.
+            - {name: MINICLOUD_LISTEN_ADDR, value: "0.0.0.0:9001"}
+            - {name: MINICLOUD_RAFT_LISTEN_ADDR, value: "0.0.0.0:9011"}
+            - {name: MINICLOUD_ADVERTISE_ADDR, value: "$(POD_NAME).$(PEERS):9001"}
+            - {name: MINICLOUD_RAFT_ADDR, value: "$(POD_NAME).$(PEERS):9011"}
+            - name: MINICLOUD_JOIN_URL
+              value: http://minicloud-0.$(PEERS):9001,http://minicloud-1.$(PEERS):9001,http://minicloud-2.$(PEERS):9001
+            - {name: MINICLOUD_BOOTSTRAP_EXPECT, value: "3"}
+            # A folder of its own: the root of a volume may be writable for everybody, or hold lost+found.
+            - {name: MINICLOUD_DATA_DIR, value: /data/node}
+            - {name: MINICLOUD_AUTH_TOKEN_FILE, value: /etc/minicloud/auth_token}
+            - {name: MINICLOUD_CLUSTER_SECRET_FILE, value: /etc/minicloud/cluster_secret}
+            - {name: MINICLOUD_FOLLOWER_WRITES, value: forward}
+            - name: MINICLOUD_ALLOWED_HOSTS
+              value: minicloud,minicloud.$(POD_NAMESPACE),minicloud.$(POD_NAMESPACE).svc,minicloud.$(POD_NAMESPACE).svc.cluster.local
+          ports:
+            - {name: http, containerPort: 9001}
+            - {name: raft, containerPort: 9011}
+          # A node responds only after it has loaded its data. A missing leader is no reason to restart it.
+          startupProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 3
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          # The node derives max_store_bytes from the memory limit. A limit on the processor would delay heartbeats.
+          resources:
+            requests: {cpu: 250m, memory: 512Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /etc/minicloud, readOnly: true}   # without subPath, so that changes arrive
+      volumes:
+        - name: secrets
+          secret:
+            secretName: minicloud
+            defaultMode: 288   # 0440
+            items:
+              - {key: auth_token, path: auth_token}
+              - {key: cluster_secret, path: cluster_secret}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 2Gi}

@@ -1,0 +1,179 @@
+"""``configs/kubernetes.yaml``: valid for Kubernetes, and its pods work as processes with stand-ins for DNS and volumes."""
+
+import contextlib
+import copy
+import itertools
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support import document
+from tests.support.cluster import Cluster, Node, wait_for
+from tests.support.mounted_secret import mount
+from tests.support.processes import TOP, begin
+
+OBJECTS = list(yaml.safe_load_all((TOP / "configs" / "kubernetes.yaml").read_text(encoding="utf-8")))
+NAMED = {(each["kind"], each["metadata"]["name"]): each for each in OBJECTS}
+SET = NAMED["StatefulSet", "minicloud"]["spec"]
+POD = SET["template"]["spec"]
+(CONTAINER,) = POD["containers"]
+PORTS = {port["name"]: port["containerPort"] for port in CONTAINER["ports"]}
+PODS = [f"minicloud-{number}" for number in range(SET["replicas"])]
+NAMESPACE = "shop"
+
+POD_NETWORK = """
+import os, pathlib, socket
+look_up, bind = socket.getaddrinfo, socket.socket.bind
+def getaddrinfo(host, *rest, **options):
+    if host[0].isalpha():
+        try:
+            host = pathlib.Path("dns", host).read_text()
+        except FileNotFoundError:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known") from None
+    return look_up(host, *rest, **options)
+def bind_in_pod(self, address):
+    if address[0] not in ("0.0.0.0", os.environ["POD_IP"]):
+        raise OSError(99, "Cannot assign requested address")
+    bind(self, (os.environ["POD_IP"], address[1]))
+socket.getaddrinfo, socket.socket.bind = getaddrinfo, bind_in_pod
+"""
+"""A ``sitecustomize``: the process has only one loopback address, and names come only from the files in ``dns/``."""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("version", ["1.28", "1.33"])
+def test_the_manifest_fits_the_schemas(version: str) -> None:
+    schemas = pytest.importorskip("kubernetes_validate", reason="kubernetes-validate is not installed")
+    for each in OBJECTS:
+        schemas.validate(each, version, strict=True)
+    misspelled = copy.deepcopy(NAMED["StatefulSet", "minicloud"])
+    misspelled["spec"]["template"]["spec"]["containers"][0]["readynessProbe"] = {}
+    with pytest.raises(schemas.ValidationError):
+        schemas.validate(misspelled, version, strict=True)
+
+
+def test_the_objects_refer_to_each_other() -> None:
+    labels = SET["template"]["metadata"]["labels"]
+    peers, clients = (NAMED["Service", name]["spec"] for name in (SET["serviceName"], "minicloud"))
+    budget = NAMED["PodDisruptionBudget", "minicloud"]["spec"]
+    assert peers["selector"] == clients["selector"] == labels
+    assert SET["selector"] == budget["selector"] == {"matchLabels": labels}
+    assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)
+    assert all(PORTS[port["targetPort"]] == port["port"] for port in peers["ports"] + clients["ports"])
+    assert (SET["podManagementPolicy"], budget["maxUnavailable"]) == ("Parallel", 1)
+    assert ("Secret", POD["volumes"][0]["secret"]["secretName"]) in NAMED
+    volumes = {POD["volumes"][0]["name"], SET["volumeClaimTemplates"][0]["metadata"]["name"]}
+    assert {each["name"] for each in CONTAINER["volumeMounts"]} == volumes
+    assert f"--uid {POD['securityContext']['runAsUser']} " in (TOP / "Dockerfile").read_text(encoding="utf-8")
+
+
+class Pods(Cluster):
+    """Does the work of the kubelet and of DNS."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
+        # The ports are fixed, so each test process has its own addresses.
+        self._addresses = (f"127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}.{n}" for n in itertools.count(1))
+        (folder / "sitecustomize.py").write_text(POD_NETWORK)
+        (folder / "dns").mkdir()
+        for name in PODS:
+            self.members[name] = Node(name, "", folder, PORTS["http"], PORTS["raft"])
+        self._all += self.members.values()
+
+    def start(self, *names: str) -> None:
+        """Start pods, each with a new address that DNS does not know yet."""
+        for name in names:
+            node, log = self.members[name], self.folder / f"{name}.log"
+            node.host = next(self._addresses)
+            network = {"POD_IP": node.host, "PYTHONPATH": os.pathsep.join([str(self.folder), str(TOP)])}
+            node.process = begin(CONTAINER["command"], self.folder, log, log, **self._environment(name), **network)
+        for name in names:
+            self.members[name].wait_for(probe("startupProbe"))
+
+    def _environment(self, name: str) -> dict[str, str]:
+        fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
+        found: dict[str, str] = {}
+        for each in CONTAINER["env"]:
+            text = each.get("value") or fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
+            text = re.sub(r"\$\((\w+)\)", lambda reference: found[reference[1]], text)
+            if text.startswith("/"):
+                (volume,) = [one for one in CONTAINER["volumeMounts"] if text.startswith(one["mountPath"] + "/")]
+                text = text.replace(volume["mountPath"], str(self.folder / name / volume["name"]), 1)
+            found[each["name"]] = text
+        return found
+
+    def publish(self, *names: str) -> None:
+        """Let the names of pods resolve to their present addresses."""
+        for name in names:
+            (self.folder / "record").write_text(self.members[name].host)
+            (self.folder / "record").replace(self.folder / "dns" / f"{name}.{SET['serviceName']}.{NAMESPACE}.svc")
+
+    def project(self, secret: dict[str, str]) -> None:
+        """Mount the Secret in each pod."""
+        (volume,) = POD["volumes"]
+        files = {item["path"]: secret[item["key"]] for item in volume["secret"]["items"]}
+        for name in PODS:
+            mount(self.folder / name / volume["name"], **files)
+
+    def write(self, key: str, token: str) -> None:
+        """Wait until all pods are ready, and write through each."""
+        headers = {"Authorization": f"Bearer {token.strip()}"}
+        for node in self.members.values():
+            node.wait_for(probe("readinessProbe")).wait_for(probe("livenessProbe"))
+            wait_for(
+                lambda node=node: node.ask("PUT", f"/kv/{key}", b"kept", **headers).status == 200,
+                f"{node.name} takes a write",
+            )
+
+
+def probe(name: str) -> str:
+    assert CONTAINER[name]["httpGet"]["port"] == "http"
+    return CONTAINER[name]["httpGet"]["path"]
+
+
+def secret_of_the_guide(folder: Path) -> dict[str, str]:
+    """Run the guide's commands without kubectl, and return the Secret that they make."""
+    (steps,) = [block.text for block in document.blocks("docs/deployment.md") if block.mark == "kubernetes"]
+    subprocess.run(["bash", "-ec", "kubectl() { :; }\n" + steps], cwd=folder, check=True)
+    return yaml.safe_load((folder / "secrets.yaml").read_text())["stringData"]
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses")
+def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_addresses(tmp_path: Path) -> None:
+    secret = secret_of_the_guide(tmp_path)
+    with contextlib.closing(Pods(tmp_path)) as pods:
+        pods.project(secret)
+        pods.start(*PODS)
+        assert [node.ask("GET", probe("readinessProbe")).status for node in pods.up] == [503] * len(PODS)
+        pods.publish(*PODS[1:])
+        first = pods.members[PODS[0]]
+        first.wait_until(lambda: first.status()["cluster_id"], "it founds a cluster that the others cannot find yet")
+        pods.publish(PODS[0])
+        pods.wait_voters(*PODS)
+        pods.write("first", secret["auth_token"])
+        cluster_id = first.status()["cluster_id"]
+
+        for name in reversed(PODS):  # a rolling update
+            assert pods.terminate(name) == 0
+            pods.start(name)
+            pods.publish(name)
+            pods.write(name, secret["auth_token"])
+
+        pods.project({key: f"{value}new-{key}\n" for key, value in secret.items()})
+        pods.write("rotated", "new-auth_token")
+
+        pods.kill(*PODS)
+        pods.start(*PODS)
+        assert [node.ask("GET", probe("readinessProbe")).status for node in pods.up] == [503] * len(PODS)
+        pods.publish(*PODS)
+        pods.write("last", "new-auth_token")
+        for node in pods.up:
+            assert node.status()["cluster_id"] == cluster_id
+            assert {node.get(key) for key in ("first", *PODS, "rotated", "last")} == {b"kept"}
+        pods.check_logs()
