@@ -1,29 +1,35 @@
-"""``python -m tests.bench``: the speed and the fail-over time of three real nodes on this machine."""
+"""``python -m tests.bench``: measures three real nodes on this machine, and prints Markdown tables."""
 
 from __future__ import annotations
 
 import argparse
 import os
 import platform
+import shutil
 import signal
 import sys
 import tempfile
+import time
+import traceback
 from pathlib import Path
-from statistics import median_low
 
 from minicloud import __version__
-from tests.bench import timed_node
-from tests.bench.failover import Measured, kill_leaders, silence_leaders
-from tests.bench.growth import measure_growth
-from tests.bench.load import Wrk, load_driver, measure_load
-from tests.bench.streams import measure_transfers, measure_watches
-from tests.bench.systems import Minicloud, other_systems
-from tests.support.cluster import cluster_in
-from tests.support.processes import TWISTD
+from tests.bench import failover, growth, locks, rates, streams
+from tests.bench.load import Missing
+from tests.bench.run import Run
 
-CONNECTIONS = (1, 16, 64, 256)
-SILENCES = 5
-"""Few, because each takes a whole election timeout."""
+PARTS = {
+    "requests": rates.measure_requests,
+    "other-requests": rates.measure_other_requests,
+    "consul-routes": rates.measure_consul_routes,
+    "tokens": rates.measure_tokens,
+    "locks": locks.measure_locks,
+    "watches": streams.measure_watches,
+    "transfers": streams.measure_transfers,
+    "failover": failover.measure_failover,
+    "store": growth.measure_store,
+    "recovery": growth.measure_recovery,
+}
 
 
 def positive(text: str) -> int:
@@ -33,69 +39,70 @@ def positive(text: str) -> int:
     return number
 
 
-def connection_counts(text: str) -> tuple[int, ...]:
+def counts(text: str) -> tuple[int, ...]:
     return tuple(positive(part) for part in text.split(","))
 
 
+def checkout(text: str) -> Path:
+    if not Path(text, "minicloud", "__init__.py").is_file():
+        raise argparse.ArgumentTypeError(f"{text} is not a checkout of minicloud")
+    return Path(text).resolve()
+
+
 def parse() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m tests.bench", description=__doc__)
-    parser.add_argument("--seconds", type=positive, default=10, help="length of each load (default: %(default)s)")
-    parser.add_argument(
-        "--connections",
-        type=connection_counts,
-        default=CONNECTIONS,
-        metavar="N[,N...]",
-        help="keep-alive connections of each load (default: 1,16,64,256)",
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.bench",
+        description=__doc__,
+        epilog="parts:\n" + "\n".join(f"  {name:16}{measure.__doc__}" for name, measure in PARTS.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--failovers", type=int, default=20, help="how often to kill the leader (default: %(default)s)")
-    parser.add_argument("--driver", choices=("wrk", "treq"), help="load generator (default: wrk if it is installed)")
-    parser.add_argument(
-        "--keys", type=positive, help="only measure how the cluster changes while it is filled with keys"
-    )
-    parser.add_argument("--against", choices=("etcd",), help="also measure the etcd on PATH")
+    parser.add_argument("parts", nargs="*", metavar="PART", help="what to measure (default: all parts)")
+    parser.add_argument("--peers", action="store_true", help="also measure the etcd and the Consul on PATH")
+    parser.add_argument("--checkout", type=checkout, metavar="FOLDER", help="also measure the nodes of that checkout")
+    for name, kind, default, meaning in (
+        ("seconds", positive, "2", "length of each run"),
+        ("rounds", positive, "5", "runs for each figure"),
+        ("clients", counts, "1,64,256", "requests at a time, in the part requests"),
+        ("waiters", counts, "1,10,100", "threads that wait for the lock"),
+        ("failovers", positive, "20", "how often to kill the leader"),
+        ("keys", positive, "1000000", "size of a full store"),
+    ):
+        parser.add_argument(f"--{name}", type=kind, default=default, help=f"{meaning} (default: {default})")
     parser.add_argument("--folder", type=Path, help="data folder of the nodes (default: a temporary folder)")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if unknown := [name for name in options.parts if name not in PARTS]:
+        parser.error(f"there is no part {unknown[0]!r}: choose from {', '.join(PARTS)}")
+    return options
 
 
-def measure_failover(cluster: Measured, count: int) -> None:
-    print("\nFail-over: milliseconds from the loss of the leader to the next acknowledged write.\n")
-    print(f"{'':24}{'times':>7}{'median':>9}{'worst':>9}", flush=True)
-    print_outages("leader killed (kill -9)", kill_leaders(cluster, count))
-    silences = silence_leaders(cluster, min(count, SILENCES))
-    if silences:
-        print_outages("leader silent (SIGSTOP)", silences)
-    lost = cluster.count_lost_writes()
-    print(f"\nAcknowledged writes: {len(cluster.acknowledged)}, lost: {lost}.")
-    if lost:
-        raise SystemExit(1)
-
-
-def print_outages(cause: str, outages_ms: list[float]) -> None:
-    print(f"{cause:24}{len(outages_ms):>7}{median_low(outages_ms):>9.0f}{max(outages_ms):>9.0f}", flush=True)
+def measure(name: str, folder: Path | None, options: dict[str, object]) -> bool:
+    """Run a part on clusters of its own, and return whether its figures are valid."""
+    print(f"\n## {name}", flush=True)
+    began = time.monotonic()
+    # On Windows, the removal of a file that was just closed may fail. The results are still valid.
+    with tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as own:
+        run = Run(Path(own), **options)
+        try:
+            PARTS[name](run)
+        except Missing as error:
+            run.failures.append(str(error))
+        except Exception:  # The other parts can still be measured.
+            run.failures.append(traceback.format_exc())
+    for failure in run.failures:
+        print(f"\nFAILED: {failure}")
+    print(f"\n({time.monotonic() - began:.0f} s)", flush=True)
+    return not run.failures
 
 
 def main() -> None:
-    options = parse()
-    print(f"minicloud {__version__}, Python {platform.python_version()}, {platform.system()}, {os.cpu_count()} cores")
+    options = vars(parse())
+    parts, folder = options.pop("parts") or PARTS, options.pop("folder")
+    print(f"minicloud {__version__}, Python {platform.python_version()}, {platform.system()}, {os.cpu_count()} cores.")
+    generator = "wrk" if shutil.which("wrk") else "cloudctl bench"
+    print(f"Medians of {options['rounds']} x {options['seconds']} s. HTTP load made by {generator}.")
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))  # also stops the nodes
-    command = timed_node.COMMAND if options.keys else TWISTD
-    # On Windows, the removal of a file that was just closed may fail. The results are still valid.
-    temporary = tempfile.TemporaryDirectory(dir=options.folder, ignore_cleanup_errors=True)
-    with (
-        temporary as folder,
-        # wrk takes a redirect for a success, so a node that leads no longer must forward writes.
-        cluster_in(Path(folder), Measured, command, follower_writes="forward") as cluster,
-        other_systems(options.against, Path(folder)) as others,
-    ):
-        systems = (Minicloud(cluster), *others)
-        if options.keys:
-            measure_growth(systems, cluster, Wrk(), options.keys)
-            return
-        measure_load(systems, load_driver(options.driver), options.connections, options.seconds)
-        measure_watches(systems, options.seconds)
-        if options.failovers > 0:
-            measure_failover(cluster, options.failovers)
-        measure_transfers(systems[0].leader())
+    if failed := [name for name in parts if not measure(name, folder, options)]:
+        raise SystemExit(f"failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -8,10 +8,16 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from statistics import median_low
 
 from attrs import define, field
 
-from tests.support.cluster import NAMES, Cluster
+from tests.bench.run import Run, print_head, print_row
+from tests.support.cluster import NAMES, Cluster, cluster_in
+from tests.support.processes import TWISTD
+
+SILENCES = 5
+"""The most times that the leader is frozen. Few, because each takes a whole election timeout."""
 
 WRITES_BEFORE = 20
 """The number of writes right before the loss, so that the cluster is busy."""
@@ -35,16 +41,18 @@ class Measured(Cluster):
         return sum(leader.ask("GET", f"/kv/{key}").body != value for key, value in self.acknowledged.items())
 
 
-def kill_leaders(cluster: Measured, count: int) -> list[float]:
-    """Kill the leader repeatedly, and restart it each time. Returns the milliseconds without acknowledged writes."""
-    return [_outage_ms(cluster, f"kill-{n}", cluster.kill, cluster.start) for n in range(count)]
-
-
-def silence_leaders(cluster: Measured, count: int) -> list[float]:
-    """Freeze the leader repeatedly, which keeps its connections open. Empty on Windows, which cannot freeze processes."""
-    if not hasattr(signal, "SIGSTOP"):
-        return []
-    return [_outage_ms(cluster, f"silence-{n}", cluster.freeze, cluster.thaw) for n in range(count)]
+def measure_failover(run: Run) -> None:
+    """the time from the loss of the leader to the next acknowledged write"""
+    with cluster_in(run.new_folder(), Measured, TWISTD) as cluster:
+        losses = [("is killed", run.failovers, cluster.kill, cluster.start)]
+        if hasattr(signal, "SIGSTOP"):  # A frozen process keeps its connections open.
+            losses.append(("freezes", min(run.failovers, SILENCES), cluster.freeze, cluster.thaw))
+        print_head("if the leader", "times", "time to the next acknowledged write: median", "worst")
+        for what, times, lose, restore in losses:
+            outages_ms = [_outage_ms(cluster, f"{lose.__name__}-{n}", lose, restore) for n in range(times)]
+            print_row(what, times, f"{median_low(outages_ms):.0f} ms", f"{max(outages_ms):.0f} ms")
+        lost = cluster.count_lost_writes()
+        assert not lost, f"{lost} of {len(cluster.acknowledged)} acknowledged writes are lost"
 
 
 def _outage_ms(cluster: Measured, name: str, lose: Callable[[str], None], restore: Callable[[str], None]) -> float:
@@ -103,6 +111,5 @@ def _next_acknowledged_write(cluster: Measured, survivors: list[str], name: str)
             thread.join()
     finally:
         done.set()  # also after Ctrl+C
-    if not acknowledged:
-        raise SystemExit(f"no write was acknowledged within {RESPONSE_TIMEOUT_S:.0f} s after the loss of the leader")
+    assert acknowledged, f"no write was acknowledged within {RESPONSE_TIMEOUT_S:.0f} s after the loss of the leader"
     return min(acknowledged)

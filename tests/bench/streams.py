@@ -5,54 +5,55 @@ from __future__ import annotations
 import http.client
 import json
 import time
-from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from functools import partial
+from statistics import median_low
 
 from minicloud.latencies import percentile
-from tests.bench.load import HEADER, VALUE_BYTES, Load, compare, rounds
-from tests.bench.systems import System
+from tests.bench.load import VALUE
+from tests.bench.run import Minicloud, Run, print_head, print_row
 
 OTHER_WATCHERS = 100
 MOVED_KEYS = 100_000
-"""The number of keys to import and export."""
+"""The most keys to import and export."""
 
 TIMEOUT_S = 60
 
 
-def measure_watches(systems: Sequence[System], seconds: float) -> None:
-    """Measure the time from a write to its event, and print a table. With two systems, it has their ratios."""
-    print(f"\nTime from sending a write to its event, {rounds(systems)} x {seconds} s each.", end=" ")
-    print("One connection writes and one watches; the others watch other keys.\n")
-    print(HEADER, flush=True)
-    for others in (0, OTHER_WATCHERS):
-        compare("watch, leader", others + 2, systems, partial(_load, others, seconds))
+def measure_watches(run: Run) -> None:
+    """the time from a write to its event"""
+    with run.versions() as systems:
+        print_head("from a write to its event", "watchers on other keys", "median", "99th percentile")
+        for others in (0, OTHER_WATCHERS):
+            measures = {system.name: partial(_delays_ms, system, others, run.seconds) for system in systems}
+            for name, rounds in run.alternate(measures).items():
+                ranks = (median_low(percentile(delays, rank) for delays in rounds) for rank in (0.5, 0.99))
+                print_row(name, others, *(f"{delay:.1f} ms" for delay in ranks))
 
 
-def _load(others: int, seconds: float, system: System) -> Load:
-    """Write a watched key again and again, and wait for each event."""
+def _delays_ms(system: Minicloud, others: int, seconds: float) -> list[float]:
+    """Write a watched key again and again, and wait for each event. Return the delays in order."""
     port = system.leader()
     delays_ms: list[float] = []
     with ExitStack() as open_connections:
         for number in range(others):
-            open_connections.enter_context(closing(_watch(system, port, f"other-{number}")))
-        events = open_connections.enter_context(closing(_watch(system, port, "watched")))
+            open_connections.enter_context(closing(_watch(port, f"other-{number}")))
+        events = open_connections.enter_context(closing(_watch(port, "watched")))
         writer = open_connections.enter_context(closing(_connect(port)))
         end = time.monotonic() + seconds
         while (sent_at := time.monotonic()) < end:
-            writer.request(*system.put("watched"))
+            writer.request("PUT", "/kv/watched", b"v")
             next(line for line in events if b'"key"' in line)
             delays_ms.append((time.monotonic() - sent_at) * 1000)
             writer.getresponse().read()
-    delays_ms.sort()
-    p50, p99, worst = (percentile(delays_ms, rank) if delays_ms else 0.0 for rank in (0.5, 0.99, 1))
-    return Load(len(delays_ms), seconds, p50, p99, worst, errors=0)
+    return sorted(delays_ms)
 
 
-def _watch(system: System, port: int, key: str) -> http.client.HTTPResponse:
+def _watch(port: int, key: str) -> http.client.HTTPResponse:
     """Return the stream of events of a key. It has begun when this returns."""
     connection = _connect(port)
-    connection.request(*system.watch(key), {"Connection": "close"})  # so that the response owns the connection
+    # So that the response owns the connection.
+    connection.request("GET", f"/watch?key={key}", headers={"Connection": "close"})
     response = connection.getresponse()
     response.readline()
     return response
@@ -62,11 +63,19 @@ def _connect(port: int) -> http.client.HTTPConnection:
     return http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
 
 
-def measure_transfers(port: int, keys: int = MOVED_KEYS) -> None:
-    """Import keys into a node of minicloud, export them, and print the rates."""
-    value = b"v" * VALUE_BYTES
-    lines = b"".join(b'{"key":"moved/%011d","value":"%b"}\n' % (number, value) for number in range(keys))
-    with closing(_connect(port)) as connection:
+def measure_transfers(run: Run) -> None:
+    """keys a second in an import and in an export"""
+    keys = min(run.keys, MOVED_KEYS)
+    with run.versions() as systems:
+        print_head(f"{keys:,} keys", "imported a second", "exported a second")
+        for name, rounds in run.alternate({each.name: partial(_transfer, each, keys) for each in systems}).items():
+            print_row(name, *(f"{median_low(rates):,.0f}" for rates in zip(*rounds, strict=True)))
+
+
+def _transfer(system: Minicloud, keys: int) -> tuple[float, float]:
+    """Import new keys, export them, and return both rates."""
+    lines = b"".join(b'{"key":"moved/%011d","value":"%b"}\n' % (number, VALUE) for number in range(keys))
+    with closing(_connect(system.leader())) as connection:
         began = time.monotonic()
         connection.request("POST", "/kv", lines, {"Content-Type": "application/x-ndjson"})
         written = json.load(connection.getresponse())["written"]
@@ -74,6 +83,7 @@ def measure_transfers(port: int, keys: int = MOVED_KEYS) -> None:
         connection.request("GET", "/kv?prefix=moved/", headers={"Accept": "application/x-ndjson"})
         exported_keys = connection.getresponse().read().count(b"\n")
         exported = time.monotonic()
-    if (written, exported_keys) != (keys, keys):
-        raise SystemExit(f"of {keys} keys, {written} were imported and {exported_keys} exported")
-    print(f"\nImport: {keys / (imported - began):,.0f} keys/s. Export: {keys / (exported - imported):,.0f} keys/s.")
+        connection.request("DELETE", "/kv?prefix=moved/")
+        deleted = json.load(connection.getresponse())["deleted"]
+    assert written == exported_keys == deleted == keys, f"{written=}, {exported_keys=}, {deleted=} of {keys} keys"
+    return keys / (imported - began), keys / (exported - imported)

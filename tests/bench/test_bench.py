@@ -1,37 +1,64 @@
-"""Tests some of the measurements. ``.ci/run`` runs the whole benchmark."""
+"""That the benchmark counts what it claims to count. ``.ci/run`` also runs the command in ``docs/benchmarks.md``."""
 
-import re
 import shutil
-from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
 
 import pytest
 
-from tests.bench.load import VALUE_BYTES, Wrk
-from tests.bench.streams import measure_transfers, measure_watches
-from tests.bench.systems import Minicloud
+from tests.bench.load import KEY, PREFIX, VALUE, Load, wrk
+from tests.bench.peers import etcd_in
+from tests.bench.run import Run
 from tests.support.cluster import Cluster, cluster_in
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster_in(tmp_path_factory.mktemp("bench"), Cluster) as cluster:
-        yield cluster
+def needs(*programs: str) -> pytest.MarkDecorator:
+    missing = [name for name in programs if shutil.which(name) is None]
+    return pytest.mark.skipif(bool(missing), reason=f"not installed: {', '.join(missing)}")
 
 
-def test_watches_imports_and_exports_are_measured(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
-    system = Minicloud(cluster)
-    measure_watches([system], 0.1)
-    measure_transfers(system.leader(), keys=2000)
-    printed = capsys.readouterr().out
-    assert re.findall(r"watch, leader +(\d+) +minicloud +[1-9]", printed) == ["2", "102"]
-    assert re.search(r"Import: [\d,]+ keys/s. Export: [\d,]+ keys/s.", printed)
+def test_runs_alternate_and_the_ratio_is_to_the_best_median(tmp_path: Path) -> None:
+    rates = {"ours": [300, 100, 200], "erratic": [900, 10, 20], "steady": [100, 100, 50]}
+    order = []
+
+    def measure(name: str) -> Load:
+        order.append(name[0])
+        return Load(rates[name].pop(0), 0, 1.0)
+
+    run = Run(tmp_path, rounds=3)
+    cells = run.compare("PUT", {name: partial(measure, name) for name in rates})
+    assert cells == ["200", "20", "100", "2.00", "1.00 to 4.00"]
+    assert ("".join(order), run.failures) == ("oesesosoe", [])
+
+
+def test_failed_requests_are_reported(tmp_path: Path) -> None:
+    run = Run(tmp_path)
+    run.compare("PUT", {"ours": lambda: Load(9, 1, 1.0), "silent": lambda: Load(0, 0, 1.0)})
+    assert run.failures == ["PUT, ours: 1 failed, 9 succeeded", "PUT, silent: 0 failed, 0 succeeded"]
 
 
 @pytest.mark.thorough
-@pytest.mark.skipif(shutil.which("wrk") is None, reason="wrk is not installed")
-def test_transactions_are_measured(cluster: Cluster) -> None:
-    leader = cluster.members[cluster.leader()]
-    leader.put("key-00000000000", b"")  # the condition of each transaction
-    load = Wrk().measure("TXN", "minicloud", [leader.http_port], 1, 1, keys=2)
-    assert load.requests > load.errors == 0
-    assert leader.get("key-00000000001") == b"v" * VALUE_BYTES
+@needs("wrk")
+def test_wrk_counts_only_requests_that_succeed(tmp_path: Path) -> None:
+    token = "t" * 32
+    with cluster_in(tmp_path, Cluster, auth_token=token) as cluster:
+        leader = cluster.members[cluster.leader()]
+        leader.ask("PUT", f"/kv/{KEY}", Authorization=f"Bearer {token}")  # the condition of each transaction
+        refused = wrk("TXN", [leader.http_port], 1, 1, keys=2)
+        assert refused.failed > refused.succeeded == 0
+        load = wrk("TXN", [leader.http_port], 1, 1, keys=2, token=token)
+        assert load.succeeded > load.failed == 0
+        assert leader.get(f"{PREFIX}{1:09}") == VALUE
+
+
+@pytest.mark.thorough
+@needs("etcd", "h2load")
+def test_only_calls_that_etcd_has_carried_out_are_counted(tmp_path: Path) -> None:
+    """etcd responds to all of these with the HTTP status 200."""
+    with etcd_in(tmp_path) as etcd:
+        without_key = etcd.call("Put", b"", 2, 1)
+        not_found = etcd.load("GET", 2, 1)
+        for load in (without_key, not_found):
+            assert load.failed > load.succeeded == 0
+        for load in (etcd.load("PUT", 2, 1), etcd.load("GET", 2, 1)):
+            assert load.succeeded > load.failed == 0
