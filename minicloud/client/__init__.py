@@ -11,7 +11,7 @@ The clients use only the HTTP interface of a cluster. They share all code that d
 server for each request, ``watching`` follows changes, ``locks`` holds locks, ``requests`` builds requests, and ``responses`` parses
 responses. ``transport`` explains how the same code runs in all three clients.
 
-The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. The first two need
+The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. The second needs
 httpx, and the third needs Twisted. ``cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
 working.
 """

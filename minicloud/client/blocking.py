@@ -15,25 +15,23 @@ from math import inf
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
-import httpx
-
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.arguments import Duration, from_environment
 from minicloud.client.deprecated import deferred_client
 from minicloud.client.errors import ClientError, LockLost, LockTaken, NotFound
-from minicloud.client.httpx_transport import (
-    CLIENT_OPTIONS,
-    BlockingTransport,
-    ConnectionsOfProcess,
-    connection_options,
-)
 from minicloud.client.keys import GetOptions, Keys
 from minicloud.client.locks import LockState
 from minicloud.client.results import Value, WatchEvent
 from minicloud.client.servers import parse_servers
+from minicloud.client.socket_transport import SocketTransport
 from minicloud.client.transport import run
 from minicloud.client.watching import AsyncWatch
 from minicloud.durations import DEFAULT_TIMEOUT_S
+
+if TYPE_CHECKING:
+    import httpx
+
+    from minicloud.client.httpx_transport import BlockingTransport
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
@@ -72,6 +70,12 @@ def _iterating(
     return iterate
 
 
+def _through_httpx(transport: httpx.BaseTransport) -> BlockingTransport:
+    from minicloud.client.httpx_transport import BlockingTransport  # Imported late, because httpx loads slowly.
+
+    return BlockingTransport(transport)
+
+
 class Client:
     """A client for the keys of a cluster. Several threads may share one.
 
@@ -107,11 +111,7 @@ class Client:
         transport: httpx.BaseTransport | None = None,
     ) -> None:
         bases = parse_servers(servers)
-        transport = transport or ConnectionsOfProcess(
-            functools.partial(httpx.HTTPTransport, **connection_options(bases, ssl_context))
-        )
-        self._http = httpx.Client(transport=transport, **CLIENT_OPTIONS)
-        self._transport = BlockingTransport(self._http)
+        self._transport = SocketTransport(bases, ssl_context) if transport is None else _through_httpx(transport)
         self._keys = Keys(self._transport, bases, token=token, timeout_s=timeout_s)
 
     @classmethod
@@ -127,8 +127,7 @@ class Client:
 
     def close(self) -> None:
         """Close all connections, and end all watches."""
-        self._http.close()
-        self._transport.interrupt_streams()
+        self._transport.close()
 
     def with_timeout(self, timeout_s: float) -> Self:
         """Return a copy of the client with another timeout per call, in seconds. Both share their connections."""

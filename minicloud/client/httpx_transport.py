@@ -1,34 +1,33 @@
-"""Sends requests with httpx, blocking or on asyncio."""
+"""Sends requests with httpx: those of ``AsyncClient``, and those of a ``Client`` that was given a ``transport``."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import os
-import socket
 import ssl
-import struct
-import time
 from collections.abc import Callable, Coroutine, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from math import inf
 from typing import Any, TypeVar
 
 import httpx
 from attrs import define, field
 
+from minicloud.client.base_transport import (
+    DISCARD_UNSENT,
+    OWN_CONNECTION,
+    BaseTransport,
+    ThreadTransport,
+    check_progress,
+    failed_attempt,
+    shut_down,
+    tls_context,
+)
 from minicloud.client.errors import ClientClosed, FailedAttempt
-from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest
-from minicloud.client.transport import NodeResponse, run
+from minicloud.client.requests import STREAM_SILENCE_S, ClientRequest
+from minicloud.client.transport import Interruptible, NodeResponse
 from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
-
-_OWN_CONNECTION = ("Connection", "close")
-"""Marks a request that stays open. It gets a connection of its own, so that it holds up no other request."""
-
-_DISCARD_UNSENT = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("hh" if os.name == "nt" else "ii", 1, 0))
-"""Socket option that discards undelivered data on close. Otherwise, the kernel would retransmit the data for minutes. An abandoned
-write could arrive after the nodes have forgotten its Idempotency-Key. It would then be applied twice, and might overwrite later writes."""
 
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL)
 """Errors that guarantee that the request was not sent."""
@@ -36,7 +35,6 @@ _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.
 _FAILURES = (httpx.HTTPError, httpx.InvalidURL)
 
 _Result = TypeVar("_Result")
-_Stream = TypeVar("_Stream", bound="_HttpxStream")
 
 
 @define(eq=False)
@@ -65,21 +63,16 @@ class _HttpxResponse:
         """Add a piece of the body. Return a FailedAttempt if the body is too long or too late."""
         self._pieces.append(piece)
         self._size_bytes += len(piece)
-        if self._size_bytes > MAX_RESPONSE_BYTES:
-            return FailedAttempt(self.server, f"the response is longer than {MAX_RESPONSE_BYTES} bytes", too_long=True)
-        if monotonic() > self._until:
-            return FailedAttempt(self.server, "the response was not complete before the timeout")
-        return None
+        return check_progress(self.server, self._size_bytes, self._until)
 
 
 class _HttpxStream(_HttpxResponse):
     """A response that is read piece by piece."""
 
-    def __init__(self, server: str, response: httpx.Response, open_streams: set[_HttpxStream]) -> None:
+    def __init__(self, server: str, response: httpx.Response, open_streams: set[Interruptible]) -> None:
         super().__init__(server, response, 0.0)
         self.is_complete = False
         self._open_streams = open_streams
-        open_streams.add(self)
         self._process = os.getpid()
         # Give the body its own read timeout. This works because httpx looks up the timeout again before it reads the body.
         response.request.extensions["timeout"]["read"] = STREAM_SILENCE_S
@@ -88,14 +81,11 @@ class _HttpxStream(_HttpxResponse):
         network = self._response.extensions.get("network_stream")
         if network is None or self._process != os.getpid():  # After a fork, the parent still reads the stream.
             return
-        own = network.get_extra_info("socket")
-        # With a duplicate, because an SSLSocket forgets its TLS state in ``shutdown``, while another thread uses it.
-        with contextlib.suppress(OSError), socket.fromfd(own.fileno(), own.family, own.type) as duplicate:
-            duplicate.shutdown(socket.SHUT_RDWR)
+        shut_down(network.get_extra_info("socket"))
 
 
 class _BlockingStream(_HttpxStream):
-    def __init__(self, server: str, response: httpx.Response, open_streams: set[_HttpxStream]) -> None:
+    def __init__(self, server: str, response: httpx.Response, open_streams: set[Interruptible]) -> None:
         super().__init__(server, response, open_streams)
         self._unread = response.iter_bytes()
 
@@ -112,7 +102,7 @@ class _BlockingStream(_HttpxStream):
 
 
 class _AsyncStream(_HttpxStream):
-    def __init__(self, server: str, response: httpx.Response, open_streams: set[_HttpxStream]) -> None:
+    def __init__(self, server: str, response: httpx.Response, open_streams: set[Interruptible]) -> None:
         super().__init__(server, response, open_streams)
         self._unread = response.aiter_bytes()
 
@@ -147,45 +137,17 @@ class _Deadline:
         self.check(event, info)
 
 
-class _HttpxTransport:
-    """What both transports share."""
+class BlockingTransport(ThreadTransport):
+    """Sends the requests of a ``Client`` through the user's transport for httpx."""
 
-    def __init__(self) -> None:
-        self._open_streams: set[_HttpxStream] = set()
-        self._is_closed = False
-
-    def now(self) -> float:
-        """Return a monotonic time in seconds."""
-        return monotonic()
-
-    def _opened(self, stream: _Stream) -> _Stream:
-        if self._is_closed:  # The client was closed while the stream began.
-            stream.interrupt()
-        return stream
-
-    def interrupt_streams(self) -> None:
-        """End the open streams, and those that are beginning."""
-        self._is_closed = True
-        for stream in self._open_streams.copy():
-            stream.interrupt()
-
-
-class BlockingTransport(_HttpxTransport):
-    """A transport whose ``send`` and ``pause`` block the thread. See ``transport.run``."""
-
-    def __init__(self, http: httpx.Client) -> None:
+    def __init__(self, transport: httpx.BaseTransport) -> None:
         super().__init__()
-        self._http = http
+        self._http = httpx.Client(transport=transport, **CLIENT_OPTIONS)
 
-    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
-        """Run several coroutines, each in a thread."""
-        coroutines = list(work)
-        with ThreadPoolExecutor(len(coroutines) or 1) as threads:
-            return list(threads.map(run, coroutines))
-
-    async def pause(self, seconds: float) -> None:
-        """Sleep."""
-        time.sleep(seconds)
+    def close(self) -> None:
+        """Close the connections."""
+        self._http.close()
+        self.interrupt_streams()
 
     async def send(
         self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
@@ -208,7 +170,7 @@ class BlockingTransport(_HttpxTransport):
             return _failed(server, error, silence_s)
 
 
-class AsyncTransport(_HttpxTransport):
+class AsyncTransport(BaseTransport):
     """A transport for asyncio."""
 
     def __init__(self, http: httpx.AsyncClient) -> None:
@@ -268,33 +230,6 @@ class AsyncTransport(_HttpxTransport):
             return _failed(server, error, silence_s)
 
 
-class ConnectionsOfProcess(httpx.BaseTransport):
-    """Opens new connections after a fork. Many web servers fork their workers.
-
-    If two processes used one connection, each could get the responses to the other's requests.
-    """
-
-    def __init__(self, open_pool: Callable[[], httpx.BaseTransport]) -> None:
-        self._open_pool = open_pool
-        self._current = os.getpid(), open_pool()
-        """A process id and its connection pool."""
-
-    def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Send a request."""
-        return (self._open_pool() if _has_own_connection(request) else self._pool()).handle_request(request)
-
-    def close(self) -> None:
-        """Close the connections."""
-        self._pool().close()
-
-    def _pool(self) -> httpx.BaseTransport:
-        process, pool = self._current
-        if process != os.getpid():
-            pool = self._open_pool()
-            self._current = os.getpid(), pool
-        return pool
-
-
 class ConnectionsByLoop(httpx.AsyncBaseTransport):
     """Keeps one connection pool per event loop, because each ``asyncio.run`` creates a new loop.
 
@@ -333,7 +268,7 @@ class ConnectionsByLoop(httpx.AsyncBaseTransport):
 
 
 def _has_own_connection(request: httpx.Request) -> bool:
-    name, value = _OWN_CONNECTION
+    name, value = OWN_CONNECTION
     return bool(request.headers.get(name) == value)
 
 
@@ -347,18 +282,14 @@ CLIENT_OPTIONS: dict[str, Any] = {
 
 def connection_options(servers: Iterable[str], ssl_context: ssl.SSLContext | None) -> dict[str, Any]:
     """Return the arguments for httpx's transports."""
-    if ssl_context is None:
-        # Loading the system's certificates takes tens of milliseconds, so do it only if it is necessary.
-        needs_tls = any(server.startswith("https:") for server in servers)
-        ssl_context = ssl.create_default_context() if needs_tls else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     return {
-        "verify": ssl_context,
+        "verify": tls_context(servers, ssl_context),
         "trust_env": False,
-        # No limit, so that the renewal of a lock never waits. A Client has as many requests as threads, and AsyncClient has ``Turns``.
+        # No limit, so that the renewal of a lock never waits. ``Turns`` limits the other requests.
         "limits": httpx.Limits(
             max_connections=None, max_keepalive_connections=None, keepalive_expiry=IDLE_CONNECTION_S
         ),
-        "socket_options": [_DISCARD_UNSENT],
+        "socket_options": [DISCARD_UNSENT],
     }
 
 
@@ -375,7 +306,7 @@ def _build(
     return http.build_request(
         request.method,
         server + request.target,
-        headers=[*request.all_headers(token), *[_OWN_CONNECTION] * request.stays_open],
+        headers=[*request.all_headers(token), *[OWN_CONNECTION] * request.stays_open],
         content=request.body,
         timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, silence_s), pool=timeout_s),
     )
@@ -383,11 +314,5 @@ def _build(
 
 def _failed(server: str, error: Exception, silence_s: float) -> FailedAttempt:
     """Convert an httpx error to a FailedAttempt."""
-    reason = " ".join(str(error).split()) or type(error).__name__
-    if isinstance(error, httpx.ConnectTimeout):
-        return FailedAttempt(server, f"no connection within {min(CONNECT_TIMEOUT_S, silence_s):.3g} s", reached=False)
-    if isinstance(error, _NOT_SENT):
-        return FailedAttempt(server, f"no connection: {reason}", reached=False)
-    if isinstance(error, httpx.TimeoutException):
-        return FailedAttempt(server, f"no response within {silence_s:.3g} s")
-    return FailedAttempt(server, f"the connection closed before the response: {reason}")
+    timed_out = isinstance(error, httpx.TimeoutException)
+    return failed_attempt(server, error, silence_s, reached=not isinstance(error, _NOT_SENT), timed_out=timed_out)

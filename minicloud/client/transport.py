@@ -1,8 +1,8 @@
 """The client's interface to the network and the clock.
 
 The clients' shared code consists of coroutines that call a :class:`Transport`. The transport of ``TwistedClient`` uses treq, and that of
-``AsyncClient`` uses httpx and asyncio. The transport of ``Client`` blocks the thread. Its coroutines therefore never suspend, and
-:func:`run` needs no event loop.
+``AsyncClient`` uses httpx and asyncio. The transport of ``Client`` uses plain sockets, and blocks the thread. Its coroutines therefore
+never suspend, and :func:`run` needs no event loop.
 """
 
 from __future__ import annotations

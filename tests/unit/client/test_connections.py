@@ -19,7 +19,16 @@ from twisted.internet.threads import deferToThread
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 
-from minicloud.client import AsyncClient, Client, OutcomeUnknown, TwistedClient, Unavailable, httpx_transport
+from minicloud.client import (
+    AsyncClient,
+    Client,
+    OutcomeUnknown,
+    TwistedClient,
+    Unavailable,
+    base_transport,
+    httpx_transport,
+    socket_transport,
+)
 from minicloud.clock import monotonic
 from tests.support.certificates import Authority
 
@@ -311,7 +320,8 @@ def test_a_request_is_not_sent_after_a_pause_that_was_longer_than_its_timeout(
 
     real_connect = socket.socket.connect
     monkeypatch.setattr(socket.socket, "connect", connect)
-    monkeypatch.setattr(httpx_transport, "monotonic", lambda: monotonic() + slept_s)
+    for module in (base_transport, httpx_transport, socket_transport):
+        monkeypatch.setattr(module, "monotonic", lambda: monotonic() + slept_s)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         with pytest.raises(Unavailable):
             put(f"http://127.0.0.1:{listening.getsockname()[1]}", b"v")

@@ -10,7 +10,15 @@ import pytest
 from attrs import define, field
 
 from minicloud import AsyncClient, Client
-from minicloud.client import ClientError, InvalidResponse, OutcomeUnknown, PutResult, Unavailable, httpx_transport
+from minicloud.client import (
+    ClientError,
+    InvalidResponse,
+    OutcomeUnknown,
+    PutResult,
+    Unavailable,
+    base_transport,
+    httpx_transport,
+)
 
 
 @define
@@ -53,7 +61,9 @@ def put(request: pytest.FixtureRequest) -> Put:
 @pytest.fixture
 def _clock(monkeypatch: pytest.MonkeyPatch) -> None:
     """A clock that is a second later each time the client looks at it, so that a pause of this process changes nothing."""
-    monkeypatch.setattr(httpx_transport, "monotonic", count(1.0).__next__)
+    clock = count(1.0)
+    for module in (base_transport, httpx_transport):
+        monkeypatch.setattr(module, "monotonic", clock.__next__)
 
 
 @pytest.mark.usefixtures("_clock")
@@ -102,7 +112,7 @@ def test_a_response_must_be_complete_before_the_timeout(put: Put) -> None:
 
 
 def test_a_response_that_is_too_long_is_not_read(put: Put, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(httpx_transport, "MAX_RESPONSE_BYTES", 1000)
+    monkeypatch.setattr(base_transport, "MAX_RESPONSE_BYTES", 1000)
     with pytest.raises(OutcomeUnknown, match="longer than 1000 bytes"):
         put(Server([httpx.Response(200, stream=Endless())]))
 

@@ -1,0 +1,103 @@
+"""What the transports of ``Client`` and ``AsyncClient`` share: limits, the reasons for failed attempts, and the end of streams."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import ssl
+import struct
+import time
+from collections.abc import Coroutine, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeVar
+
+from minicloud.client.errors import FailedAttempt
+from minicloud.client.requests import MAX_RESPONSE_BYTES
+from minicloud.client.transport import Interruptible, run
+from minicloud.clock import monotonic
+from minicloud.limits import CONNECT_TIMEOUT_S
+
+OWN_CONNECTION = ("Connection", "close")
+"""Marks a request that stays open. It gets a connection of its own, so that it holds up no other request."""
+
+DISCARD_UNSENT = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("hh" if os.name == "nt" else "ii", 1, 0))
+"""Socket option that discards undelivered data on close. Otherwise, the kernel would retransmit the data for minutes. An abandoned
+write could arrive after the nodes have forgotten its Idempotency-Key. It would then be applied twice, and might overwrite later writes."""
+
+_Result = TypeVar("_Result")
+_Stream = TypeVar("_Stream", bound=Interruptible)
+
+
+class BaseTransport:
+    """The clock, and the streams that are open."""
+
+    def __init__(self) -> None:
+        self._open_streams: set[Interruptible] = set()
+        self._is_closed = False
+
+    def now(self) -> float:
+        """Return a monotonic time in seconds."""
+        return monotonic()
+
+    def _opened(self, stream: _Stream) -> _Stream:
+        self._open_streams.add(stream)
+        if self._is_closed:  # The client was closed while the stream began.
+            stream.interrupt()
+        return stream
+
+    def interrupt_streams(self) -> None:
+        """End the open streams, and those that are beginning."""
+        self._is_closed = True
+        for stream in self._open_streams.copy():
+            stream.interrupt()
+
+
+class ThreadTransport(BaseTransport):
+    """A transport whose ``send`` and ``pause`` block the thread. See ``transport.run``."""
+
+    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+        """Run several coroutines, each in a thread."""
+        coroutines = list(work)
+        with ThreadPoolExecutor(len(coroutines) or 1) as threads:
+            return list(threads.map(run, coroutines))
+
+    async def pause(self, seconds: float) -> None:
+        """Sleep."""
+        time.sleep(seconds)
+
+
+def tls_context(servers: Iterable[str], given: ssl.SSLContext | None) -> ssl.SSLContext:
+    """Return the context for HTTPS."""
+    if given is not None:
+        return given
+    # Loading the system's certificates takes tens of milliseconds, so do it only if it is necessary.
+    needs_tls = any(server.startswith("https:") for server in servers)
+    return ssl.create_default_context() if needs_tls else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
+def shut_down(own: socket.socket) -> None:
+    """End a connection that another thread may be reading."""
+    # With a duplicate, because an SSLSocket forgets its TLS state in ``shutdown``, while another thread uses it.
+    with contextlib.suppress(OSError), socket.fromfd(own.fileno(), own.family, own.type) as duplicate:
+        duplicate.shutdown(socket.SHUT_RDWR)
+
+
+def check_progress(server: str, body_bytes: int, until: float) -> FailedAttempt | None:
+    """Return a FailedAttempt if a body is too long, or if its deadline has passed."""
+    if body_bytes > MAX_RESPONSE_BYTES:
+        return FailedAttempt(server, f"the response is longer than {MAX_RESPONSE_BYTES} bytes", too_long=True)
+    if monotonic() > until:
+        return FailedAttempt(server, "the response was not complete before the timeout")
+    return None
+
+
+def failed_attempt(server: str, error: Exception, silence_s: float, *, reached: bool, timed_out: bool) -> FailedAttempt:
+    """Describe an error. ``reached`` may be False only if no byte of the request was sent."""
+    reason = " ".join(str(error).split()) or type(error).__name__
+    if not reached:
+        why = f" within {min(CONNECT_TIMEOUT_S, silence_s):.3g} s" if timed_out else f": {reason}"
+        return FailedAttempt(server, f"no connection{why}", reached=False)
+    if timed_out:
+        return FailedAttempt(server, f"no response within {silence_s:.3g} s")
+    return FailedAttempt(server, f"the connection closed before the response: {reason}")
