@@ -10,4 +10,5 @@ the code that commands share. ``session`` runs the client on a reactor.
 ``programs`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when cloudctl dies.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
+``startup`` shortens the imports that remain.
 """

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from minicloud import __version__
-from minicloud.cli import exits, output
+from minicloud.cli import exits, output, startup
 from minicloud.cli.options import SharedOptions, collect, shared_options
 
 if TYPE_CHECKING:
@@ -119,6 +119,7 @@ def call_client(
     """Run ``call`` with a new client. Return its result and the options."""
     options = collect(ctx)
     # Imported late: Twisted and treq load slowly, and some commands do not need them.
+    startup.import_twisted(options.servers)
     from minicloud.cli import session
 
     return session.run(options, lambda running: call(running.new_client())), options

@@ -25,10 +25,13 @@ def main() -> NoReturn:
 
 
 def _run() -> int:
-    from minicloud.cli import output
+    from minicloud.cli import startup
 
-    output.make_ready()
-    from minicloud.cli.command import run
+    with startup.importing():
+        from minicloud.cli import output
+
+        output.make_ready()
+        from minicloud.cli.command import run
 
     return run(sys.argv[1:])
 

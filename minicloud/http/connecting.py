@@ -1,4 +1,7 @@
-"""Connects to addresses and host names, with or without TLS."""
+"""Connects to addresses and host names, with or without TLS.
+
+What needs pyOpenSSL is imported only for TLS, because ``cloudctl`` starts faster without it.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,6 @@ import sys
 from typing import Any, Final, NoReturn, cast
 
 from attrs import frozen
-from OpenSSL import SSL
-from service_identity import VerificationError
 from twisted.internet.address import HostnameAddress
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
@@ -26,7 +27,6 @@ from twisted.internet.interfaces import (
     IStreamClientEndpoint,
 )
 from twisted.internet.protocol import Factory, Protocol, connectionDone
-from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from twisted.web.client import URI
 from twisted.web.error import SchemeNotSupported
@@ -261,6 +261,8 @@ class TlsEndpoint:
 
     def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
         """Connect and complete the handshake."""
+        from twisted.protocols.tls import TLSMemoryBIOFactory
+
         factory = TLSMemoryBIOFactory(
             self.connection_creator, True, _DelayedProtocols(protocolFactory), clock=self.reactor
         )
@@ -323,6 +325,8 @@ def _handshake_too_slow(_outcome: object, timeout_s: float) -> NoReturn:
 
 def why_it_failed(error: BaseException | None) -> str:
     """Return in a few words why a handshake failed."""
+    from service_identity import VerificationError
+
     if isinstance(error, VerificationError):
         return "its TLS certificate is not valid for this host name (use a name from the certificate, or replace it)"
     words = _message(error)
@@ -342,6 +346,8 @@ def _no_tls(words: str) -> str:
 
 def _message(error: BaseException | None) -> str:
     """Return the message of an error. For OpenSSL's verbose errors, return only the reason string."""
+    from OpenSSL import SSL
+
     if isinstance(error, SSL.Error) and error.args and isinstance(error.args[0], list) and error.args[0]:
         return str(error.args[0][-1][-1])
     return one_line(error).rstrip(".")

@@ -23,7 +23,6 @@ from twisted.internet.error import (
     UserError,
 )
 from twisted.internet.interfaces import IDelayedCall
-from twisted.internet.ssl import Certificate, trustRootFromCertificates
 from twisted.python.failure import Failure
 from twisted.web import client as web_client
 from twisted.web._newclient import ParseError, RequestNotSent
@@ -118,12 +117,18 @@ def make_pool(reactor: Any) -> Any:
 
 def make_agent(reactor: Any, pool: Any, authority: bytes = b"") -> IAgent:
     """Return the agent for treq. ``authority`` holds CA certificates (PEM) to trust instead of the system's."""
-    certificates = [Certificate.loadPEM(_PEM_START + rest) for rest in authority.split(_PEM_START)[1:]]
-    trusted = [trustRootFromCertificates(certificates)] if authority else []
+    trusted = [_trust_root(authority)] if authority else []
     connecting = PromptReactor(reactor) if sys.platform == "win32" else reactor
     endpoints = HttpEndpoints(connecting, _twisted_web.BrowserLikePolicyForHTTPS(*trusted), CONNECT_TIMEOUT_S)
     agent: IAgent = _twisted_web.Agent.usingEndpointFactory(reactor, endpoints, pool)
     return agent
+
+
+def _trust_root(authority: bytes) -> Any:
+    from twisted.internet.ssl import Certificate, trustRootFromCertificates  # See ``connecting``.
+
+    certificates = [Certificate.loadPEM(_PEM_START + rest) for rest in authority.split(_PEM_START)[1:]]
+    return trustRootFromCertificates(certificates)
 
 
 class Sender:

@@ -73,6 +73,19 @@ def test_commands_without_a_server_import_no_slow_modules(tmp_path: Path, argume
     assert [name for name in imported if name in SLOW_MODULES] == []
 
 
+def test_get_over_http_imports_nothing_for_tls(tmp_path: Path, node: str) -> None:
+    status, imported = imported_by(tmp_path, "get", "k", "-s", node)
+    assert status == 0
+    assert [name for name in imported if name.startswith(("OpenSSL.", "cryptography", "service_identity"))] == []
+
+
+@pytest.mark.thorough
+def test_one_server_with_https_among_others_is_enough_to_import_it(tmp_path: Path, node: str) -> None:
+    (port,) = free_ports(1)
+    status, imported = imported_by(tmp_path, "get", "k", "-s", f"HTTPS://127.0.0.1:{port},{node}")
+    assert (status, "OpenSSL.SSL" in imported) == (0, True)
+
+
 COMMANDS = [
     ("get", "k"),
     ("put", "k", "v"),
