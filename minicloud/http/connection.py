@@ -201,7 +201,9 @@ class Connection(Protocol):
         if request.is_from_member and self._server.admit_member(self):
             self._keeps_alive = self._reader.keeps_alive
         elif not request.is_vital:
-            raise overloaded("This node is at its connection limit. It serves only health checks, metrics and members.")
+            raise overloaded(
+                "This node is at its connection limit. It serves only health checks, metrics, renewals and members."
+            )
 
     # Bodies
 
@@ -399,9 +401,11 @@ class Connection(Protocol):
         """Do nothing: the client closes its side next."""
 
     def _close_if_done(self) -> None:
-        """Close a half-closed connection if it only waits for more from the client."""
+        """Close a half-closed connection if it only waits for more from the client. Cancel a request that needs its client."""
         if self.phase in READING and not (self.output.is_blocked or self._is_body_paused):
             self.close()
+        elif self._pending is not None and self._request is not None and self._request.needs_client:
+            self._pending.cancel()
 
     def _disconnect(self) -> None:
         """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
@@ -424,8 +428,8 @@ class Connection(Protocol):
         self.output.discard()
         if self.stream is not None:
             self.stream.lost()
-        has_streamed_body = request is not None and request.streams_body
-        if self._pending is not None and (self._only_reads or has_streamed_body or not self._reader.is_complete):
+        needs_client = request is not None and (request.streams_body or request.needs_client)
+        if self._pending is not None and (self._only_reads or needs_client or not self._reader.is_complete):
             self._pending.cancel()
 
     def _output_changed(self, waiting_bytes: int) -> None:

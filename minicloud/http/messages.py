@@ -95,6 +95,11 @@ class Request:
         return self.method in SAFE_METHODS
 
     @property
+    def needs_client(self) -> bool:
+        """Whether to cancel the request as soon as the client closes the connection, or only its side of it."""
+        return False
+
+    @property
     def body(self) -> bytes:
         """The whole body; empty if it is streamed."""
         return self._body if isinstance(self._body, bytes) else bytes(self._body)

@@ -5,6 +5,7 @@ A key names its lease in its extras. This module keeps the leases, and an index 
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
@@ -64,6 +65,12 @@ class Leases:
     def get(self, lease_id: int) -> Lease | None:
         """Return a lease, or None if it has ended or never existed."""
         return self._live.get(lease_id)
+
+    def after(self, lease_id: int, limit: int) -> list[Lease]:
+        """Return the first ``limit`` leases with a higher id."""
+        ids = list(self._live)
+        begin = bisect_right(ids, lease_id)
+        return [self._live[each] for each in ids[begin : begin + limit]]
 
     def timed(self, lease_id: int) -> Lease | None:
         """Like :meth:`get`, but also return an ended lease whose delay is running."""

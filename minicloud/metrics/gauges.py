@@ -52,6 +52,8 @@ class NodeGauges(Collector):
                 "kv_max_store_bytes", "Limit on kv_store_bytes: that of the smallest voter.", status.max_store_bytes
             )
         yield _gauge("kv_watchers", "Clients that wait for changes of keys on this node.", self.node.watchers)
+        yield _gauge("kv_leases", "Leases in this node's store.", len(self.node.store.leases))
+        yield _gauge("kv_lock_waiters", "Clients in the queues of all locks.", len(self.node.store.queues))
         members = self.node.members()
         tolerance = failure_tolerance(members)
         if tolerance is not None:

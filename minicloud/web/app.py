@@ -18,7 +18,9 @@ from minicloud.web.routes import (
     backup,
     bulk,
     events,
+    leases,
     listing,
+    locks,
     membership,
     pages,
     reads,
@@ -31,7 +33,21 @@ from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettin
 from minicloud.web.site import Site
 from minicloud.web.static_files import Pages, read_folder
 
-_ROUTE_MODULES = (listing, reads, writes, transactions, bulk, watch, membership, status, backup, events, pages)
+_ROUTE_MODULES = (
+    listing,
+    reads,
+    writes,
+    transactions,
+    leases,
+    locks,
+    bulk,
+    watch,
+    membership,
+    status,
+    backup,
+    events,
+    pages,
+)
 """Importing these modules adds their routes to the Klein app."""
 
 

@@ -20,9 +20,14 @@ from minicloud.node.errors import NodeError, NotLeader
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.web.access import MEMBER_PROOF
-from minicloud.web.limits import FORWARD_MARGIN_S, MAX_FORWARD_RESPONSE_BYTES
+from minicloud.web.limits import (
+    FORWARD_MARGIN_S,
+    MAX_FORWARD_RESPONSE_BYTES,
+    VITAL_FORWARDS_SHARE,
+    WAITING_FORWARDS_SHARE,
+)
 from minicloud.web.problems import explain, no_leader, not_leader, outcome_unknown, unavailable
-from minicloud.web.request import KEY_TEMPLATE, KvRequest, has_body
+from minicloud.web.request import KvRequest, has_body
 from minicloud.web.settings import WebSettings
 
 FORWARDED_FROM = "Minicloud-Forwarded-From"
@@ -51,6 +56,8 @@ class Forwarder:
         self._sender = sender
         self._settings = settings
         self._in_flight = 0
+        self._waiting = 0
+        """How many of the requests in flight wait for a lock."""
         self._logged: tuple[Member, str] | None = None
         """The last logged failure, as (leader, reason)."""
 
@@ -111,11 +118,11 @@ class Forwarder:
     ) -> Deferred[Response]:
         # If this process was paused, the client may have retried elsewhere. Forwarding now could apply the write twice.
         self._node.check_age(has_begun=True)
-        if self._in_flight >= self._settings.max_forwards:
-            raise overloaded(f"{self._in_flight} requests are already being forwarded to the leader.")
+        self._check_room(request)
         if b"authorization" in request.headers:
             self._check_member(leader)
         self._in_flight += 1
+        self._waiting += request.needs_client
         total_s = timeout_s + FORWARD_MARGIN_S
         if not is_stream:
             return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
@@ -124,6 +131,14 @@ class Forwarder:
         # If the client pauses its upload, the connection to the leader is idle. So add the longest allowed pause.
         silence_s = TIMEOUTS_S[Phase.BODY] + total_s
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
+
+    def _check_room(self, request: KvRequest) -> None:
+        """Raise Problem if too many requests are being forwarded."""
+        limit = self._settings.max_forwards
+        if self._in_flight >= limit - (0 if request.is_vital else int(limit * VITAL_FORWARDS_SHARE)):
+            raise overloaded(f"{self._in_flight} requests are already being forwarded to the leader.")
+        if request.needs_client and self._waiting >= limit * WAITING_FORWARDS_SHARE:
+            raise overloaded(f"{self._waiting} requests wait for locks through this node already; ask the leader.")
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
         """Send the next piece of a body to the leader. Raises Problem if this process was paused: the client may have retried elsewhere."""
@@ -166,6 +181,7 @@ class Forwarder:
             raise outcome_unknown("The request was sent to the leader, and its response did not arrive.") from None
         finally:
             self._in_flight -= 1
+            self._waiting -= request.needs_client
         self._on_relayed(request.method, request.route, received.status)
         return self._response(received)
 
@@ -201,7 +217,7 @@ class Forwarder:
 def _target(request: KvRequest) -> str:
     """Return path and query for the leader. The key is fully percent-encoded, so that no URL library changes it."""
     key = quote(request.key, safe="") if request.key.strip(".") else request.key.replace(".", "%2E")
-    path = "/kv/" + key if request.route == KEY_TEMPLATE else request.route
+    path = request.route.partition("{")[0] + (key or request.rest.decode("ascii"))
     return path + "?" + request.query.decode("ascii") if request.query else path
 
 

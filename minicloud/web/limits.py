@@ -47,6 +47,11 @@ MAX_POLL_PARTS = 20
 """If the key of a long poll does not exist, the node searches the history for its deletion. This limits the number of search steps.
 One step covers up to 1,000 changes. The whole search takes about a millisecond."""
 
+# Locks
+
+MAX_WAITER_SHARE = 1 / 3
+"""Share of all connections that requests may use to wait for locks. Together with the watches, they leave room for other requests."""
+
 # Transactions
 
 MAX_TRANSACTION_BYTES = 8 * 1024 * 1024
@@ -76,6 +81,12 @@ MAX_LINES_AHEAD_BYTES = 2 * MAX_IMPORTED_BYTES
 
 FORWARD_MARGIN_S = 2.0
 """Added to the timeout of a forwarded request. If the leader times out, the follower is still waiting and can relay the error."""
+
+WAITING_FORWARDS_SHARE = 0.5
+"""Share of ``max_forwards`` that requests may use to wait for locks, so that they do not hold up writes."""
+
+VITAL_FORWARDS_SHARE = 1 / 16
+"""Share of ``max_forwards`` that only vital requests may use, such as renewals."""
 
 MAX_FORWARD_RESPONSE_BYTES = 64 * 1024 * 1024
 """Longest response that a follower relays from the leader. A transaction may read 8 MiB of values, and JSON escapes can make them six

@@ -13,7 +13,7 @@ from attrs import NOTHING
 
 from minicloud import __version__
 from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
-from minicloud.web.options import KEY, matching, options_of
+from minicloud.web.options import KEY, LEASE, matching, options_of
 from minicloud.web.routing import Access, Declaration, RouteTable, app
 
 _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
@@ -53,7 +53,7 @@ class ProblemDocument(msgspec.Struct):
 def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
     """Yield the parameters of a route: in its path, its query string and its header."""
     for name in re.findall("{(.*)}", declared.template):
-        yield {"name": name, "in": "path", "required": True, "schema": KEY.schema}
+        yield {"name": name, "in": "path", "required": True, "schema": (LEASE if name == "lease" else KEY).schema}
     for name, each in ({} if declared.options is None else options_of(declared.options)).items():
         yield {
             "name": name,

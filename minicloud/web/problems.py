@@ -149,7 +149,9 @@ _NODE_ERRORS: dict[type[errors.NodeError], Callable[[Any], Problem]] = {
         extra={"store_bytes": error.store_bytes, "max_store_bytes": error.max_store_bytes},
     ),
     errors.UpgradeNeeded: lambda error: unavailable(
-        "upgrade_needed", "Upgrade needed", "A member runs an older version that cannot do this; nothing was proposed."
+        "upgrade_needed",
+        "Upgrade needed",
+        "A member runs an older version that cannot do this; nothing was proposed. It waits for that upgrade.",
     ),
     errors.ReadTimeout: lambda error: Problem(504, "read_timeout", "Read timed out", error.detail, retryable=True),
     errors.HistoryCompacted: lambda error: Problem(

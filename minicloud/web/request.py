@@ -18,6 +18,9 @@ from minicloud.web.options import percent_decode
 
 KEY_TEMPLATE = "/kv/{key}"
 KEYS_TEMPLATE = "/kv"
+LOCK_TEMPLATE = "/locks/{key}"
+WAITING_FOR_LOCK = LOCK_TEMPLATE + "?wait"
+"""The ``route`` of a request that may wait for a lock. As a metrics label of its own, it does not skew the latency of writes."""
 
 _Options = TypeVar("_Options", covariant=True, default=object)
 
@@ -35,7 +38,12 @@ class KvRequest(Request, Generic[_Options]):
     rest: bytes = b""
     """Raw bytes of the path after the route's prefix."""
     key: str = ""
-    """The decoded key, for ``/kv/{key}``."""
+    """The decoded key, for ``/kv/{key}`` and ``/locks/{key}``."""
+
+    @property
+    def needs_client(self) -> bool:
+        """Whether the request waits for a lock. A client that is gone must not get it."""
+        return self.route == WAITING_FOR_LOCK
 
     def failed(self, problem: Problem) -> Response:
         """Return the problem's response. But a browser's EventSource gives up for good after any error, so tell it to retry."""

@@ -85,7 +85,8 @@ class Declaration:
     """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Omit responses that other
     fields imply, such as ``401 unauthorized``."""
     is_vital: bool = False
-    """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics and joins."""
+    """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics, joins
+    and renewals."""
     begin: Callable[[Any, KvRequest[Any]], Response | None] | None = None
     """A hook that runs before the request's body is read. It may set limits for the request, or respond early."""
     defaults: Any = field(init=False)

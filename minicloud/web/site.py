@@ -89,6 +89,8 @@ class Site:
         """Number of clients that watch keys through a stream."""
         self.polls: dict[Deferred[bool], None] = {}
         """Requests that wait for a key to change."""
+        self.lock_waits: dict[Deferred[Response], None] = {}
+        """Requests that wait for a lock, here or through the leader."""
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
         """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
         self.is_stopping = False
@@ -101,11 +103,13 @@ class Site:
         self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
 
     def stop(self) -> None:
-        """End the long polls, because they would delay the shutdown. The server ends the streams."""
+        """End the long polls and the waits for locks, because they would delay the shutdown. The server ends the streams."""
         self.events.stop()
         self.is_stopping = True
         for poll in list(self.polls):
             poll.errback(NodeStopping())
+        for waiting in list(self.lock_waits):
+            waiting.cancel()
 
     def identity_lines(self, revision: int | None = None) -> bytes:
         """Return the header lines with this node's id, the leader's id and a revision (default: that of the store)."""

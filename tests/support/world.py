@@ -4,7 +4,7 @@ from attrs import define, field
 from twisted.internet.defer import gatherResults
 from twisted.internet.task import Clock
 
-from minicloud.kv.commands import DeletePrefix, Expire, PutMany
+from minicloud.kv.commands import DeletePrefix, Expire, Leave, PutMany, RevokeLease
 from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.web.app import make_server
 from minicloud.web.settings import Operations, WebSettings
@@ -189,8 +189,10 @@ class RealWorld(World):
         if any(node.status().leader != self.member() for node in self.nodes.values()):
             return False
         store = self.node().store
-        if len(store) or len(store.outcomes):
-            self.apply(DeletePrefix(""), Expire(outcomes_through=store.outcomes.newest_revision))
+        endings = [RevokeLease(lease.id) for lease in store.leases]
+        endings += [Leave(waiter.key, (waiter.ticket,)) for waiter in store.queues.freeze()]
+        if len(store) or len(store.outcomes) or endings:
+            self.apply(*endings, DeletePrefix(""), Expire(outcomes_through=store.outcomes.newest_revision))
             settle(self.cluster)
         return not len(store) and not len(store.outcomes)
 

@@ -14,6 +14,8 @@ from minicloud.wire.errors import WireError
 VALUE_TYPE = b"application/octet-stream"
 """Content type of a value."""
 
+TTL_WITH_LEASE = "ttl and lease cannot be combined: a key with a lease ends when the lease does"
+
 
 class KeyDocument(Struct, kw_only=True, gc=False):
     """A key with its value, or with the size of its value."""

@@ -29,10 +29,10 @@ from minicloud.kv.commands import (
 )
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
-from minicloud.web.options import KEY, TTL
+from minicloud.web.options import KEY, LEASE, TTL
 from minicloud.web.problems import rejected
 from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json
-from minicloud.web.routes.items import check_key, item, ttl_ms, value_bytes
+from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, ttl_ms, value_bytes
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, WriteOptions, begin_write, document, propose
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -44,6 +44,7 @@ _Key = Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)]
 _Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
 """Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`_text`."""
 _Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
+_Lease = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [LEASE.schema, {"type": "null"}]})]
 
 
 class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -70,6 +71,7 @@ class PutBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     value: _Text = msgspec.field(default_factory=msgspec.Raw)
     value_base64: bytes | None = None
     ttl: _Ttl = msgspec.field(default_factory=msgspec.Raw)
+    lease: _Lease = msgspec.field(default_factory=msgspec.Raw)
 
 
 class AddBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -131,7 +133,14 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     headers=(IDEMPOTENCY_KEY,),
     body=TransactionBody,
     returns=TransactionDocument,
-    otherwise=("409 not_a_number", "409 results_too_large", "413 value_too_large", "507 store_full"),
+    otherwise=(
+        "409 lease_not_found",
+        "409 not_a_number",
+        "409 results_too_large",
+        "409 too_many",
+        "413 value_too_large",
+        "507 store_full",
+    ),
     begin=_begin,
 )
 def transact(site: Site, request: KvRequest[WriteOptions]) -> Result:
@@ -190,11 +199,21 @@ def _operation(body: OperationBody, max_value_bytes: int) -> Operation:
         raise bad_body("expected one of put, delete, add and get")
     check_key(named[0].key)
     if body.put is not None:
-        value = value_bytes(_text("value", body.put.value), body.put.value_base64, max_value_bytes)
-        return Put(body.put.key, value, ttl_ms=ttl_ms(_text("ttl", body.put.ttl)))
+        return _put(body.put, max_value_bytes)
     if body.add is not None:
         return Add(body.add.key, body.add.by, ttl_ms(_text("ttl", body.add.ttl)))
     return Get(named[0].key) if body.delete is None else Delete(named[0].key)
+
+
+def _put(body: PutBody, max_value_bytes: int) -> Put:
+    value = value_bytes(_text("value", body.value), body.value_base64, max_value_bytes)
+    own_ttl_ms, lease_text = ttl_ms(_text("ttl", body.ttl)), _text("lease", body.lease)
+    lease = 0 if lease_text is None else LEASE.parse(lease_text)
+    if lease is None:
+        raise bad_body(f"lease: expected {LEASE.expected}, not {lease_text!r}")
+    if lease and own_ttl_ms:
+        raise bad_body(TTL_WITH_LEASE)
+    return Put(body.key, value, ttl_ms=own_ttl_ms, lease=lease)
 
 
 def _respond(site: Site, command: Transaction, outcome: Outcome) -> Response:

@@ -24,16 +24,18 @@ from minicloud.kv.commands import (
     DeletePrefixDone,
     Fence,
     Keyed,
+    Once,
     Outcome,
     Put,
     PutDone,
-    Transaction,
+    RenewLease,
 )
 from minicloud.node.errors import NodeError
 from minicloud.web.headers import CONDITIONS, write_precondition
 from minicloud.web.options import (
     FLAG,
     KEY,
+    LEASE,
     PART_OF_KEY,
     REVISION,
     TTL,
@@ -45,7 +47,7 @@ from minicloud.web.options import (
 )
 from minicloud.web.problems import CHANGE_PROBLEMS, bad_parameter, rejected, with_progress
 from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
-from minicloud.web.routes.items import VALUE_TYPE
+from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE
 from minicloud.web.routing import Access, Header, route
 from minicloud.web.site import Site
 
@@ -66,8 +68,7 @@ _FINGERPRINT_BYTES = 16
 
 _encode_command = msgspec.msgpack.Encoder().encode
 
-OnceCommand: TypeAlias = Put | Delete | Add | DeletePrefix | Transaction
-_Command = TypeVar("_Command", bound=OnceCommand)
+_Command = TypeVar("_Command", bound=Once | RenewLease)
 _Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
 
 _PROPOSED = Uncancellable()
@@ -87,21 +88,29 @@ _FENCE = OptionKind(
 
 
 @frozen
-class WriteOptions(ClusterOptions):
+class LeaderOptions(ClusterOptions):
     """The options of all writes."""
 
-    problems: ClassVar = ("307", "412 fence_lost", *CHANGE_PROBLEMS)
+    problems: ClassVar[tuple[str, ...]] = ("307", *CHANGE_PROBLEMS)
 
     forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
     redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)
-    fence: Fence | None = option(_FENCE, "Only if this lock is still held. The format is `key:create_revision`.", None)
 
     def __attrs_post_init__(self) -> None:
         if self.forward and self.redirect:
             raise bad_parameter("forward and redirect cannot be combined")
 
 
-def begin_write(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
+@frozen
+class WriteOptions(LeaderOptions):
+    """The options of all writes of keys."""
+
+    problems: ClassVar = (*LeaderOptions.problems, "412 fence_lost")
+
+    fence: Fence | None = option(_FENCE, "Only if this lock is still held. The format is `key:create_revision`.", None)
+
+
+def begin_write(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
     """Redirect a write to the leader before its body is read.
 
     Return None if this node leads, cannot locate the leader, or will forward the write. Also return None if the write was forwarded to
@@ -113,7 +122,14 @@ def begin_write(site: Site, request: KvRequest[WriteOptions]) -> Response | None
     return None if leader is None or forwards(site, request) else site.forwarder.redirect_early(request, leader)
 
 
-def forwards(site: Site, request: KvRequest[WriteOptions]) -> bool:
+def _begin_key(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
+    fence = request.options.fence
+    if fence is not None and fence.key == request.key:
+        request.is_vital = True  # It renews or releases a lock.
+    return begin_write(site, request)
+
+
+def forwards(site: Site, request: KvRequest[LeaderOptions]) -> bool:
     """Return whether to forward a write instead of redirecting it.
 
     By default, a write with a token is forwarded, because HTTP clients drop ``Authorization`` on a redirect to another port.
@@ -124,7 +140,7 @@ def forwards(site: Site, request: KvRequest[WriteOptions]) -> bool:
     return site.settings.forward_writes or b"authorization" in request.headers
 
 
-def propose(site: Site, request: KvRequest[WriteOptions], command: _Command, respond: _Respond[_Command]) -> Result:
+def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, respond: _Respond[_Command]) -> Result:
     """Propose a command, or send the request to the leader."""
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
     on_outcome = partial(request.resume, _finish, site, request, command, respond)
@@ -134,7 +150,7 @@ def propose(site: Site, request: KvRequest[WriteOptions], command: _Command, res
 
 def _finish(
     site: Site,
-    request: KvRequest[WriteOptions],
+    request: KvRequest[LeaderOptions],
     command: _Command,
     respond: _Respond[_Command],
     outcome: Outcome | NodeError,
@@ -144,12 +160,12 @@ def _finish(
     return site.forwarder.try_leader(Failure(outcome), request, forwards(site, request), request.options.timeout_s)
 
 
-def only_once(request: KvRequest, command: OnceCommand, number: int = 0) -> OnceCommand | Keyed:
+def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -> Once | RenewLease | Keyed:
     """If the request has an ``Idempotency-Key``, wrap the command so that it is applied only once.
 
     A request may propose several commands; ``number`` is this command's index. A retry numbers its commands the same way.
     """
-    if b"idempotency-key" not in request.headers:
+    if b"idempotency-key" not in request.headers or isinstance(command, RenewLease):
         return command
     idempotency_key = request.headers[b"idempotency-key"]
     if not _IDEMPOTENCY_KEY_PATTERN.fullmatch(idempotency_key):
@@ -195,6 +211,12 @@ class PutOptions(WriteOptions):
     """The options of a PUT."""
 
     ttl_ms: int = option(TTL, "The key expires after this time.", 0, name="ttl")
+    lease: int = option(LEASE, "The key is deleted when this lease ends.", 0)
+
+    def __attrs_post_init__(self) -> None:
+        super().__attrs_post_init__()
+        if self.ttl_ms and self.lease:
+            raise bad_parameter(TTL_WITH_LEASE)
 
 
 @route(
@@ -205,14 +227,14 @@ class PutOptions(WriteOptions):
     headers=(*CONDITIONS, IDEMPOTENCY_KEY),
     body=VALUE_TYPE,
     returns=PutDocument,
-    otherwise=("413 value_too_large", "507 store_full"),
-    begin=begin_write,
+    otherwise=("404 lease_not_found", "409 too_many", "413 value_too_large", "507 store_full"),
+    begin=_begin_key,
 )
 def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     """Store the body under the key."""
     options = request.options
     precondition = write_precondition(request.headers)
-    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence)
+    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence, options.lease)
     return propose(site, request, command, _respond)
 
 
@@ -223,7 +245,7 @@ def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     options=WriteOptions,
     headers=(*CONDITIONS, IDEMPOTENCY_KEY),
     returns=DeleteDocument,
-    begin=begin_write,
+    begin=_begin_key,
 )
 def delete_key(site: Site, request: KvRequest[WriteOptions]) -> Result:
     """Delete the key."""

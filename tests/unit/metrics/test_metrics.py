@@ -113,6 +113,8 @@ GAUGES = [
     "kv_keys",
     "kv_bytes",
     "kv_watchers",
+    "kv_leases",
+    "kv_lock_waiters",
 ]
 HISTOGRAMS = [
     "raft_commit_duration_seconds",

@@ -50,6 +50,8 @@ READS = {
         ("/kv", NDJSON),
         ("/kv?stale&keys_only", NDJSON),
     ],
+    "GET /leases": [("/leases", {}), ("/leases?stale", {})],
+    "GET /leases/{lease}": [("/leases/{lease}", {})],
     "GET /watch": [
         ("/watch", {}),
         ("/watch?initial", {}),
@@ -64,6 +66,7 @@ WRITES = {
     "PUT /kv/{key}": [
         ("/kv/new", {}, b"x"),
         ("/kv/new?ttl=5s", {}, b"x"),
+        ("/kv/new?lease={lease}", {}, b"x"),
         ("/kv/new?forward", {}, b"x"),
         ("/kv/new?fence=hidden:{revision}", {}, b"x"),
         ("/kv/hidden", {"If-Match": "*"}, b"x"),
@@ -80,6 +83,11 @@ WRITES = {
         ("/txn?fence=hidden:{revision}", JSON, b"{}"),
         ("/txn", JSON, b'{"then":[{"put":{"key":"new","value":"x"}},{"delete":{"key":"hidden"}}]}'),
     ],
+    "POST /leases": [("/leases?ttl=5s", {}, b"")],
+    "PUT /leases/{lease}": [("/leases/{lease}", {}, b"")],
+    "DELETE /leases/{lease}": [("/leases/{lease}", {}, b"")],
+    "POST /locks/{key}": [("/locks/new?ttl=5s", {}, b"x"), ("/locks/new?ttl=5s&ticket=a&wait=0", {}, b"x")],
+    "DELETE /locks/{key}": [("/locks/hidden?ticket=a", {}, b"")],
     "GET /raft/backup": [("/raft/backup", {}, None), ("/raft/backup?stale", {}, None)],
     "POST /raft/restore": [("/raft/restore", NDJSON, EMPTY)],
     "POST /raft/join": [("/raft/join", JSON, b'{"node_id":"new","raft_addr":"10.0.0.7:9011"}')],
@@ -97,6 +105,7 @@ WRONG = [{}, {"Authorization": "Bearer wrong"}, {"Minicloud-Forwarded-From": "n1
 
 def with_key(world):
     world.put(KEY, VALUE, headers=BEARER)
+    world.lease = world.ask("POST", "/leases?ttl=1d", BEARER).json["id"]
     return world
 
 
@@ -115,6 +124,7 @@ def readable():
 def send(world, route, request, node, further_headers):
     target, headers, body = request
     target = target.replace("{revision}", str(world.node().store.get(KEY).create_revision))
+    target = target.replace("{lease}", str(world.lease))
     return world.begin(route.split()[0], target, headers | further_headers, body, node)
 
 

@@ -1,0 +1,199 @@
+"""``/leases``: one ttl for many keys. The leader creates, renews and revokes leases, and every node shows them."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import msgspec
+from attrs import frozen
+
+from minicloud.durations import format_ttl
+from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, bad_request, json_line, json_response
+from minicloud.kv.commands import GrantLease, LeaseDone, NoLease, Outcome, RenewLease, RevokeLease
+from minicloud.kv.leases import Lease
+from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.node.node import Node
+from minicloud.web.limits import DEFAULT_PAGE_ITEMS
+from minicloud.web.options import LEASE, REVISION, TTL, OptionKind, integer, option
+from minicloud.web.problems import rejected
+from minicloud.web.request import KvRequest, has_body
+from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routes.writes import IDEMPOTENCY_KEY, LeaderOptions, begin_write, propose
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
+from minicloud.wire.limits import MAX_NAME_CHARACTERS
+
+LEASE_TEMPLATE = "/leases/{lease}"
+
+_NO_LEASE = ("400 invalid_lease", "404 lease_not_found")
+
+
+class LeaseChangeDocument(msgspec.Struct):
+    """Body of the response if a lease was created, renewed or revoked."""
+
+    id: int
+    ttl: str | None
+    """None for a session of Consul's API that never expires."""
+    key_count: int
+    revision: int
+
+
+class LeaseDocument(msgspec.Struct):
+    """A lease."""
+
+    id: int
+    name: str
+    ttl: str | None
+    expires_in: str | None
+    key_count: int
+    keys: list[str] | msgspec.UnsetType = msgspec.UNSET
+    """Not in a listing."""
+
+
+class LeasesDocument(msgspec.Struct):
+    """A page of leases, in the order of their ids."""
+
+    leases: list[LeaseDocument]
+    revision: int
+    next_cursor: str | None
+
+
+def lease_of(request: KvRequest) -> int:
+    """Return the id in the path of a request. Raises Problem (400)."""
+    lease_id: int | None = LEASE.parse(request.rest.decode("latin-1"))
+    if lease_id is None:
+        raise bad_request(f"After /leases/, expected {LEASE.expected}.", "invalid_lease", "Invalid lease id")
+    return lease_id
+
+
+def _ttl_text(ttl_ms: int) -> str | None:
+    return format_ttl(ttl_ms / 1000) if ttl_ms else None
+
+
+# Changes
+
+_NAME = OptionKind(
+    f"up to {MAX_NAME_CHARACTERS} printable characters",
+    lambda text: text if len(text) <= MAX_NAME_CHARACTERS and text.isprintable() else None,
+    {"type": "string", "maxLength": MAX_NAME_CHARACTERS},
+)
+
+
+@frozen
+class CreateLeaseOptions(LeaderOptions):
+    """The options of POST /leases."""
+
+    ttl_ms: int = option(TTL, "The lease ends after this time without a renewal.", name="ttl")
+    name: str = option(_NAME, "It is only shown, and need not be unique.", "")
+
+
+def _begin_change(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
+    if request.route == LEASE_TEMPLATE:
+        lease_of(request)
+    if has_body(request):  # It may hold a ttl or a name, which must not be ignored.
+        raise bad_request(f"{request.method.decode('ascii')} {request.route} takes no body.")
+    return begin_write(site, request)
+
+
+@route(
+    "POST",
+    "/leases",
+    Access.WRITER,
+    options=CreateLeaseOptions,
+    headers=(IDEMPOTENCY_KEY,),
+    returns=LeaseChangeDocument,
+    otherwise=("409 too_many", "507 store_full"),
+    begin=_begin_change,
+)
+def create_lease(site: Site, request: KvRequest[CreateLeaseOptions]) -> Result:
+    """Create a lease."""
+    return propose(site, request, GrantLease(request.options.ttl_ms, request.options.name), _changed)
+
+
+@route(
+    "PUT",
+    LEASE_TEMPLATE,
+    Access.WRITER,
+    options=LeaderOptions,
+    returns=LeaseChangeDocument,
+    otherwise=_NO_LEASE,
+    is_vital=True,
+    begin=_begin_change,
+)
+def renew_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
+    """Restart the ttl of a lease."""
+    return propose(site, request, RenewLease(lease_of(request)), _changed)
+
+
+@route(
+    "DELETE",
+    LEASE_TEMPLATE,
+    Access.WRITER,
+    options=LeaderOptions,
+    headers=(IDEMPOTENCY_KEY,),
+    returns=LeaseChangeDocument,
+    otherwise=_NO_LEASE,
+    begin=_begin_change,
+)
+def revoke_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
+    """End a lease, and delete its keys."""
+    return propose(site, request, RevokeLease(lease_of(request)), _changed)
+
+
+def _changed(site: Site, command: object, outcome: Outcome) -> Response:
+    if not isinstance(outcome, LeaseDone):
+        raise rejected(outcome)
+    document = LeaseChangeDocument(outcome.lease, _ttl_text(outcome.ttl_ms), outcome.keys, outcome.revision)
+    return Response(200, json_line(document), identity_lines=site.identity_lines(outcome.revision))
+
+
+# Reads
+
+
+@frozen
+class ListLeasesOptions(ReadOptions):
+    """The options of GET /leases."""
+
+    limit: int = option(integer(1, MAX_PAGE_ITEMS), "Leases per page.", DEFAULT_PAGE_ITEMS)
+    cursor: int = option(REVISION, "The `next_cursor` of the previous page.", 0)
+
+
+@route("GET", "/leases", Access.READER, options=ListLeasesOptions, returns=LeasesDocument)
+def list_leases(site: Site, request: KvRequest[ListLeasesOptions]) -> Result:
+    """List the leases."""
+    respond = partial(_page, site.node, request.options)
+    return read(
+        site.node,
+        request,
+        request.options,
+        lambda lines: LazyResponse(200, header_lines=NO_STORE + lines, build=respond),
+    )
+
+
+def _page(node: Node, options: ListLeasesOptions) -> bytes:
+    found = node.store.leases.after(options.cursor, options.limit + 1)
+    shown = [_document(node, lease) for lease in found[: options.limit]]
+    next_cursor = str(shown[-1].id) if len(found) > len(shown) else None
+    return json_line(LeasesDocument(shown, node.store.revision, next_cursor))
+
+
+@route("GET", LEASE_TEMPLATE, Access.READER, options=ReadOptions, returns=LeaseDocument, otherwise=_NO_LEASE)
+def show_lease(site: Site, request: KvRequest[ReadOptions]) -> Result:
+    """Show a lease with its keys."""
+    return read(site.node, request, request.options, partial(_show, site.node, lease_of(request)))
+
+
+def _show(node: Node, lease_id: int, header_lines: bytes) -> Response:
+    lease = node.store.leases.get(lease_id)
+    if lease is None:
+        raise rejected(NoLease(lease_id))
+    shown = _document(node, lease)
+    shown.keys = node.store.leases.keys_of(lease_id)
+    return json_response(shown, header_lines=NO_STORE + header_lines)
+
+
+def _document(node: Node, lease: Lease) -> LeaseDocument:
+    left_s = node.ends_in(lease)
+    expires_in = None if left_s is None else format_ttl(left_s)
+    key_count = node.store.leases.count_keys(lease.id)
+    return LeaseDocument(lease.id, lease.name, _ttl_text(lease.ttl_ms), expires_in, key_count)
