@@ -250,6 +250,8 @@ class Driver:
     def _run_rounds(self) -> None:
         self.proposals.propose_new()
         self.reads.request_confirmation()
+        if self.raft.commit_index < self.raft.log.last_index and self._has_waiting_clients():
+            self.gate.tell(self.raft.await_commits)
         until_s = self._reactor.seconds() + MAX_DRAIN_S
         for count in range(MAX_ROUNDS):
             is_late = count >= MIN_ROUNDS and self._reactor.seconds() > until_s
@@ -261,6 +263,10 @@ class Driver:
         self._finish_drain()
         if self.raft.has_ready() or self.reads.applied(self.store.applied_index) or self.proposals.has_work:
             self.wake()
+
+    def _has_waiting_clients(self) -> bool:
+        """Return whether this node follows, and has watchers or reads that wait for a commit."""
+        return self.raft.lead is None and (self.watches.is_watched or self.reads.awaits_entries)
 
     def _carry_out(self, ready: Ready) -> None:
         """Carry out a Ready. The order matters. A full disk raises DiskFull before ``messages_after_sync`` are sent."""

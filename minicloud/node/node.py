@@ -353,9 +353,10 @@ class Node:
         if rejection := self._driver.rejection():
             return fail(rejection)
         store = self.store
-        return self._driver.reads.wait_applied(
-            revision - store.revision_offset, store.applied_index, timeout_s, revision
-        )
+        index = revision - store.revision_offset
+        if index > store.applied_index:
+            self._driver.wake()  # the drain asks the leader for its commits
+        return self._driver.reads.wait_applied(index, store.applied_index, timeout_s, revision)
 
     @property
     def history(self) -> History:

@@ -103,6 +103,11 @@ class Reads:
         self._next_deadline_s = math.inf
         """Earliest deadline of the waiting reads. It may be too early, because it is not updated when a read completes."""
 
+    @property
+    def awaits_entries(self) -> bool:
+        """Whether a read waits for the store to apply an entry."""
+        return bool(self._confirmed)
+
     def add(self, timeout_s: float, on_readable: OnReadable) -> Read:
         """See Node.begin_read."""
         read = self._begin(timeout_s, on_readable)

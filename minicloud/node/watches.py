@@ -121,6 +121,11 @@ class Watches:
         self.history = History(revision, *self._history_limits)
         self._interrupt(position)
 
+    @property
+    def is_watched(self) -> bool:
+        """Whether there is any watch. Unlike ``len``, this takes constant time."""
+        return bool(self._by_key or self._by_prefix)
+
     def __len__(self) -> int:
         """Return the number of watches."""
         return sum(len(group.watches) for group in self._groups())

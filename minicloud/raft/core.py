@@ -97,6 +97,10 @@ class Raft(State):
         """
         return reads.ask(self, request_id)
 
+    def await_commits(self) -> None:
+        """Record that clients wait on this server for entries to commit. Call this repeatedly, for as long as they do."""
+        reads.await_commits(self)
+
     def transfer_leadership(self, target: str | None) -> str:
         """Start a leadership transfer to ``target``, or to the most up-to-date voter; return the target (thesis, section 3.10).
 

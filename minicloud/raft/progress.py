@@ -67,6 +67,8 @@ class Progress:
     commit_sent: int = 0
     """Highest index that the follower was told to commit. An AppendEntries counts only up to its last entry, because the follower
     commits no further."""
+    awaits_commits_until_tick: int = 0
+    """Until this tick, the follower is told of each commit at once, because it has clients that wait."""
     snapshot_index: int = 0
     """In SNAPSHOT: index of the snapshot that is being sent."""
     catch_up_target: int = 0

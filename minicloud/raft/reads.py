@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from minicloud.raft.messages import Heartbeat, ReadIndexReply, ReadIndexRequest
 from minicloud.raft.ready import ReadState
-from minicloud.raft.state import PendingRead, State
+from minicloud.raft.state import Leadership, PendingRead, State
+
+AWAITING_TICKS = 50
+"""For how long after a follower's ReadIndexRequest the leader tells that follower of each commit at once."""
+
+NO_READ = 0
+"""Id of a ReadIndexRequest that no read waits for, see ``await_commits``."""
 
 
 def ask(raft: State, request_id: int) -> bool:
@@ -23,9 +29,20 @@ def ask(raft: State, request_id: int) -> bool:
     return True
 
 
+def await_commits(raft: State) -> None:
+    """On a follower: have the leader announce each commit at once, as it does for a follower that serves reads."""
+    if raft.lead is None and raft.leader_id is not None and raft.tick_count >= raft.reads.next_reminder_tick:
+        raft.reads.next_reminder_tick = raft.tick_count + AWAITING_TICKS // 2
+        raft.send(raft.leader_id, ReadIndexRequest(raft.current_term, NO_READ))
+
+
 def on_request(raft: State, sender: str, message: ReadIndexRequest) -> None:
     """On the leader: queue a follower's read."""
-    raft.leading.reads.append(PendingRead(sender, message.request_id))
+    progress = raft.progress.get(sender)
+    if progress is not None:
+        progress.awaits_commits_until_tick = raft.tick_count + AWAITING_TICKS
+    if message.request_id != NO_READ:
+        raft.leading.reads.append(PendingRead(sender, message.request_id))
 
 
 def reject(raft: State, sender: str, message: ReadIndexRequest) -> None:
@@ -55,17 +72,32 @@ def has_work(raft: State) -> bool:
 
 
 def begin_round(raft: State) -> None:
-    """Begin a round for all waiting reads, if one can begin."""
+    """Begin a round for all waiting reads, if one can begin.
+
+    It first asks only the majority that was quickest in the last round. The next tick asks the others, so a voter that has died
+    or slowed down costs one round at most one tick. Whoever is asked, only a majority's echo confirms a round.
+    """
     if not has_work(raft):
         return
+    lead = raft.leading
     raft.reads.round += 1
-    for read in raft.leading.reads:
+    for read in lead.reads:
         if read.round == 0:
             read.round, read.read_index = raft.reads.round, raft.commit_index
     for voter in raft.configuration.voters:
-        if voter != raft.node_id:
+        if voter != raft.node_id and voter not in lead.spared:
             send_heartbeat(raft, voter)
-    confirm(raft)  # a sole voter needs no responses
+    if raft.configuration.quorum == 1:
+        confirm(raft)  # a sole voter needs no responses
+
+
+def ask_the_spared(raft: State, lead: Leadership) -> None:
+    """Extend the current round to all voters. If none is under way, the next round asks them all."""
+    spared, lead.spared = lead.spared, ()
+    if raft.reads.confirmed_round < raft.reads.round:
+        for node_id in spared:
+            if raft.configuration.is_voter(node_id):
+                send_heartbeat(raft, node_id)
 
 
 def send_heartbeat(raft: State, node_id: str) -> None:
@@ -78,14 +110,14 @@ def send_heartbeat(raft: State, node_id: str) -> None:
 
 def confirm(raft: State) -> None:
     """Complete the reads of each round that a majority has echoed."""
-    state = raft.reads
+    state, lead = raft.reads, raft.leading
     echoed = raft.configuration.quorum_value(
-        lambda voter: state.round if voter == raft.node_id else raft.progress[voter].round_acked
+        lambda voter: state.round if voter == raft.node_id else lead.progress[voter].round_acked
     )
     if echoed <= state.confirmed_round:
         return
     state.confirmed_round = echoed
-    lead = raft.leading
+    lead.spared = [node_id for node_id, progress in lead.progress.items() if progress.round_acked < echoed]
     for read in lead.reads:
         if 0 < read.round <= echoed:
             _respond(raft, read)

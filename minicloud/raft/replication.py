@@ -30,6 +30,10 @@ a large probe might be sent again while it is still in transit."""
 LARGE_BATCH_BYTES = 128 * 1024
 """Size at which a batch counts as large, see ``_send_entries``. Encoding such a batch takes about a millisecond."""
 
+BUSY_COMMITS = 4
+"""Above this count of ``Leadership.recent_commits``, another AppendEntries is likely to follow soon. It takes a few hundred
+commits a second to stay above it."""
+
 # The leader
 
 
@@ -39,8 +43,13 @@ def tick(raft: State, lead: Leadership, missed: int) -> None:
     if not raft.configuration.has_quorum(active):
         terms.become_follower(raft, raft.current_term, None)
         return
+    lead.recent_commits //= 2
+    reads.ask_the_spared(raft, lead)
     lead.heartbeat_elapsed += 1 + missed
     if lead.heartbeat_elapsed < raft.settings.heartbeat_ticks:
+        for node_id, progress in lead.progress.items():
+            if _can_commit(raft, progress):
+                reads.send_heartbeat(raft, node_id)
         return
     lead.heartbeat_elapsed = 0
     for node_id, progress in raft.progress.items():
@@ -53,7 +62,11 @@ def tick(raft: State, lead: Leadership, missed: int) -> None:
 
 def has_work(raft: State) -> bool:
     """Return whether there is anything to send to a follower."""
-    return any(_can_send(raft, progress) or _can_commit(raft, progress) for progress in raft.progress.values())
+    lead = raft.leading
+    for progress in lead.progress.values():  # noqa: SIM110  # a generator would double the time
+        if _can_send(raft, progress) or _must_commit(raft, lead, progress):
+            return True
+    return False
 
 
 def fill(raft: State) -> None:
@@ -62,11 +75,22 @@ def fill(raft: State) -> None:
     Usually, AppendEntries carries the commit index. If there are no entries to send, an extra heartbeat carries it, because
     reads on the follower may be waiting for the commit.
     """
-    for node_id, progress in raft.progress.items():
+    lead = raft.leading
+    for node_id, progress in lead.progress.items():
         while _can_send(raft, progress) and _send_entries(raft, node_id, progress):
             pass
-        if _can_commit(raft, progress):
+        if _must_commit(raft, lead, progress):
             reads.send_heartbeat(raft, node_id)
+
+
+def _must_commit(raft: State, lead: Leadership, progress: Progress) -> bool:
+    """Return whether a follower needs an extra heartbeat with the commit index now.
+
+    A busy leader leaves that to its next AppendEntries or its next tick, unless clients wait on that follower. For a client that
+    writes in a loop, this halves the messages.
+    """
+    is_urgent = lead.recent_commits <= BUSY_COMMITS or raft.tick_count < progress.awaits_commits_until_tick
+    return is_urgent and _can_commit(raft, progress)
 
 
 def _can_commit(raft: State, progress: Progress) -> bool:
@@ -156,7 +180,7 @@ def _record_match(raft: State, sender: str, progress: Progress, match_index: int
     if progress.mode is Mode.PROBE or (progress.mode is Mode.SNAPSHOT and can_take_entries):
         progress.become_replicate()
     membership.check_catch_up(raft, progress)
-    if has_advanced:
+    if has_advanced and match_index > raft.commit_index:
         commit(raft)
         membership.step_down_if_removed(raft)
 
@@ -186,7 +210,8 @@ def _record_round(raft: State, sender: str, round_number: int) -> None:
     progress = raft.progress.get(sender)
     if progress is not None and round_number > progress.round_acked:
         progress.round_acked = round_number
-        reads.confirm(raft)
+        if round_number > raft.reads.confirmed_round:
+            reads.confirm(raft)
 
 
 def commit(raft: State) -> None:
@@ -200,6 +225,7 @@ def commit(raft: State) -> None:
     )
     if index > raft.commit_index and raft.log.term_at(index) == raft.current_term:
         raft.commit_index = index
+        raft.leading.recent_commits += 1
 
 
 # The follower

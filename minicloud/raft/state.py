@@ -48,6 +48,8 @@ class ReadRounds:
     """Newest finished round: echoed by a majority, or aborted."""
     asked: dict[int, int] = Factory(dict)
     """On a follower: maps the id of each pending request to the tick at which it was sent to the leader."""
+    next_reminder_tick: int = 0
+    """On a follower: when it may next tell the leader that it waits for commits, see ``reads.await_commits``."""
     done: list[ReadState] = Factory(list)
     aborted: list[int] = Factory(list)
 
@@ -87,6 +89,10 @@ class Leadership:
     transfer: Transfer | None = None
     reads: list[PendingRead] = Factory(list)
     """Reads that are not confirmed yet, in order of arrival."""
+    spared: Sequence[str] = ()
+    """Members that the last round did not need. The next round does not ask them before the next tick, see ``reads.begin_round``."""
+    recent_commits: int = 0
+    """How often the commit index has advanced lately. Each tick halves the count."""
 
 
 class State:

@@ -72,6 +72,7 @@ SMALL_TURNS = {
     (driver, "MAX_APPLY_S"): -1.0,
     (log, "MAX_BATCH_ENTRIES"): 3,
     (replication, "LARGE_BATCH_BYTES"): 0,
+    (replication, "BUSY_COMMITS"): 0,
     (reads, "MAX_COMPLETED"): 1,
     (watches, "MAX_TOLD"): 1,
 }

@@ -79,14 +79,15 @@ def former_leader_serves_reads(patcher: Patcher) -> None:
 @bug("A leader needs no other node to confirm its reads, and continues to lead without a majority.")
 def leads_without_a_majority(patcher: Patcher) -> None:
     patcher.set(State, "is_active", lambda raft, node_id: True)
-    original = reads.confirm
+    original = reads.begin_round
 
-    def confirm(raft):
+    def begin_round(raft):
+        original(raft)
         for progress in raft.progress.values():
             progress.round_acked = max(progress.round_acked, raft.reads.round)
-        original(raft)
+        reads.confirm(raft)
 
-    patcher.set(reads, "confirm", confirm)
+    patcher.set(reads, "begin_round", begin_round)
 
 
 @bug("The read index is one too low.")

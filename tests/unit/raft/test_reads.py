@@ -67,9 +67,49 @@ def test_one_round_serves_all_waiting_reads_and_later_reads_wait_for_the_next() 
     network["a"].step("b", HeartbeatReply(2, network["a"].reads.round))
     network.flush("a")
     assert list(network.servers["a"].reads_done) == [first]
-    assert len(network.held) == 4
+    assert [packet.to for packet in network.held[2:]] == ["b"]
     network.release()
     assert list(network.servers["a"].reads_done) == [first, *others]
+
+
+def asked_for_a_read(network: Network) -> list[str]:
+    """Read on the leader, and return the nodes that it has asked."""
+    before = len(network.sent)
+    read = network.read("a")
+    network.settle()
+    assert read in network.servers["a"].reads_done
+    return [packet.to for packet in network.sent[before:] if is_heartbeat(packet)]
+
+
+@pytest.mark.parametrize(("node_ids", "majority"), [("abc", ["b"]), ("abcd", ["b", "c"]), ("abcde", ["b", "c"])])
+def test_only_the_first_round_of_a_tick_asks_more_than_a_majority(node_ids: str, majority: list[str]) -> None:
+    network = led(node_ids)
+    for _ in range(2):
+        assert asked_for_a_read(network) == list(node_ids[1:])
+        assert asked_for_a_read(network) == asked_for_a_read(network) == majority
+        network.tick("a")
+
+
+def test_a_silent_voter_delays_one_read_until_the_next_tick() -> None:
+    network = led()
+    asked_for_a_read(network)
+    network.holding = lambda packet: packet.to == "b"
+    read = network.read("a")
+    network.settle()
+    assert read not in network.servers["a"].reads_done
+    network.tick("a")
+    assert read in network.servers["a"].reads_done
+    assert asked_for_a_read(network) == ["c"]
+
+
+def test_a_round_outlasts_the_removal_of_the_voter_that_it_asked() -> None:
+    network = led()
+    asked_for_a_read(network)
+    network.isolate("b")
+    read = network.read("a")
+    network.change(network["a"].configuration.without("b"))
+    network.tick("a")
+    assert read in network.servers["a"].reads_done
 
 
 def test_a_round_whose_heartbeats_were_lost_is_confirmed_by_later_ones() -> None:

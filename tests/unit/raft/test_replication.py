@@ -9,8 +9,10 @@ import pytest
 from minicloud.raft.entries import Entry, HardState
 from minicloud.raft.errors import LeaderOnly, ProtocolViolation
 from minicloud.raft.log import MAX_BATCH_ENTRIES, entry_bytes
-from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat
+from minicloud.raft.messages import AppendEntries, AppendReply, Heartbeat, ReadIndexRequest
 from minicloud.raft.progress import Mode
+from minicloud.raft.reads import AWAITING_TICKS
+from minicloud.raft.replication import BUSY_COMMITS
 from minicloud.raft.settings import RaftSettings
 from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, SETTINGS, Network, Packet, entries_of
 
@@ -358,3 +360,50 @@ def test_a_follower_that_lags_far_behind_gets_its_entries_a_few_at_a_time() -> N
         counts += [len(message.entries) for message in sent]
         leader.advance(ready)
     assert counts == [MAX_BATCH_ENTRIES] * 8
+
+
+def write_in_a_loop(network: Network, count: int = 3 * BUSY_COMMITS) -> list[int]:
+    """Commit entries one by one within a tick. Return how many of them each follower does not know to be committed."""
+    for _ in range(count):
+        index = network.propose(b"x")
+        network.settle()
+    assert network["a"].commit_index == index
+    return [index - network[node_id].commit_index for node_id in "bc"]
+
+
+def test_a_busy_leader_announces_a_commit_with_the_next_entries_or_at_the_next_tick() -> None:
+    network = led()
+    assert write_in_a_loop(network) == [1, 1]
+    before = len(network.sent)
+    write_in_a_loop(network, 1)
+    assert [type(packet.message) for packet in network.sent[before:]] == [AppendEntries] * 2 + [AppendReply] * 2
+    network.tick("a")
+    assert network["b"].last_applied == network["c"].last_applied == network["a"].commit_index
+
+
+def test_a_leader_that_is_no_longer_busy_announces_each_commit_at_once() -> None:
+    network = led()
+    write_in_a_loop(network)
+    network.tick("a", count=4)
+    assert write_in_a_loop(network, BUSY_COMMITS) == [0, 0]
+
+
+def test_a_follower_with_waiting_clients_learns_of_each_commit_at_once() -> None:
+    network = led()
+    write_in_a_loop(network)
+    before = len(network.sent)
+    for _ in range(2 * AWAITING_TICKS):
+        network["c"].await_commits()
+        assert write_in_a_loop(network, BUSY_COMMITS + 1) == [1, 0]
+        network.tick()
+    assert sum(isinstance(packet.message, ReadIndexRequest) for packet in network.sent[before:]) == 4
+    network.tick(count=AWAITING_TICKS)
+    assert write_in_a_loop(network) == [1, 1]
+
+
+def test_a_read_on_a_follower_of_a_busy_leader_waits_for_no_tick() -> None:
+    network = led()
+    write_in_a_loop(network)
+    read = network.read("c")
+    network.settle()
+    assert network.servers["c"].reads_done == {read: network["a"].commit_index}
