@@ -7,9 +7,7 @@ from collections.abc import Callable
 
 from prometheus_client import (
     CollectorRegistry,
-    Counter,
     GCCollector,
-    Histogram,
     ProcessCollector,
     Summary,
     disable_created_metrics,
@@ -20,6 +18,7 @@ from prometheus_client.registry import Collector
 
 from minicloud import __version__
 from minicloud.metrics.gauges import BuildInfo
+from minicloud.metrics.lockless import Counter, Histogram
 from minicloud.metrics.requests import HttpRequests, OperationCounters
 from minicloud.node.instruments import NodeInstruments
 from minicloud.web.settings import Operations
@@ -89,10 +88,14 @@ class Metrics:
         )
 
     def _counter(self, name: str, documentation: str) -> Counter:
-        return Counter(name, documentation, registry=self.registry)
+        counter = Counter(name, documentation)
+        self.register(counter)
+        return counter
 
     def _histogram(self, name: str, documentation: str, buckets: tuple[float, ...]) -> Histogram:
-        return Histogram(name, documentation, buckets=buckets, registry=self.registry)
+        histogram = Histogram(name, documentation, buckets)
+        self.register(histogram)
+        return histogram
 
     def register(self, collector: Collector) -> None:
         """Add a collector, which is called at each scrape."""

@@ -2,8 +2,10 @@
 
 import gc
 
+import prometheus_client
 import pytest
 from attrs import asdict
+from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse_openmetrics
 from prometheus_client.parser import text_string_to_metric_families as parse_text
 
@@ -12,6 +14,7 @@ from minicloud.kv.commands import Put
 from minicloud.kv.store import Store
 from minicloud.metrics.counted import OPENMETRICS_TYPE, PROMETHEUS_TYPE, Metrics, prefers_openmetrics
 from minicloud.metrics.gauges import NodeGauges
+from minicloud.metrics.lockless import Counter, Histogram
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.raft.configuration import Configuration, Member
@@ -134,6 +137,24 @@ def test_every_event_of_the_node_is_counted(metrics: Metrics) -> None:
     ignoring = asdict(NodeInstruments())
     for name, callback in asdict(metrics.node_instruments()).items():
         assert callback is not ignoring[name], f"Metrics.node_instruments does not connect {name}"
+
+
+def test_counters_and_histograms_look_like_those_of_prometheus_client() -> None:
+    ours, theirs, bounds = CollectorRegistry(), CollectorRegistry(), (0.0001, 0.5, 1.0)
+    Metrics()  # turns off the _created series
+    counters = Counter("things", "Things."), prometheus_client.Counter("things", "Things.", registry=theirs)
+    histograms = (
+        Histogram("times", "Times.", bounds),
+        prometheus_client.Histogram("times", "Times.", buckets=bounds, registry=theirs),
+    )
+    ours.register(counters[0])
+    ours.register(histograms[0])
+    for counter, histogram in zip(counters, histograms, strict=True):
+        counter.inc()
+        counter.inc(3)
+        for value in (0.0, 0.0001, 0.3, 0.5, 0.50001, 7.0):
+            histogram.observe(value)
+    assert generate_latest(ours) == generate_latest(theirs)
 
 
 def test_there_are_metrics_of_the_process_and_the_garbage_collector(metrics: Metrics) -> None:

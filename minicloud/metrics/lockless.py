@@ -1,0 +1,46 @@
+"""A counter and a histogram for a single thread. Those of prometheus-client take locks, and a lone write updates four of them."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
+
+from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily
+from prometheus_client.metrics_core import Metric
+from prometheus_client.registry import Collector
+
+
+class Counter(Collector):
+    """A count that only grows."""
+
+    def __init__(self, name: str, documentation: str) -> None:
+        self._name, self._documentation = name, documentation
+        self._count = 0
+
+    def inc(self, amount: int = 1) -> None:
+        """Add to the count."""
+        self._count += amount
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the count."""
+        yield CounterMetricFamily(self._name, self._documentation, value=self._count)
+
+
+class Histogram(Collector):
+    """Counts values in buckets. ``bounds`` are the buckets' upper bounds, in ascending order."""
+
+    def __init__(self, name: str, documentation: str, bounds: Sequence[float]) -> None:
+        self._name, self._documentation, self._bounds = name, documentation, bounds
+        self._counts = [0] * (len(bounds) + 1)
+        self._sum = 0.0
+
+    def observe(self, value: float) -> None:
+        """Count a value."""
+        self._counts[bisect_left(self._bounds, value)] += 1
+        self._sum += value
+
+    def collect(self) -> Iterable[Metric]:
+        """Return, for each bound, how many values did not exceed it."""
+        buckets = list(zip([*map(str, self._bounds), "+Inf"], accumulate(self._counts), strict=True))
+        yield HistogramMetricFamily(self._name, self._documentation, buckets, self._sum)
