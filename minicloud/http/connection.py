@@ -322,11 +322,14 @@ class Connection(Protocol):
             self._begin_stream(request, response)
             return
         head, body = response.encode(request, self._server.common_lines, self._keeps_alive)
-        if len(body) <= limits.JOINED_BODY_BYTES:
-            self.output.write(head + body)
-        else:
+        if len(body) > limits.JOINED_BODY_BYTES:
             self.output.write(head)
             self.output.write(body)
+        elif self._server.holding is None or reader.unread_bytes:  # a pipeline must see at once that the socket is full
+            self.output.write(head + body)
+        else:
+            self.output.hold(head + body)
+            self._server.holding.append(self.output)
         self._count(response.status)
         if self._keeps_alive:
             self.phase = _IDLE

@@ -44,11 +44,25 @@ class Output:
         """Whether further output must wait until the client reads."""
         self._sent_ahead = 0
         """How many bytes of the next response ``probe`` has sent."""
+        self._held = b""
+        """A response that waits for ``release``."""
         if not self._is_direct:
             transport.registerProducer(self, True)
 
+    def hold(self, data: bytes) -> None:
+        """Send data at the next ``release``, or before any later output."""
+        self._held += data
+
+    def release(self) -> None:
+        """Send the data that ``hold`` has kept."""
+        data, self._held = self._held, b""
+        if data:
+            self.write(data)
+
     def write(self, data: bytes) -> None:
         """Send data after all earlier output."""
+        if self._held:
+            self.release()
         if self._sent_ahead:
             data, self._sent_ahead = data[self._sent_ahead :], 0
         if self.is_blocked:
@@ -63,6 +77,7 @@ class Output:
 
     def probe(self) -> None:
         """Send one more byte of the next response before it exists. If the client is gone, that ends the connection."""
+        self.release()
         count, self._sent_ahead = self._sent_ahead, 0
         if count < len(_STATUS_LINE_START):
             self.write(_STATUS_LINE_START[count : count + 1])
@@ -123,6 +138,7 @@ class Output:
         """Discard waiting output, and report no more changes: the connection is gone."""
         waiting_bytes, self.waiting_bytes = self.waiting_bytes, 0
         self._waiting.clear()
+        self._held = b""
         self._on_change(-waiting_bytes)
         self._on_change = self._on_room = do_nothing
 
@@ -130,6 +146,7 @@ class Output:
         """Close the connection once all output is sent. If ``lingers`` is true, half-close a plain socket instead."""
         if self._end is not None:
             return
+        self.release()
         self._end = (
             self._transport.loseWriteConnection if lingers and self._is_direct else self._transport.loseConnection
         )

@@ -30,7 +30,7 @@ from minicloud.http.messages import (
     overloaded,
     request_timeout,
 )
-from minicloud.http.output import do_nothing
+from minicloud.http.output import Output, do_nothing
 from minicloud.http.turns import Turns
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
@@ -97,6 +97,8 @@ class Server(protocol.Factory):
         self.common_lines = b""
         """Header lines of every response."""
         self.is_stopping = False
+        self.holding: list[Output] | None = None
+        """During ``respond_together``: the outputs that hold a response."""
         self.handshakes: dict[Any, None] = {}
         """Connections with a TLS handshake in progress, oldest first."""
         self.body_bytes = 0
@@ -126,6 +128,20 @@ class Server(protocol.Factory):
         self._sweep_call: IDelayedCall | None = None
         self._stop_waiters: list[Deferred[None]] = []
         self._has_warned = False
+
+    def respond_together(self, respond: Callable[[], object]) -> None:
+        """Call a function that responds to many clients, and send those responses when it ends.
+
+        Building them all and then sending them all is faster than alternating: each send may wake a client, and evicts our code from
+        the processor's caches.
+        """
+        holding = self.holding = []
+        try:
+            respond()
+        finally:
+            self.holding = None
+            for output in holding:
+                output.release()
 
     # Connections
 

@@ -1,6 +1,7 @@
 """Polls all sockets of a port with our own epoll instance. The reactor watches only that instance.
 
-Otherwise the reactor would set up a log context for every socket event. That costs about as much as parsing a short request.
+An event costs less here than in the reactor. And one poll returns about a thousand events at most, so the links to peers are served
+in every turn, however many clients are busy.
 """
 
 from __future__ import annotations

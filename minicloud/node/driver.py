@@ -7,6 +7,7 @@ and one message to each peer. A drain consists of *rounds*; each round carries o
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
@@ -111,8 +112,14 @@ class Driver:
         self.disk_problem = ""
         """An error message while the disk is full, otherwise empty. While it is set, this node takes no part in the cluster and serves only
         stale reads."""
+        self.respond_together: Callable[[Callable[[], None]], object] = operator.call
+        """See Node.respond_together."""
         self._node_id = settings.node_id
         self._reactor = reactor
+        self._call_soon: Callable[[Callable[[], None]], IDelayedCall] = getattr(
+            reactor, "callSoon", partial(reactor.callLater, 0)
+        )
+        """Schedules a call without a delay. See ``service.event_loop`` for the cheaper way."""
         self._on_failed = on_failed
         self._instruments = instruments
         now = reactor.seconds
@@ -182,7 +189,7 @@ class Driver:
     def wake(self) -> None:
         """Schedule a drain for the next turn of the reactor."""
         if self._call is None and self.is_running and not self.disk_problem and not self.exclusion:
-            self._call = self._reactor.callLater(0, self._drain)
+            self._call = self._call_soon(self._drain)
 
     def leader(self) -> Member | None:
         """Return the leader, or None if it is unknown or not in our configuration."""
@@ -253,15 +260,16 @@ class Driver:
         if self.raft.commit_index < self.raft.log.last_index and self._has_waiting_clients():
             self.gate.tell(self.raft.await_commits)
         until_s = self._reactor.seconds() + MAX_DRAIN_S
-        for count in range(MAX_ROUNDS):
-            is_late = count >= MIN_ROUNDS and self._reactor.seconds() > until_s
-            if is_late or not (self.is_running and self.raft.has_ready()):
+        count = 0
+        while has_ready := self.is_running and self.raft.has_ready():
+            if count >= MAX_ROUNDS or (count >= MIN_ROUNDS and self._reactor.seconds() > until_s):
                 break
             self._carry_out(self.raft.ready())
+            count += 1
         assert self.network is not None, "started"
         self.sender.flush(self.network)
         self._finish_drain()
-        if self.raft.has_ready() or self.reads.applied(self.store.applied_index) or self.proposals.has_work:
+        if has_ready or self.reads.applied(self.store.applied_index) or self.proposals.has_work:
             self.wake()
 
     def _has_waiting_clients(self) -> bool:
@@ -271,14 +279,16 @@ class Driver:
     def _carry_out(self, ready: Ready) -> None:
         """Carry out a Ready. The order matters. A full disk raises DiskFull before ``messages_after_sync`` are sent."""
         self.gate.ready = ready
-        self._send(ready.messages_before_sync)
+        if ready.messages_before_sync:
+            self._send(ready.messages_before_sync)
         if ready.hard_state is not None:
             self._save_hard_state(ready.hard_state)
         if ready.snapshot is not None:
             self._install(ready.snapshot)
         if ready.batches:
             self._append(ready.batches)
-        self._send(ready.messages_after_sync)
+        if ready.messages_after_sync:
+            self._send(ready.messages_after_sync)
         for chunk in ready.chunks:
             self._send((Envelope(chunk.sender, self.receiver.take(chunk)),))
         if ready.committed:
@@ -298,6 +308,10 @@ class Driver:
         for state in ready.read_states:
             self.reads.confirmed(state.request_id, state.read_index)
         # Call back the waiting clients last. A callback may make a new request, which consensus cannot accept during a Ready.
+        if ready.committed or ready.read_states or ready.snapshot is not None:
+            self.respond_together(self._respond)
+
+    def _respond(self) -> None:
         self.proposals.deliver()
         self.reads.follow_offset(self.store.revision_offset)
         self.reads.applied(self.store.applied_index)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 import secrets
 from collections.abc import Callable
 from functools import partial
@@ -101,6 +102,7 @@ class Node:
         peer's node id, its cluster id, and what it says about that cluster."""
         self.unreachable_leader: tuple[Member, str] | None = None
         """A leader that this node's writes cannot reach, and the explanation for the operator."""
+        self._together: Callable[[Callable[[], None]], object] = operator.call
         self.presence = NodePresence(process_id or secrets.token_hex(16), self.rivals)
         self.load()
 
@@ -109,11 +111,16 @@ class Node:
     def load(self) -> None:
         """Load this node's state from disk. The node must not be running. Raises StorageError."""
         self._driver = self._load()
+        self._driver.respond_together = self._together
         self._membership = Membership(self.node_id, self._driver, self._reactor)
         self.presence.load(self._driver, self._membership)
         self._expiry = Expiry(self._driver.raft, self._driver.contact, self.propose, self._reactor.seconds)
         self._waiters = Waiters(self._driver, self.submit, self._reactor)
         self._unfinished_restore = UnfinishedRestore(self._driver.raft, self.propose, self._reactor.seconds)
+
+    def respond_together(self, together: Callable[[Callable[[], None]], object]) -> None:
+        """Call back all clients of one round through ``together(respond)``. It must call ``respond`` at once."""
+        self._together = self._driver.respond_together = together
 
     def stop(self) -> None:
         """Stop the node, but keep its data folder open: :meth:`load` and :meth:`start` may follow."""

@@ -205,6 +205,8 @@ class SnapshotTaker:
             return False  # a newer snapshot from the leader is about to be installed
         if self._storage.is_snapshot_damaged or (limit is not None and entries >= limit):
             return True
+        if self._raft.log.bytes_after(newest) <= MIN_LOG_BYTES:
+            return False
         outcomes = store.outcomes
         count, store_bytes = len(store) + len(outcomes), store.bytes_used + outcomes.result_bytes
         if store.staged is not None:

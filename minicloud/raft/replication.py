@@ -89,6 +89,8 @@ def _must_commit(raft: State, lead: Leadership, progress: Progress) -> bool:
     A busy leader leaves that to its next AppendEntries or its next tick, unless clients wait on that follower. For a client that
     writes in a loop, this halves the messages.
     """
+    if progress.commit_sent >= raft.commit_index:
+        return False
     is_urgent = lead.recent_commits <= BUSY_COMMITS or raft.tick_count < progress.awaits_commits_until_tick
     return is_urgent and _can_commit(raft, progress)
 

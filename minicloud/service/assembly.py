@@ -117,6 +117,7 @@ class Assembly:
         self._metrics.register(CredentialGauges(self._credentials.seconds_left, self._credentials.failures))
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self.server = self._make_server()
+        self.node.respond_together(self.server.respond_together)
         self.server.max_body_bytes = self._memory.in_flight_bytes(self.server.max_body_bytes)
         self.server.max_unsent_bytes = self._memory.unsent_bytes(self.server.max_unsent_bytes)
         self._metrics.register(ConnectionCounters(self.server))

@@ -18,6 +18,7 @@ from twisted.python.logfile import LogFile
 from minicloud.clock import make_monotonic
 from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.http.host_names import look_up_in_daemon_threads
+from minicloud.service.event_loop import shorten_turns
 from minicloud.service.logs import LineObserver, TextSink, never_blocking
 from minicloud.service.node_service import NodeService
 from minicloud.service.process import reopen_on_signals, start_in_background
@@ -76,6 +77,7 @@ def makeService(options: Options) -> IService:
     from twisted.internet import reactor
 
     make_monotonic(reactor)
+    shorten_turns(reactor)
     look_up_in_daemon_threads(reactor)
     named = None if options["config"] is None else Path(options["config"])
     path = None if named is None else find_config(named)

@@ -1,0 +1,64 @@
+"""Makes a turn of the epoll reactor (Linux) cheaper. A lone write takes two turns on the leader, and one on each follower.
+
+Twisted sets up a log context for each socket event, which our log does not show. And it keeps even a call without a delay in its
+heap of timers, which it orders in Python.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from twisted.logger import Logger
+
+_log = Logger()
+
+
+class _Soon:
+    """A call at the end of a turn. It has the two methods of IDelayedCall that the driver uses."""
+
+    __slots__ = ("function",)
+
+    def __init__(self, function: Callable[[], object]) -> None:
+        self.function: Callable[[], object] | None = function
+
+    def active(self) -> bool:
+        return self.function is not None
+
+    def cancel(self) -> None:
+        self.function = None
+
+
+def shorten_turns(reactor: Any) -> None:
+    """Replace the polling of an epoll reactor, and give it a method ``callSoon``. Other reactors stay as they are.
+
+    ``callSoon(function)`` is like ``callLater(0, function)``: the call comes after the events of this poll, or else of the next.
+    """
+    if type(reactor).__name__ != "EPollReactor":
+        return
+    poll, watched, dispatch = reactor._poller.poll, reactor._selectables, reactor._doReadOrWrite
+    waiting: list[_Soon] = []
+
+    def call_soon(function: Callable[[], object]) -> _Soon:
+        call = _Soon(function)
+        waiting.append(call)
+        return call
+
+    def iterate(timeout_s: float | None) -> None:
+        nonlocal waiting
+        for descriptor, events in poll(0 if waiting else timeout_s, len(watched)):
+            if descriptor in watched:  # an earlier event may have closed it
+                try:
+                    dispatch(watched[descriptor], descriptor, events)
+                except Exception:
+                    _log.failure("a bug in minicloud")
+        due, waiting = waiting, []
+        for call in due:
+            function, call.function = call.function, None
+            try:
+                if function is not None:
+                    function()
+            except Exception:
+                _log.failure("a bug in minicloud")
+
+    reactor.callSoon, reactor.doIteration = call_soon, iterate
