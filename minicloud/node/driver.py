@@ -255,7 +255,8 @@ class Driver:
             self.wake()
 
     def _run_rounds(self) -> None:
-        self.proposals.propose_new()
+        if self.proposals.pending:
+            self.proposals.propose_new()
         self.reads.request_confirmation()
         if self.raft.commit_index < self.raft.log.last_index and self._has_waiting_clients():
             self.gate.tell(self.raft.await_commits)

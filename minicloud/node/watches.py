@@ -243,6 +243,8 @@ class Watches:
 
     def notify(self) -> bool:
         """Notify up to MAX_TOLD watchers of their new changes. Return whether more watchers are waiting."""
+        if not self._woken:
+            return False
         for watch in list(islice(self._woken, MAX_TOLD)):
             if watch in self._woken:  # an earlier callback may have stopped this watch
                 del self._woken[watch]

@@ -189,13 +189,13 @@ class Raft(State):
 
     def has_ready(self) -> bool:
         """Return whether there are effects to carry out."""
-        return (
-            self._has_to_save
-            or self._can_act
-            or (
-                self.lead is not None
-                and (replication.has_work(self) or reads.has_work(self) or transfer.has_work(self))
-            )
+        if self._has_to_save or self._can_act:
+            return True
+        lead = self.lead
+        return lead is not None and bool(
+            replication.has_work(self, lead)
+            or (lead.reads and reads.has_work(self))
+            or (lead.transfer and transfer.has_work(self))
         )
 
     @property
@@ -203,8 +203,9 @@ class Raft(State):
         """Whether there are effects that do not need the disk."""
         return bool(
             self._messages_before_sync
-            or min(self.commit_index, self.log.stable_index) > self.last_applied
-            or self.reads.has_results
+            or (self.last_applied < self.commit_index and self.last_applied < self.log.stable_index)
+            or self.reads.done
+            or self.reads.aborted
             or self._snapshots_wanted
         )
 
@@ -230,9 +231,11 @@ class Raft(State):
         A follower saves first, because the leader waits for its acknowledgement.
         """
         if self.lead is not None:
-            reads.begin_round(self)
-            replication.fill(self)
-            transfer.send_timeout_now(self, self.lead)
+            if self.lead.reads:
+                reads.begin_round(self)
+            replication.fill(self, self.lead)
+            if self.lead.transfer:
+                transfer.send_timeout_now(self, self.lead)
         must_save = self._has_to_save
         if must_save and (self._saves_next or self.lead is None or not self._can_act):
             self._saves_next = False
@@ -253,8 +256,8 @@ class Raft(State):
         )
 
     def _ready_to_save(self) -> Ready:
-        hard_state = HardState(self.current_term, self.voted_for)
-        changed = hard_state if hard_state != self._durable else None
+        is_saved = self._durable.current_term == self.current_term and self._durable.voted_for == self.voted_for
+        changed = None if is_saved else HardState(self.current_term, self.voted_for)
         if self._installing is not None:
             return Ready(hard_state=changed, snapshot=self._installing)  # a later Ready saves the entries
         messages, self._messages_after_sync = self._messages_after_sync, []
@@ -284,9 +287,8 @@ class Raft(State):
         if ready.hard_state is not None:
             self._durable = ready.hard_state
             election.count_own_vote(self)
-        if self.lead is not None:
-            if ready.batches:
-                replication.commit(self)
+        if self.lead is not None and ready.batches:
+            replication.commit(self)
             membership.step_down_if_removed(self)
 
     # Queries

@@ -60,22 +60,20 @@ def tick(raft: State, lead: Leadership, missed: int) -> None:
             progress.become_probe()  # no acknowledgement for too long: assume that the entries were lost
 
 
-def has_work(raft: State) -> bool:
+def has_work(raft: State, lead: Leadership) -> bool:
     """Return whether there is anything to send to a follower."""
-    lead = raft.leading
     for progress in lead.progress.values():  # noqa: SIM110  # a generator would double the time
         if _can_send(raft, progress) or _must_commit(raft, lead, progress):
             return True
     return False
 
 
-def fill(raft: State) -> None:
+def fill(raft: State, lead: Leadership) -> None:
     """Send each follower the commit index and as many entries as flow control allows.
 
     Usually, AppendEntries carries the commit index. If there are no entries to send, an extra heartbeat carries it, because
     reads on the follower may be waiting for the commit.
     """
-    lead = raft.leading
     for node_id, progress in lead.progress.items():
         while _can_send(raft, progress) and _send_entries(raft, node_id, progress):
             pass
@@ -222,12 +220,13 @@ def commit(raft: State) -> None:
     Entries of earlier terms commit only indirectly, never by counting replicas (figure 8). A leader that is not a voter does
     not count itself.
     """
+    lead = raft.leading
     index = raft.configuration.quorum_value(
-        lambda voter: raft.log.stable_index if voter == raft.node_id else raft.progress[voter].match_index
+        lambda voter: raft.log.stable_index if voter == raft.node_id else lead.progress[voter].match_index
     )
     if index > raft.commit_index and raft.log.term_at(index) == raft.current_term:
         raft.commit_index = index
-        raft.leading.recent_commits += 1
+        lead.recent_commits += 1
 
 
 # The follower

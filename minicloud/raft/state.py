@@ -53,11 +53,6 @@ class ReadRounds:
     done: list[ReadState] = Factory(list)
     aborted: list[int] = Factory(list)
 
-    @property
-    def has_results(self) -> bool:
-        """Whether there are results for the driver."""
-        return bool(self.done or self.aborted)
-
     def take_results(self) -> tuple[tuple[ReadState, ...], tuple[int, ...]]:
         """Return the confirmed and the aborted reads, and forget them."""
         done, aborted = tuple(self.done), tuple(self.aborted)

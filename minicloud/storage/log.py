@@ -174,8 +174,11 @@ class Log:
     def _write_or_undo(self, newest: Segment, data: bytes) -> None:
         assert self._file is not None
         try:
-            with room_for(self._files, newest.path):
+            try:
                 self._file.write_at(newest.size, data)
+            except OSError:
+                with room_for(self._files, newest.path):  # only now: it takes longer than a small write
+                    raise
         except DiskFull:
             self._file.truncate(newest.size)
             self._file.sync()  # otherwise, a power loss might bring back data that we report as not written
