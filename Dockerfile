@@ -2,7 +2,7 @@
 #   docker build -t minicloud .
 #   docker run --rm --hostname node1 -e MINICLOUD_CLUSTER_SECRET=mine -p 127.0.0.1:9001:9001 -v minicloud:/data minicloud
 
-FROM python:3.13-slim AS build
+FROM python:3.14-slim AS build
 WORKDIR /src
 COPY . .
 # The environment has no pip of its own, so the pip of this stage installs into it. The packages' tests are not needed.
@@ -12,7 +12,7 @@ RUN python -m venv --without-pip /opt/minicloud \
 # Twisted caches its list of plugins. This writes the cache now: the user of the node cannot write there.
 RUN /opt/minicloud/bin/python -c "from twisted.plugin import IPlugin, getPlugins; list(getPlugins(IPlugin))"
 
-FROM python:3.13-slim
+FROM python:3.14-slim
 COPY --from=build /opt/minicloud /opt/minicloud
 RUN useradd --system --uid 10001 --home-dir /data --no-create-home minicloud \
     && mkdir -m 0700 /data \
