@@ -246,7 +246,7 @@ class Connection(Protocol):
         try:
             self._server.keep_body(request, piece)
         except Problem as problem:
-            self._early_response = problem.response()
+            self._early_response = request.failed(problem)
 
     def _pause_body(self, is_paused: bool) -> None:
         self._is_body_paused = is_paused and self.phase is _BODY
@@ -287,7 +287,7 @@ class Connection(Protocol):
         try:
             if isinstance(outcome, Failure):
                 is_cancelled = outcome.check(CancelledError)
-                self.send(no_room().response() if is_cancelled else self._server.error_response(outcome, request))
+                self.send(request.failed(no_room()) if is_cancelled else self._server.error_response(outcome, request))
             elif isinstance(outcome, LazyResponse) and request.method != b"HEAD":
                 self._server.turns.do_costly(partial(self._build, outcome))
             else:
@@ -373,7 +373,7 @@ class Connection(Protocol):
             if self._request is None:
                 self._request = Request(b"", b"", {}, False)
                 self._request.request_id, self._request.started_at = self._server.request_id({}), self._server.now()
-            self.send(evolve(problem, extra={**problem.extra, **self._request.progress}).response())
+            self.send(self._request.failed(evolve(problem, extra={**problem.extra, **self._request.progress})))
         if result is not None:
             result.cancel()  # the application is reading a body that will never be complete
         self.close()

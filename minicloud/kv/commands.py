@@ -207,6 +207,8 @@ class Session(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_
     """It is only shown."""
     checks: tuple[str, ...] = ()
     """They are only shown."""
+    delay_ns: int = 0
+    """The delay as the client asked for it. It is only shown."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""

@@ -53,6 +53,8 @@ class Leases:
         self._delayed_keys: dict[int, list[str]] = {}
         """The keys that each ended lease has held."""
         self._delays: dict[str, Delay] = {}
+        self.changed_at = 0
+        """The last revision at which this object saw a lease begin or end. Snapshots do not have it."""
 
     def __len__(self) -> int:
         """Return the number of leases."""
@@ -113,7 +115,7 @@ class Leases:
         if len(self._live) >= MAX_LEASES:
             return TooMany("leases", MAX_LEASES)
         lease = Lease(revision, command.ttl_ms, revision, command.name, command.owner, command.session)
-        self._live[revision] = lease
+        self._live[revision], self.changed_at = lease, revision
         return lease
 
     def renew(self, revision: int, lease_id: int) -> Lease | NoLease:
@@ -134,6 +136,8 @@ class Leases:
 
     def end(self, revision: int, lease_id: int, keys: Sequence[str]) -> None:
         """End a lease that had those keys until now, or end the delay of one that has ended before."""
+        if lease_id in self._live:
+            self.changed_at = revision
         lease = self._live.pop(lease_id, None)
         if lease is None:
             del self._ended[lease_id]

@@ -387,6 +387,11 @@ class Node:
         return self._driver.watches.add(keys, after, on_changes)
 
     @property
+    def cluster_id(self) -> str:
+        """Empty until this node belongs to a cluster."""
+        return self._driver.storage.identity.cluster_id
+
+    @property
     def cluster_format(self) -> int:
         """The version of the wire format that the cluster uses. Every member must understand it."""
         return self._driver.raft.configuration.format

@@ -15,6 +15,7 @@ from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.config import Settings
+from minicloud.consul import ConsulApi
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
 from minicloud.metrics import ConnectionCounters, CredentialGauges, Metrics, NodeGauges
@@ -171,6 +172,7 @@ class Assembly:
                 rates=self._rates,
                 resources=partial(self._resources, ResourceMeter(self._settings.data_dir, self._reactor.seconds)),
                 sender=self._sender,
+                dialect=ConsulApi,
             )
         except (OSError, ValueError) as error:
             raise StartError(f"the dashboard's files cannot be read: {error}") from None

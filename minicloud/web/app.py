@@ -14,6 +14,7 @@ from minicloud.http.sender import Sender
 from minicloud.http.server import Server
 from minicloud.node.node import Node
 from minicloud.web.events.rates import Rates
+from minicloud.web.request import Dialect
 from minicloud.web.routes import (
     backup,
     bulk,
@@ -65,6 +66,7 @@ def make_server(
     sender: Sender | None = None,
     request_id_prefix: str | None = None,
     wall_clock: Callable[[], float] = time.time,
+    dialect: Callable[[Site], Dialect] | None = None,
 ) -> Server:
     """Return the HTTP server of a node.
 
@@ -77,6 +79,7 @@ def make_server(
     - ``sender`` sends requests to other members; by default it has its own connections.
     - ``request_id_prefix`` is the prefix of generated request ids; by default it is random.
     - ``wall_clock`` returns the time shown in the Date header and in events. It is not used for durations.
+    - ``dialect`` makes a second API for the same port.
 
     Raises OSError or ValueError if the static folder cannot be read.
     """
@@ -98,6 +101,7 @@ def make_server(
         sender=sender,
         wall_clock=wall_clock,
     )
+    site.dialect = None if dialect is None else dialect(site)
     server = Server(
         site,
         reactor,

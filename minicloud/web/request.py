@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Generic
+from collections.abc import Callable
+from typing import Any, Generic, Protocol
 
 import msgspec
 from attrs import define, field
@@ -25,6 +26,23 @@ WAITING_FOR_LOCK = LOCK_TEMPLATE + "?wait"
 _Options = TypeVar("_Options", covariant=True, default=object)
 
 
+class Dialect(Protocol):
+    """Another API on the same port, with routes and errors of its own. Its requests pass the same checks as all others."""
+
+    prefix: bytes
+    """How all its paths begin."""
+    routes: Any
+    """Its ``RouteTable``."""
+    execute: Callable[[str, Any], Any]
+    """Runs the function of a route."""
+
+    def adopt(self, request: KvRequest) -> None:
+        """Prepare a request for the checks."""
+
+    def failed(self, request: KvRequest, problem: Problem) -> Response:
+        """Return the response for a problem."""
+
+
 @define(eq=False)
 class KvRequest(Request, Generic[_Options]):
     """One request. ``Site.begin`` fills in these fields."""
@@ -39,6 +57,8 @@ class KvRequest(Request, Generic[_Options]):
     """Raw bytes of the path after the route's prefix."""
     key: str = ""
     """The decoded key, for ``/kv/{key}`` and ``/locks/{key}``."""
+    dialect: Dialect | None = None
+    """None for the native routes."""
 
     @property
     def needs_client(self) -> bool:
@@ -47,13 +67,15 @@ class KvRequest(Request, Generic[_Options]):
 
     def failed(self, problem: Problem) -> Response:
         """Return the problem's response. But a browser's EventSource gives up for good after any error, so tell it to retry."""
+        if self.dialect is not None:
+            return self.dialect.failed(self, problem)
         if self.route == "/watch" and problem.status in (503, 504) and _is_event_source(self.headers):
             return retry_later(problem)
         return problem.response()
 
     def too_large(self) -> Problem:
         """Return a 413: the body exceeds the limit."""
-        if self.method != b"PUT":
+        if self.method != b"PUT" or not self.key:
             return super().too_large()
         return value_too_large(self.max_body_bytes)
 
@@ -124,7 +146,7 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
     try:
         if not request.body and may_be_empty:
             return body_type()
-        text = _in_utf8(request.body)
+        text = in_utf8(request.body)
         body = msgspec.json.decode(text, type=body_type)
         reject_repeated_fields(text)
         return body
@@ -150,7 +172,7 @@ def bad_body(detail: str) -> Problem:
     return bad_request(detail, "bad_body", "Bad body")
 
 
-def _in_utf8(body: bytes) -> bytes:
+def in_utf8(body: bytes) -> bytes:
     """Return a body in plain UTF-8, whichever way its file was saved. Raises Problem (400)."""
     recoder = Recoder()
     text = recoder.add(body, is_last=True)

@@ -43,9 +43,15 @@ class _Raw(BaseConverter):
     part_isolating = False
 
 
-app = Klein()
-app.url_map.converters["raw"] = _Raw
-app.url_map.merge_slashes = False
+def new_app() -> Klein:
+    """Return a Klein app without routes, which takes paths as they were sent."""
+    klein = Klein()
+    klein.url_map.converters["raw"] = _Raw
+    klein.url_map.merge_slashes = False
+    return klein
+
+
+app = new_app()
 
 _Function = TypeVar("_Function", bound=Callable[[Any, Any], Result])
 
@@ -89,6 +95,8 @@ class Declaration:
     and renewals."""
     begin: Callable[[Any, KvRequest[Any]], Response | None] | None = None
     """A hook that runs before the request's body is read. It may set limits for the request, or respond early."""
+    klein: Klein = app
+    """The app that gets the route. A ``Dialect`` has its own."""
     defaults: Any = field(init=False)
     """The options for an empty query string, so that most requests need no parsing. None if ``options`` is None or has a required
     parameter."""
@@ -109,7 +117,7 @@ class Declaration:
         """Register the function for this route, and return it unchanged."""
         rule = self.template.replace("{", "<raw:").replace("}", ">")
         _declarations[self.method, rule] = self
-        app.route(rule, methods=[self.method])(function)  # type: ignore[type-var]  # Klein's types allow only results that it renders itself
+        self.klein.route(rule, methods=[self.method])(function)  # type: ignore[type-var]  # Klein's types allow only results that it renders itself
         return function
 
 

@@ -24,7 +24,7 @@ from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
 from minicloud.web.problems import explain, removed
-from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
+from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
 from minicloud.web.routing import RouteTable, app, unknown_path
 from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings
 from minicloud.web.static_files import Pages
@@ -101,6 +101,7 @@ class Site:
         self._klein = self.app
         self._routes = RouteTable(self._klein)
         self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
+        self.dialect: Dialect | None = None
 
     def stop(self) -> None:
         """End the long polls and the waits for locks, because they would delay the shutdown. The server ends the streams."""
@@ -131,10 +132,14 @@ class Site:
         """Body of GET /openapi.json."""
         return Description(self._routes, self.access_control.guarded).encode()
 
-    def begin(self, request: KvRequest) -> Response | None:
+    def begin(self, request: KvRequest) -> Response | None:  # noqa: C901  # each call here would slow every request
         """Check the header of a request. Return an early response, or None to go on and read the body. Raises Problem."""
         if request.target[0] != _SLASH:
             _use_origin_form(request)
+        routes, dialect = self._routes, self.dialect
+        if dialect is not None and request.target.startswith(dialect.prefix):
+            request.dialect, routes = dialect, dialect.routes
+            dialect.adopt(request)
         if _HASH in request.target:
             raise bad_request("A request target must not have a fragment (RFC 9112, section 3.2).")
         path, _, request.query = request.target.partition(b"?")
@@ -144,7 +149,7 @@ class Site:
         if (b"origin" in headers or b"sec-fetch-site" in headers) and not request.only_reads:
             access_control.check_origin(headers)
         try:
-            request.endpoint, declared, prefix_length = self._routes.find(request.method, path)
+            request.endpoint, declared, prefix_length = routes.find(request.method, path)
         except HTTPException as error:
             raise self._handle(error, request) or error from None
         request.route, request.rest = declared.template, path[prefix_length:]
@@ -166,15 +171,19 @@ class Site:
         if b"authorization" not in request.headers:
             return False
         try:
-            _, declared, _ = self._routes.find(request.method, request.target.partition(b"?")[0])
+            _, declared, _ = self._routes_for(request).find(request.method, request.target.partition(b"?")[0])
             self.access_control.check_access(declared.access, request.headers)
         except (Problem, HTTPException) as error:
             return isinstance(error, Problem)
         return False
 
+    def _routes_for(self, request: KvRequest) -> RouteTable:
+        return self._routes if request.dialect is None else request.dialect.routes
+
     def respond(self, request: KvRequest) -> Result:
         """Let Klein run the function of the route."""
-        result: Result = self._execute(request.endpoint, request)
+        execute = self._execute if request.dialect is None else request.dialect.execute
+        result: Result = execute(request.endpoint, request)
         return result
 
     def explain(self, error: BaseException) -> Problem | None:
@@ -201,7 +210,7 @@ class Site:
     def _method_not_allowed(self, request: KvRequest, failure: Failure) -> Problem:
         assert isinstance(failure.value, MethodNotAllowed)
         methods = sorted(failure.value.valid_methods or ())
-        _, declared, _ = self._routes.find(methods[0].encode("ascii"), request.target.partition(b"?")[0])
+        _, declared, _ = self._routes_for(request).find(methods[0].encode("ascii"), request.target.partition(b"?")[0])
         request.route = declared.template
         allow = ", ".join(methods)
         detail, line = f"{declared.template} supports {allow}.", f"Allow: {allow}\r\n".encode("ascii")

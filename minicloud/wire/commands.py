@@ -233,7 +233,7 @@ def _check_id(what: str, text: str) -> None:
 
 def _check_grant(command: GrantLease) -> None:
     session = command.session
-    _check_numbers((command.ttl_ms, command.owner, 0 if session is None else session.delay_ms))
+    _check_numbers((command.ttl_ms, command.owner, *(() if session is None else (session.delay_ms, session.delay_ns))))
     texts = [command.name] if session is None else [command.name, session.ttl, session.node, " ".join(session.checks)]
     if max(map(len, texts)) > MAX_NAME_CHARACTERS:
         raise WireError(f"a name has at most {MAX_NAME_CHARACTERS} characters")

@@ -4,6 +4,7 @@ from attrs import define, field
 from twisted.internet.defer import gatherResults
 from twisted.internet.task import Clock
 
+from minicloud.consul import ConsulApi
 from minicloud.kv.commands import DeletePrefix, Expire, Leave, PutMany, RevokeLease
 from minicloud.storage.storage import SEGMENT_BYTES
 from minicloud.web.app import make_server
@@ -71,6 +72,7 @@ class World:
                 sender=self.network.sender(clocks[node_id]),
                 request_id_prefix=node_id,
                 wall_clock=lambda: WALL_CLOCK,
+                dialect=ConsulApi,
                 **options,
             )
 

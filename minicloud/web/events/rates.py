@@ -96,7 +96,7 @@ class Rates:
 
     def requests_finished(self, method: str, route: str, status: int, seconds: Sequence[float]) -> None:
         """Count requests with the same method, route and status. ``seconds`` contains the latency of each."""
-        if route == KEY_TEMPLATE:
+        if route.endswith(KEY_TEMPLATE):  # also Consul's route
             latencies = self._by_method.get(method)
             if latencies is not None and status not in _NO_WORK:
                 for each in seconds:
@@ -108,9 +108,9 @@ class Rates:
 
     def forwarded(self, method: bytes, route: str, status: int) -> None:
         """Count a request that this node forwarded, and that the leader responded to."""
-        if route == KEY_TEMPLATE:
+        if route.endswith(KEY_TEMPLATE):
             self._forwarded[method] += 1
-        if status >= 500 and route in (KEY_TEMPLATE, KEYS_TEMPLATE):
+        if status >= 500 and (route.endswith(KEY_TEMPLATE) or route == KEYS_TEMPLATE):
             self._forwarded_errors += 1
 
     def applied(self, commands: int) -> None:

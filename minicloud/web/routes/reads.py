@@ -113,7 +113,7 @@ def options_after(node: Node, options: ReadOptions, revision: int) -> ReadOption
 # The route
 
 
-_SANDBOX = b"Content-Security-Policy: sandbox\r\n"
+SANDBOX = b"Content-Security-Policy: sandbox\r\n"
 """Stops a browser from running scripts in a value. Values are untrusted."""
 
 _WAITING = KEY_TEMPLATE + "?wait"
@@ -186,7 +186,7 @@ def _respond(site: Site, request: KvRequest, options: GetOptions, header_lines: 
             identity_lines=identity,
             build=lambda: json_line(item(site.node, request.key, record)),
         )
-    return Response(200, record.value, VALUE_TYPE, lines + _SANDBOX, identity)
+    return Response(200, record.value, VALUE_TYPE, lines + SANDBOX, identity)
 
 
 T = TypeVar("T")

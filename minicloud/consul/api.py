@@ -1,0 +1,85 @@
+"""What all routes under ``/v1/`` share: their Klein app, the places of the token, and the form of errors."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+from urllib.parse import unquote_to_bytes
+
+from minicloud.consul.blocking import BlockedQueries
+from minicloud.http.messages import NO_STORE, TEXT_TYPE, Problem, Response
+from minicloud.web.request import KvRequest
+from minicloud.web.routing import Declaration, RouteTable, new_app
+from minicloud.web.site import Site
+
+_app = new_app()
+
+route = partial(Declaration, klein=_app)
+"""The decorator of a route's function, which is called with the ``ConsulApi`` and the request."""
+
+_STATUSES = {401: 403, 503: 500, 504: 500}
+"""Consul's statuses for ours. Its clients retry a 500, but ``consul lock`` gives up its lock after one 503."""
+
+_NOT_SERVED = (
+    "minicloud serves only Consul's KV and lock API: /v1/kv/, /v1/session/, /v1/txn, /v1/status/leader, /v1/status/peers and "
+    "/v1/agent/self. It has no catalog, health checks, DNS, events or ACL routes."
+)
+_NO_TOKEN = (
+    "Permission denied: this needs a token of this cluster. Set CONSUL_HTTP_TOKEN, or send the header X-Consul-Token."
+)
+
+_VISIBLE = re.compile(rb"[!-~]*")
+
+
+class ConsulApi:
+    """The routes under ``/v1/`` of one node (implements Dialect)."""
+
+    app = _app
+    prefix = b"/v1/"
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self.node = site.node
+        self.blocked = BlockedQueries(site)
+        self.routes = RouteTable(self.app)
+        self.execute: Callable[[str, Any], Any] = self.app.execute_endpoint
+
+    def adopt(self, request: KvRequest) -> None:
+        """Move the token to ``Authorization``. So it is checked and forwarded like any other, and is never part of a URL."""
+        target, token = request.target, request.headers.get(b"x-consul-token")
+        if b"?" in target and (b"token" in target or b"%" in target):
+            request.target, in_query = _without_token(target)
+            token = in_query or token
+        if token:
+            request.headers = {**request.headers, b"authorization": b"Bearer " + token}
+
+    def failed(self, request: KvRequest, problem: Problem) -> Response:
+        """Return a problem as plain text. Clients look for Consul's words in some of them."""
+        status, text, lines = problem.status, problem.detail, problem.header_lines
+        if problem.code == "unknown_path":
+            text = _NOT_SERVED
+        elif problem.code == "no_leader":
+            text = f"No cluster leader. {text}"
+        elif status == 401:
+            text, lines = f"ACL not found. {text}" if b"authorization" in request.headers else _NO_TOKEN, b""
+        elif status == 403:
+            text = f"Permission denied: {text}"
+        elif status == 413:
+            text = f"The request is too large. {text}"
+        return Response(_STATUSES.get(status, status), text.encode("utf-8"), TEXT_TYPE, lines + NO_STORE)
+
+
+def _without_token(target: bytes) -> tuple[bytes, bytes]:
+    """Return a target without its ``token`` parameters, and the first of their values."""
+    path, _, query = target.partition(b"?")
+    kept, tokens = [], []
+    for part in query.split(b"&"):
+        name, _, value = part.partition(b"=")
+        if unquote_to_bytes(name) == b"token":
+            decoded = unquote_to_bytes(value)
+            tokens.append(decoded if _VISIBLE.fullmatch(decoded) else value)  # it must fit into a header
+        else:
+            kept.append(part)
+    return path + b"?" + b"&".join(kept), tokens[0] if tokens else b""

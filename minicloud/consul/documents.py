@@ -1,0 +1,103 @@
+"""Keys, ids of sessions and responses, as Consul writes them."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from hashlib import blake2b
+from typing import Any
+from uuid import UUID
+
+import msgspec
+
+from minicloud.http.messages import JSON_TYPE, NO_STORE, Response
+from minicloud.kv.commands import ExtraRecord, Record
+from minicloud.node.node import Node
+from minicloud.wire.limits import MAX_INT
+
+encode = msgspec.json.Encoder().encode
+
+_UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+
+_LEASE_BITS = 64
+
+
+class Entry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
+    """A key."""
+
+    lock_index: int
+    key: str
+    flags: int
+    value: bytes | None
+    create_index: int
+    modify_index: int
+    session: str = ""
+
+
+def entry(node: Node, key: str, record: Record) -> Entry:
+    """Return the entry of a key."""
+    shown = Entry(0, key, 0, record.value or None, record.create_revision, record.revision)
+    if type(record) is ExtraRecord:
+        extras = record.extras
+        shown.lock_index, shown.flags = extras.lock_index, extras.flags
+        shown.session = session_id(node, extras.lease)
+    return shown
+
+
+# The id of a session is a hash of the cluster's id, followed by the id of its lease.
+
+
+def session_id(node: Node, lease: int) -> str:
+    """Return the id of a lease as a UUID; empty for 0."""
+    return str(UUID(int=_mark(node.cluster_id) << _LEASE_BITS | lease)) if lease else ""
+
+
+def lease_id(node: Node, session: str) -> int:
+    """Return the lease of a session. For any other text, also another cluster's session, return a lease that never exists."""
+    mark, lease = divmod(UUID(session).int, 1 << _LEASE_BITS) if _UUID.fullmatch(session) else (0, 0)
+    return lease if mark == _mark(node.cluster_id) and 0 < lease < MAX_INT else MAX_INT
+
+
+def session_problem(session: str) -> str | None:
+    """Return why a text cannot be the id of a session, or None."""
+    if not session:
+        return "missing session"
+    return None if _UUID.fullmatch(session) else "failed session lookup: the id of a session is a UUID of 36 characters"
+
+
+@lru_cache(16)
+def _mark(cluster_id: str) -> int:
+    original = cluster_id.partition(".")[0]  # a recovered cluster keeps its leases
+    return int.from_bytes(blake2b(original.encode("utf-8"), digest_size=8).digest())
+
+
+# Responses
+
+
+def json_text(value: Any, pretty: bool) -> bytes:
+    """Return a value as JSON."""
+    return msgspec.json.format(encode(value), indent=4) + b"\n" if pretty else encode(value)
+
+
+def answer(value: Any, pretty: bool, header_lines: bytes = NO_STORE) -> Response:
+    """Return a 200 with JSON."""
+    return Response(200, json_text(value, pretty), JSON_TYPE, header_lines)
+
+
+def read_lines(node: Node, index: int, stale: bool) -> bytes:
+    """Return the header lines of a read. An index of 0 would make clients spin."""
+    known, contact_ms = (node.leader is not None, node.last_contact_ms or 0) if stale else (True, 0)
+    return b"X-Consul-Index: %d\r\nX-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n%b" % (
+        index or 1,
+        b"true" if known else b"false",
+        contact_ms,
+        NO_STORE,
+    )
+
+
+class Empty(Response):
+    """A response without a body, and so without a type."""
+
+    def body_lines(self, request: object) -> bytes:
+        """Return the header line with the length."""
+        return b"Content-Length: 0\r\n"

@@ -1,0 +1,127 @@
+"""``/v1/kv/``: reads, writes, locks and deletes keys."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from minicloud.consul.api import ConsulApi, route
+from minicloud.consul.blocking import Respond, read
+from minicloud.consul.documents import Empty, answer, entry, json_text, lease_id, read_lines, session_problem
+from minicloud.consul.listing import listing
+from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, refused, write_query
+from minicloud.consul.transactions import failure_text
+from minicloud.consul.writing import write
+from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result, bad_request
+from minicloud.kv.commands import DeletePrefix, DeletePrefixDone, Step, Steps, StepsDone
+from minicloud.kv.history import WatchedKeys
+from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
+from minicloud.web.routes.reads import SANDBOX
+from minicloud.web.routing import Access
+from minicloud.web.site import Site
+
+TEMPLATE = "/v1" + KEY_TEMPLATE
+
+_MANY = TEMPLATE + "?recurse"
+"""The metrics label of requests for a prefix."""
+
+_PROMPT_BYTES = 64 * 1024
+"""A value up to this size is encoded at once. A larger one waits until a reactor turn has time for it."""
+
+
+def _name_keys(request: KvRequest, is_prefix: bool) -> None:
+    """Set ``request.key`` to the key or the prefix in the path. Only a prefix may be empty."""
+    if request.rest:
+        request.key = decode_key(request.rest)
+    elif not is_prefix:
+        raise bad_request("Missing key name")
+    if is_prefix:
+        request.route = _MANY
+
+
+def _begin_get(site: Site, request: KvRequest[ReadQuery]) -> None:
+    query = request.options = read_query(request.query)
+    _name_keys(request, query.recurse or query.keys)
+
+
+@route("GET", TEMPLATE, Access.READER, begin=_begin_get)
+def get_keys(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
+    """Read a key, or the keys with a prefix."""
+    query = request.options
+    is_prefix = query.recurse or query.keys
+    respond: Respond = partial(listing, api.site, request) if is_prefix else partial(_one_key, api, request)
+    if query.index:
+        return api.blocked.read(request, WatchedKeys(request.key, is_prefix), respond)
+    return read(api.node, request, query.stale, respond)
+
+
+def _one_key(api: ConsulApi, request: KvRequest[ReadQuery], quiet_index: int) -> Response:
+    node, query = api.node, request.options
+    record = node.store.get(request.key)
+    api.site.operations.gets += 1
+    if record is None:
+        return Empty(404, header_lines=read_lines(node, quiet_index or node.store.revision, query.stale))
+    lines = read_lines(node, record.revision, query.stale)
+    if query.raw:
+        return Response(200, record.value, TEXT_TYPE, lines + SANDBOX)
+    shown = [entry(node, request.key, record)]
+    if len(record.value) > _PROMPT_BYTES:
+        return LazyResponse(200, header_lines=lines, build=partial(json_text, shown, query.pretty))
+    return Response(200, json_text(shown, query.pretty), JSON_TYPE, lines)
+
+
+def _begin_put(site: Site, request: KvRequest[WriteQuery]) -> None:
+    request.max_body_bytes = site.settings.max_value_bytes
+    request.options = write_query(request.query)
+    _name_keys(request, is_prefix=False)
+
+
+@route("PUT", TEMPLATE, Access.WRITER, begin=_begin_put)
+def put_key(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
+    """Store the body under the key, and perhaps acquire or release the key."""
+    query, lease = request.options, 0
+    if query.verb in ("lock", "unlock"):
+        problem = session_problem(query.session)
+        if problem is not None and (query.verb == "lock" or not query.session):
+            raise refused(problem)
+        lease = lease_id(api.node, query.session)
+    step = Step(query.verb, request.key, request.body, query.flags, query.cas, lease)
+    return write(api, request, Steps((step,)), _written)
+
+
+def _written(api: ConsulApi, request: KvRequest[WriteQuery], done: StepsDone) -> Response:
+    if not done.failures:
+        api.site.operations.puts += 1
+        return Response(200, b"true", JSON_TYPE, b"", api.site.identity_lines(done.revision))
+    failure = done.failures[0]
+    if failure.problem in ("no_session", "too_many_keys"):
+        raise refused(failure_text(api.node, Step("lock", request.key), request.options.session, failure))
+    return Response(200, b"false")
+
+
+def _begin_delete(site: Site, request: KvRequest[WriteQuery]) -> None:
+    query = request.options = write_query(request.query)
+    if query.recurse and query.verb == "cas":
+        raise bad_request("Conflicting flags: cas and recurse cannot be combined.")
+    _name_keys(request, query.recurse)
+
+
+@route("DELETE", TEMPLATE, Access.WRITER, begin=_begin_delete)
+def delete_keys(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
+    """Delete a key, or the keys with a prefix."""
+    query = request.options
+    if query.recurse:
+        return write(api, request, DeletePrefix(request.key), _deleted_many)
+    step = Step("delete-cas" if query.verb == "cas" else "delete", request.key, index=query.cas)
+    return write(api, request, Steps((step,)), _deleted)
+
+
+def _deleted(api: ConsulApi, request: KvRequest[WriteQuery], done: StepsDone) -> Response:
+    api.site.operations.deletes += not done.failures
+    return answer(not done.failures, request.options.pretty)
+
+
+def _deleted_many(api: ConsulApi, request: KvRequest[WriteQuery], done: DeletePrefixDone) -> Result:
+    api.site.operations.deletes += done.deleted
+    if done.more:
+        return write(api, request, DeletePrefix(request.key), _deleted_many)
+    return answer(True, request.options.pretty)

@@ -1,0 +1,96 @@
+"""``?recurse`` and ``?keys``: all keys with a prefix, at one revision. Consul has no pages, so a long list is streamed like an export."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+
+from minicloud.consul.documents import Empty, encode, entry, json_text, read_lines
+from minicloud.consul.parsing import ReadQuery
+from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.http.messages import LazyResponse, Response, StreamedResponse, overloaded
+from minicloud.http.output import PieceSender
+from minicloud.kv.commands import Record
+from minicloud.kv.ranges import KeyRange
+from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.web.limits import MAX_EXPORTS, MAX_PAGE_BYTES
+from minicloud.web.request import KvRequest
+from minicloud.web.routes.listing import entries
+from minicloud.web.site import Site
+
+RETRY_S = 0.05
+"""How often a long list checks whether one of the MAX_EXPORTS has ended. One change wakes all who wait for its prefix."""
+
+
+def listing(
+    site: Site, request: KvRequest[ReadQuery], quiet_index: int, waited_s: float = 0.0
+) -> Response | Deferred[Response]:
+    """Return the keys whose prefix is ``request.key``. See ``blocking.Respond`` for ``quiet_index``."""
+    node, query, keys = site.node, request.options, KeyRange(request.key)
+    store = node.store
+    lines = read_lines(node, quiet_index or store.revision, query.stale)
+    if query.keys:
+        names = [name for name, _ in islice(entries(store, keys, query.separator), MAX_PAGE_ITEMS + 1)]
+        if not names and request.key:
+            return Empty(404, header_lines=lines)
+        if len(names) <= MAX_PAGE_ITEMS:
+            return LazyResponse(200, header_lines=lines, build=lambda: json_text(names, query.pretty))
+    elif store.count(keys) <= MAX_PAGE_ITEMS:
+        found = list(store.items(keys))
+        if not found:
+            return Empty(404, header_lines=lines)
+        if sum([len(record.value) for _, record in found]) <= MAX_PAGE_BYTES:
+            return LazyResponse(
+                200, header_lines=lines, build=lambda: json_text([entry(node, *each) for each in found], query.pretty)
+            )
+    if site.exports < MAX_EXPORTS:
+        return StreamedResponse(
+            200, header_lines=lines, begin=lambda stream: PieceSender(_LongList(site, request.key, query), stream)
+        )
+    if waited_s >= DEFAULT_TIMEOUT_S:
+        raise overloaded(f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node.")
+    return deferLater(site.reactor, RETRY_S, listing, site, request, 0, waited_s + RETRY_S)
+
+
+class _LongList:
+    """A JSON array with at least one item (implements Pieces)."""
+
+    def __init__(self, site: Site, prefix: str, query: ReadQuery) -> None:
+        self._site = site
+        self._prefix = prefix
+        self._query = query
+        self._view = site.node.store.freeze_range(KeyRange(prefix))
+        self._before = b"["
+        """What comes before the next item; empty once the array has ended."""
+        self._last_name = ""
+        site.exports += 1
+
+    def next_piece(self) -> bytes | None:
+        """Return the items for the next few hundred keys."""
+        records = self._view.next_records()
+        if not records:
+            end, self._before = b"]" if self._before else None, b""
+            return end
+        found = [(key, record) for key, record in records.items() if key.startswith(self._prefix)]
+        items = list(self._names(found)) if self._query.keys else [entry(self._site.node, *each) for each in found]
+        if not items:
+            return b""
+        before, self._before = self._before, b","
+        return before + encode(items)[1:-1]
+
+    def _names(self, found: Iterable[tuple[str, Record]]) -> Iterator[str]:
+        separator = self._query.separator
+        for key, _ in found:
+            place = key.find(separator, len(self._prefix)) if separator else -1
+            name = key if place < 0 else key[: place + len(separator)]
+            if name != self._last_name:
+                self._last_name = name
+                yield name
+
+    def free_in_steps(self) -> Iterator[None]:
+        """Free the rest of the view."""
+        self._site.exports -= 1
+        return self._view.free_in_steps()

@@ -1,0 +1,188 @@
+"""Reads query strings, durations and JSON bodies by Consul's rules.
+
+An unknown parameter is ignored, a flag counts whatever its value, and the first of several values wins.
+"""
+
+from __future__ import annotations
+
+import re
+from fractions import Fraction
+from functools import lru_cache
+from typing import Any, TypeVar
+from urllib.parse import parse_qsl
+
+import msgspec
+from attrs import frozen
+
+from minicloud.http.messages import Problem, bad_request
+from minicloud.kv.commands import MAX_FLAGS, Verb
+from minicloud.web.limits import KEPT_QUERIES
+from minicloud.web.request import BAD_JSON, KvRequest, in_utf8
+from minicloud.wire.limits import MAX_INT
+
+DATACENTER = "dc1"
+"""Consul's default name. A cluster is one data centre."""
+
+DEFAULT_WAIT_S = 300.0
+MAX_WAIT_S = 600.0
+"""How long a blocking query waits by default, and at most. These are Consul's values."""
+
+SECOND_NS = 10**9
+
+_UNIT_NS = {"ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": SECOND_NS}
+_UNIT_NS |= {"m": 60 * SECOND_NS, "h": 3600 * SECOND_NS}
+_PART = re.compile(rf"([0-9]{{1,20}}(?:\.[0-9]{{0,30}})?|\.[0-9]{{1,30}})({'|'.join(_UNIT_NS)})")
+_DURATION = re.compile(rf"[-+]?(?:0|(?:{_PART.pattern}){{1,8}})")
+_NUMBER = re.compile(r"[0-9]{1,40}")
+
+_Body = TypeVar("_Body", bound=msgspec.Struct)
+
+
+def refused(detail: str) -> Problem:
+    """Return a 500, which is Consul's status for many kinds of bad input."""
+    return Problem(500, "refused", "Refused", detail)
+
+
+def duration_ns(text: str) -> int | None:
+    """Return one of Go's durations in nanoseconds, or None if it is invalid. Unlike ours, it needs a unit, and may be negative."""
+    if not _DURATION.fullmatch(text):
+        return None
+    total = int(sum(Fraction(number) * _UNIT_NS[unit] for number, unit in _PART.findall(text)))
+    return None if total > MAX_INT else -total if text[0] == "-" else total
+
+
+# Query strings
+
+
+@frozen
+class ReadQuery:
+    """The parameters of a GET, or of a transaction that only reads."""
+
+    stale: bool
+    index: int
+    """If not 0, wait for a change after this revision."""
+    wait_s: float
+    raw: bool
+    recurse: bool
+    keys: bool
+    separator: str
+    pretty: bool
+
+
+@frozen
+class WriteQuery:
+    """The parameters of a PUT or DELETE."""
+
+    verb: Verb
+    """What a PUT of a key does."""
+    flags: int
+    cas: int
+    session: str
+    recurse: bool
+    pretty: bool
+
+
+@lru_cache(KEPT_QUERIES)
+def read_query(query: bytes) -> ReadQuery:
+    """Parse the query string of a read. Raises Problem."""
+    given = _parameters(query)
+    if "stale" in given and "consistent" in given:
+        raise bad_request("Cannot specify ?stale with ?consistent, conflicting semantics.")
+    wait_ns = duration_ns(given.get("wait") or "0")
+    if wait_ns is None:
+        raise bad_request("Invalid wait time: expected a duration with a unit, such as 500ms, 10s or 1m30s.")
+    index = _unsigned(given.get("index") or "0")
+    if index is None:
+        raise bad_request("Invalid index: expected the X-Consul-Index of an earlier response.")
+    return ReadQuery(
+        stale="stale" in given,
+        index=index,
+        wait_s=min(wait_ns / SECOND_NS, MAX_WAIT_S) if wait_ns > 0 else DEFAULT_WAIT_S,
+        raw="raw" in given,
+        recurse="recurse" in given,
+        keys="keys" in given,
+        separator=given.get("separator") or given.get("seperator", ""),  # Consul still takes its old misspelling
+        pretty="pretty" in given,
+    )
+
+
+@lru_cache(KEPT_QUERIES)
+def write_query(query: bytes) -> WriteQuery:
+    """Parse the query string of a write. Raises Problem."""
+    given = _parameters(query)
+    verbs: dict[str, Verb] = {"cas": "cas", "acquire": "lock", "release": "unlock"}
+    chosen = [name for name in verbs if name in given]
+    if len(chosen) > 1:
+        raise bad_request(f"Conflicting flags: {' and '.join(chosen)} cannot be combined.")
+    return WriteQuery(
+        verb=verbs[chosen[0]] if chosen else "set",
+        flags=_number(given, "flags"),
+        cas=min(_number(given, "cas"), MAX_INT),  # no key has either revision
+        session=given.get("acquire") or given.get("release", ""),
+        recurse="recurse" in given,
+        pretty="pretty" in given,
+    )
+
+
+def parse_read(site: object, request: KvRequest[ReadQuery]) -> None:
+    """Set the options of a read. See ``Declaration.begin``."""
+    request.options = read_query(request.query)
+
+
+def parse_write(site: object, request: KvRequest[WriteQuery]) -> None:
+    """Set the options of a write. See ``Declaration.begin``."""
+    request.options = write_query(request.query)
+
+
+def _parameters(query: bytes) -> dict[str, str]:
+    given = dict(reversed(parse_qsl(query.decode("latin-1"), keep_blank_values=True)))
+    if given.get("dc", "") not in ("", DATACENTER):
+        raise refused(f"No path to datacenter: minicloud has only {DATACENTER}.")
+    check_scope(given.get("ns", ""), given.get("partition", ""))
+    return given
+
+
+def check_scope(namespace: str, partition: str) -> None:
+    """Raise Problem (400) for a namespace or a partition. If they were ignored, keys that should be apart would be the same."""
+    if not {namespace, partition} <= {"", "default"}:
+        raise bad_request("minicloud has no namespaces and no partitions; use a prefix instead.")
+
+
+def _unsigned(text: str) -> int | None:
+    return int(text) if _NUMBER.fullmatch(text) and int(text) <= MAX_FLAGS else None
+
+
+def _number(given: dict[str, str], name: str) -> int:
+    number = _unsigned(given.get(name, "0"))
+    if number is None:
+        raise refused(f"Invalid {name}: expected a number from 0 to {MAX_FLAGS}.")
+    return number
+
+
+# Bodies
+
+
+def json_of(request: KvRequest) -> Any:
+    """Return the JSON in a body, whatever its Content-Type. Raises Problem (400)."""
+    try:
+        return msgspec.json.decode(in_utf8(request.body))
+    except BAD_JSON as error:
+        raise undecodable(str(error)) from None
+
+
+def fields_of(value: Any, body_type: type[_Body]) -> _Body:
+    """Convert a JSON object as Go does: names match in any case, and null stands for a missing field. Raises Problem (400).
+
+    The fields of ``body_type`` have names in lower case.
+    """
+    if isinstance(value, dict):
+        value = {name.lower(): each for name, each in value.items() if each is not None}
+    try:
+        return msgspec.convert({} if value is None else value, body_type)
+    except msgspec.ValidationError as error:
+        raise undecodable(str(error)) from None
+
+
+def undecodable(reason: str) -> Problem:
+    """Return a 400 about the body."""
+    return bad_request(f"Request decode failed: {reason}")

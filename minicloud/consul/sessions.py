@@ -1,0 +1,243 @@
+"""``/v1/session/``: a session is a lease, and each lease shows as a session."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+from urllib.parse import unquote
+
+import msgspec
+
+from minicloud.consul.api import ConsulApi, route
+from minicloud.consul.blocking import read
+from minicloud.consul.documents import answer, json_text, lease_id, read_lines, session_id, session_problem
+from minicloud.consul.parsing import (
+    SECOND_NS,
+    ReadQuery,
+    WriteQuery,
+    check_scope,
+    duration_ns,
+    fields_of,
+    json_of,
+    parse_read,
+    parse_write,
+    refused,
+    undecodable,
+)
+from minicloud.consul.writing import write
+from minicloud.durations import format_ttl
+from minicloud.http.messages import LazyResponse, Problem, Response, Result, bad_request
+from minicloud.kv.commands import GrantLease, LeaseDone, Outcome, RenewLease, RevokeLease, Session
+from minicloud.kv.leases import Lease
+from minicloud.node.node import Node
+from minicloud.web.forwarding import FORWARDED_FROM
+from minicloud.web.problems import rejected
+from minicloud.web.request import KvRequest
+from minicloud.web.routing import Access
+from minicloud.wire.limits import MAX_INT, MAX_NAME_CHARACTERS
+
+MIN_TTL_NS = 10 * SECOND_NS
+MAX_TTL_NS = 24 * 3600 * SECOND_NS
+"""Consul's limits on the TTL of a session."""
+
+TTL_FACTOR = 2
+"""A session lives for twice its TTL, as in Consul. Patroni counts on that: with less, it could have two primaries."""
+
+MAX_DELAY_NS = 60 * SECOND_NS
+"""Consul accepts and shows a longer LockDelay, but waits only this long."""
+
+_MILLISECOND_NS = 10**6
+
+_NODE_CHECK = "serfHealth"
+"""Consul's default check. It is accepted and shown, but no session ends because a node has failed."""
+
+_NATIVE = Session(releases=False)
+
+
+class _NewSession(msgspec.Struct):
+    name: str = ""
+    ttl: str = ""
+    lockdelay: str | int | float = "15s"
+    behavior: str = ""
+    node: str | None = None
+    checks: tuple[str, ...] = ()
+    nodechecks: tuple[str, ...] = ()
+    servicechecks: tuple[Any, ...] = ()
+    namespace: str = ""
+    partition: str = ""
+
+
+class SessionDocument(msgspec.Struct, gc=False, rename="pascal"):
+    """A session."""
+
+    id: str = msgspec.field(name="ID")
+    name: str
+    node: str
+    lock_delay: int
+    behavior: str
+    ttl: str = msgspec.field(name="TTL")
+    node_checks: tuple[str, ...]
+    service_checks: None
+    create_index: int
+    modify_index: int
+
+
+def _document(node: Node, lease: Lease) -> SessionDocument:
+    session = lease.session or _NATIVE
+    ttl = format_ttl(lease.ttl_ms / 1000) if lease.session is None and lease.ttl_ms else session.ttl
+    return SessionDocument(
+        id=session_id(node, lease.id),
+        name=lease.name,
+        node=session.node,
+        lock_delay=session.delay_ns,
+        behavior="release" if session.releases else "delete",
+        ttl=ttl,
+        node_checks=session.checks,
+        service_checks=None,
+        create_index=lease.id,
+        modify_index=lease.id,
+    )
+
+
+# Creating
+
+
+@route("PUT", "/v1/session/create", Access.WRITER, begin=parse_write)
+def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
+    """Create a session."""
+    body = json_of(request) if request.body.strip() else None
+    new = fields_of(body, _NewSession)
+    check_scope(new.namespace, new.partition)
+    if max(len(new.name), len(new.ttl)) > MAX_NAME_CHARACTERS:
+        raise bad_request(f"The Name and the TTL of a session have at most {MAX_NAME_CHARACTERS} characters.")
+    if new.behavior not in ("", "release", "delete"):
+        raise refused(f"Invalid Behavior setting {new.behavior!r}: expected release or delete.")
+    if new.servicechecks or not {*new.checks, *new.nodechecks} <= {_NODE_CHECK}:
+        raise refused("Missing check registration: minicloud has no health checks. Give the session a TTL instead.")
+    names_checks = any(name.lower() in ("checks", "nodechecks") for name in body or ())
+    delay_ns = _delay_ns(new.lockdelay)
+    session = Session(
+        releases=new.behavior != "delete",
+        delay_ms=_whole_ms(min(delay_ns, MAX_DELAY_NS)),
+        delay_ns=delay_ns,
+        ttl=new.ttl,
+        node=_node_name(api.node, request, new.node),
+        checks=(_NODE_CHECK,) if new.checks or new.nodechecks or not names_checks else (),
+    )
+    return write(
+        api, request, GrantLease(_whole_ms(TTL_FACTOR * _ttl_ns(new.ttl)), new.name, session=session), _created
+    )
+
+
+def _whole_ms(duration: int) -> int:
+    return -(-duration // _MILLISECOND_NS)
+
+
+def _ttl_ns(text: str) -> int:
+    ttl_ns = duration_ns(text or "0")
+    if ttl_ns is None:
+        raise refused(f"Session TTL {text!r} invalid: expected a duration with a unit, such as 15s.")
+    if ttl_ns and not MIN_TTL_NS <= ttl_ns <= MAX_TTL_NS:
+        raise refused(f"Invalid Session TTL '{ttl_ns}', must be between [10s=24h0m0s]")  # Patroni reads this
+    return ttl_ns
+
+
+def _delay_ns(given: str | float) -> int:
+    """A number below 1000 is in seconds, and any other in nanoseconds."""
+    delay_ns = duration_ns(given) if isinstance(given, str) else given * SECOND_NS if given < 1000 else given
+    if delay_ns is None or not 0 <= delay_ns <= MAX_INT:
+        raise undecodable("expected a LockDelay such as 0s or 15s")
+    return int(delay_ns)
+
+
+def _node_name(node: Node, request: KvRequest, given: str | None) -> str:
+    """Return a member's id: by default, that of the node that the client has asked."""
+    members = node.status().configuration
+    if given is None:
+        asked = request.headers.get(FORWARDED_FROM.lower().encode("ascii"), b"").decode("latin-1")
+        return asked if members.get(asked) else node.node_id
+    if given != node.node_id and members.get(given) is None:
+        raise refused("Missing node registration: minicloud has no catalog. Leave out Node, or name a member.")
+    return given
+
+
+def _created(api: ConsulApi, request: KvRequest[WriteQuery], outcome: Outcome) -> Response:
+    if not isinstance(outcome, LeaseDone):
+        raise refused(rejected(outcome).detail)
+    return answer({"ID": session_id(api.node, outcome.lease)}, request.options.pretty)
+
+
+# Renewing and destroying
+
+
+def _named(request: KvRequest) -> str:
+    """Return the id of the session in the path. Raises Problem."""
+    session = unquote(request.rest)
+    if not session:
+        raise bad_request("Missing session")
+    if (problem := session_problem(session)) is not None:
+        raise refused(problem)
+    return session
+
+
+@route("PUT", "/v1/session/renew/{id}", Access.WRITER, is_vital=True, begin=parse_write)
+def renew_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
+    """Restart the TTL of a session."""
+    return write(api, request, RenewLease(lease_id(api.node, _named(request))), _renewed)
+
+
+def _renewed(api: ConsulApi, request: KvRequest[WriteQuery], outcome: Outcome) -> Response:
+    lease = api.node.store.leases.get(outcome.lease) if isinstance(outcome, LeaseDone) else None
+    if lease is None:
+        raise Problem(404, "lease_not_found", "Lease not found", f"Session id '{_named(request)}' not found")
+    return answer([_document(api.node, lease)], request.options.pretty)
+
+
+@route("PUT", "/v1/session/destroy/{id}", Access.WRITER, begin=parse_write)
+def destroy_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
+    """End a session, if it exists."""
+    command = RevokeLease(lease_id(api.node, _named(request)))
+    return write(api, request, command, lambda *_: answer(True, request.options.pretty))
+
+
+# Reading
+
+
+@route("GET", "/v1/session/info/{id}", Access.READER, begin=parse_read)
+def session_info(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
+    """Show a session."""
+    node, session = api.node, _named(request)
+    return _show(api, request, lambda: [lease] if (lease := node.store.leases.get(lease_id(node, session))) else [])
+
+
+@route("GET", "/v1/session/list", Access.READER, begin=parse_read)
+def list_sessions(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
+    """Show all sessions."""
+    return _show(api, request, lambda: list(api.node.store.leases))
+
+
+@route("GET", "/v1/session/node/{name}", Access.READER, begin=parse_read)
+def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
+    """Show the sessions that were created through a node."""
+    node, name = api.node, unquote(request.rest)
+    if not name:
+        raise bad_request("Missing node name")
+    return _show(api, request, lambda: [each for each in node.store.leases if (each.session or _NATIVE).node == name])
+
+
+def _show(api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], Sequence[Lease]]) -> Result:
+    respond = partial(_respond, api, request.options, find)
+    if request.options.index:
+        return api.blocked.read(request, None, respond)
+    return read(api.node, request, request.options.stale, respond)
+
+
+def _respond(api: ConsulApi, query: ReadQuery, find: Callable[[], Sequence[Lease]], quiet_index: int) -> Response:
+    node, leases = api.node, find()
+    api.blocked.sessions_changed_at()  # so that a query with this index can wait
+    return LazyResponse(
+        200,
+        header_lines=read_lines(node, quiet_index or node.store.revision, query.stale),
+        build=lambda: json_text([_document(node, lease) for lease in leases], query.pretty),
+    )

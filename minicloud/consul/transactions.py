@@ -1,0 +1,225 @@
+"""``PUT /v1/txn``: several operations, all or none. If they only read, they need no log entry."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, NoReturn, cast, get_args
+
+import msgspec
+
+from minicloud.consul.api import ConsulApi, route
+from minicloud.consul.blocking import read
+from minicloud.consul.documents import Entry, encode, entry, json_text, lease_id, session_id, session_problem
+from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
+from minicloud.consul.writing import write
+from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result
+from minicloud.kv.commands import (
+    MAX_FLAGS,
+    MAX_KEY_BYTES,
+    Step,
+    StepFailure,
+    Steps,
+    StepsDone,
+    Verb,
+    extras_of,
+    key_problem,
+)
+from minicloud.kv.leases import MAX_LEASE_KEYS
+from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.kv.steps import MAX_TREE_KEYS, StepTaker
+from minicloud.node.node import Node
+from minicloud.web.limits import MAX_TRANSACTION_BYTES
+from minicloud.web.request import KvRequest, value_too_large
+from minicloud.web.routing import Access
+from minicloud.web.site import Site
+from minicloud.wire.limits import MAX_INT
+
+MAX_STEPS = 128
+"""Limit on the operations of a transaction, as in current versions of Consul."""
+
+_MAX_COMMAS = 2 * MAX_STEPS * MAX_KEY_BYTES
+"""No valid body has more commas. Counting them is much faster than decoding millions of small items."""
+
+_VERBS = frozenset(get_args(Verb))
+_PUTS = frozenset(("set", "cas", "lock", "unlock"))
+_DELETES = frozenset(("delete", "delete-cas", "delete-tree"))
+_WRITES = _PUTS | _DELETES
+
+
+class _Operation(msgspec.Struct, forbid_unknown_fields=True):
+    """An item of the body. Only ``kv`` is served."""
+
+    kv: Any = None
+    node: Any = None
+    service: Any = None
+    check: Any = None
+
+
+class _KeyOperation(msgspec.Struct, forbid_unknown_fields=True):
+    verb: str = ""
+    key: str = ""
+    value: str = ""
+    flags: int = 0
+    index: int = 0
+    session: str = ""
+    namespace: str = ""
+    partition: str = ""
+
+
+def _begin(site: Site, request: KvRequest[WriteQuery]) -> None:
+    request.max_body_bytes = MAX_TRANSACTION_BYTES
+    request.options = write_query(request.query)
+
+
+@route("PUT", "/v1/txn", Access.WRITER, begin=_begin)
+def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
+    """Carry out the operations in the body."""
+    operations = _operations(request)
+    only_reads = not any(each is not None and each.verb in _WRITES for each in operations)
+    stale = read_query(request.query).stale if only_reads else None
+    steps = [_step(api, each) for each in operations if each is not None]
+    errors = [(number, text) for number, each in enumerate(operations) if (text := _problem(each))]
+    if errors:
+        return _response(api.node, request, stale, None, errors)
+    command = Steps(tuple(steps))
+    respond = partial(_respond, command, [each.session for each in operations if each is not None], stale)
+    if stale is None:
+        return write(api, request, command, respond)
+    return read(api.node, request, stale, lambda _: respond(api, request, _look_up(api.node, command)))
+
+
+def _operations(request: KvRequest) -> list[_KeyOperation | None]:
+    """Return the operations in the body, with None for one that is not about keys. Consul leaves out empty ones."""
+    items = None if request.body.count(b",") > _MAX_COMMAS else json_of(request)
+    if request.body.count(b",") > _MAX_COMMAS or (isinstance(items, list) and len(items) > MAX_STEPS):
+        detail = f"Transaction contains too many operations: the limit is {MAX_STEPS}."
+        raise Problem(413, "body_too_large", "Body too large", detail)
+    if not isinstance(items, list | None):
+        raise undecodable('expected a list of operations, such as [{"KV": {"Verb": "get", "Key": "a"}}]')
+    operations = [fields_of(item, _Operation) for item in items or ()]
+    return [
+        None if each.kv is None else fields_of(each.kv, _KeyOperation) for each in operations if each != _Operation()
+    ]
+
+
+def _step(api: ConsulApi, operation: _KeyOperation) -> Step:
+    """Translate an operation. Raises Problem if a field cannot be decoded, or is too large. See also :func:`_problem`."""
+    check_scope(operation.namespace, operation.partition)
+    if not (0 <= operation.flags <= MAX_FLAGS and 0 <= operation.index <= MAX_FLAGS):
+        raise undecodable(f"Flags and Index are numbers from 0 to {MAX_FLAGS}")
+    try:
+        value = b64decode(operation.value.replace("\n", "").replace("\r", ""), validate=True)
+    except ValueError:
+        raise undecodable("a Value must be in base64") from None
+    if len(value) > api.site.settings.max_value_bytes:
+        raise value_too_large(api.site.settings.max_value_bytes)
+    lease = lease_id(api.node, operation.session) if operation.session else 0
+    return Step(cast(Verb, operation.verb), operation.key, value, operation.flags, min(operation.index, MAX_INT), lease)
+
+
+def _problem(operation: _KeyOperation | None) -> str | None:
+    """Return why an operation fails whatever the store contains, or None."""
+    if operation is None:
+        return "minicloud has no catalog, and serves only KV operations"
+    verb, key = operation.verb, operation.key
+    if not key and verb != "delete-tree":
+        return "Must provide key"
+    if verb not in _VERBS:
+        return f"unknown KV verb {_quoted(verb)}"
+    if key and (problem := key_problem(key.encode("utf-8"))):
+        return problem
+    return (
+        session_problem(operation.session) if verb == "lock" or (verb == "unlock" and not operation.session) else None
+    )
+
+
+def _look_up(node: Node, command: Steps) -> StepsDone:
+    def never(*arguments: object) -> NoReturn:
+        raise AssertionError("these steps only read")
+
+    store = node.store
+    return StepTaker(store.get, store.items, store.leases, never, never).take(store.revision, command)
+
+
+def _respond(
+    command: Steps,
+    sessions: Sequence[str],
+    stale: bool | None,
+    api: ConsulApi,
+    request: KvRequest[WriteQuery],
+    done: StepsDone,
+) -> Response:
+    node, steps, counts = api.node, command.steps, api.site.operations
+    if done.failures:
+        errors = [
+            (each.step, failure_text(node, steps[each.step], sessions[each.step], each)) for each in done.failures
+        ]
+        return _response(node, request, stale, None, errors)
+    counts.puts += sum(step.verb in _PUTS for step in steps)
+    counts.deletes += sum(step.verb in _DELETES for step in steps)
+    counts.gets += sum(step.verb.startswith("get") for step in steps)
+    return _response(node, request, stale, partial(_results, node, steps, done), None)
+
+
+def _results(node: Node, steps: Sequence[Step], done: StepsDone) -> list[dict[str, Entry]]:
+    results = []
+    for number, key, record in done.results:
+        shown = Entry(0, key, 0, None, 0, 0) if record is None else entry(node, key, record)
+        if not steps[number].verb.startswith("get"):
+            shown.value = None
+        results.append({"KV": shown})
+    return results
+
+
+def _response(
+    node: Node,
+    request: KvRequest[WriteQuery],
+    stale: bool | None,
+    results: partial[list[dict[str, Entry]]] | None,
+    errors: Sequence[tuple[int, str]] | None,
+) -> Response:
+    """Return a 200 with results, or a 409 with errors. ``stale`` is None if the transaction writes."""
+    document: dict[str, Any] = {"Errors": errors and [{"OpIndex": number, "What": text} for number, text in errors]}
+    if stale is not None:
+        contact_ns = (node.last_contact_ms or 0) * 10**6 if stale else 0
+        document |= {"Index": 0, "LastContact": contact_ns, "KnownLeader": node.leader is not None}
+        document["ConsistencyLevel"] = ""
+    return LazyResponse(
+        409 if errors else 200,
+        header_lines=NO_STORE,
+        build=lambda: json_text({"Results": results() if results else None, **document}, request.options.pretty),
+    )
+
+
+def failure_text(node: Node, step: Step, session: str, failure: StepFailure) -> str:
+    """Return Consul's words for a step that has failed. ``session`` is the id as the client wrote it."""
+    verb, key, problem, record = step.verb, _quoted(step.key), failure.problem, failure.record
+    if problem == "too_large":
+        return f"the results are too large: a transaction may read at most {MAX_RESULT_BYTES} bytes of values"
+    if verb.endswith("-tree"):
+        return f"too many keys: the trees of a transaction may have at most {MAX_TREE_KEYS}; use ?recurse instead"
+    if verb == "lock":
+        return {
+            "no_session": f"invalid session {_quoted(session)}",
+            "delayed": f"failed to lock key {key} due to lock delay",
+            "too_many_keys": f"failed to lock key {key}, a session may hold at most {MAX_LEASE_KEYS} keys",
+        }.get(problem, f"failed to lock key {key}, lock is already held")
+    if verb == "unlock":
+        return f"failed to unlock key {key}, lock isn't held, or is held by another session"
+    if verb in ("cas", "delete-cas"):
+        return f"failed to {'set' if verb == 'cas' else 'delete'} key {key}, index is stale"
+    if record is None:
+        check = "" if verb == "get" else f"failed to check {verb.removeprefix('check-')}, "
+        return f"{check}key {key} doesn't exist"
+    if verb == "check-index":
+        return f"failed index check for key {key}, current modify index {record.revision} != {step.index}"
+    if verb == "check-session":
+        holder = session_id(node, extras_of(record).lease)
+        return f"failed session check for key {key}, current session {_quoted(holder)} != {_quoted(session)}"
+    return f"key {key} exists"
+
+
+def _quoted(text: str) -> str:
+    return encode(text[:MAX_KEY_BYTES]).decode("utf-8")

@@ -1,0 +1,67 @@
+"""Proposes a write, or forwards it to the leader.
+
+Consul's clients know one address, and many give up after one error. So, as in Consul, a write waits through an election. It is tried
+again only if it has certainly not been carried out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeAlias
+
+from twisted.internet.defer import maybeDeferred
+from twisted.python.failure import Failure
+
+from minicloud.consul.api import ConsulApi
+from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.http.messages import Response, Result, Uncancellable
+from minicloud.kv.commands import Command, Outcome
+from minicloud.node.errors import NodeError
+from minicloud.web.request import KvRequest
+
+HOLD_S = 7.0
+"""How long a write waits for a leader: the default of Consul's ``rpc_hold_timeout``."""
+
+RETRY_S = 0.1
+"""Time between two attempts."""
+
+_BETWEEN_LEADERS = frozenset(("no_leader", "leader_unreachable", "leader_unconfirmed", "proposal_lost"))
+"""The problems that an election ends. After each, nothing was written."""
+
+_PROPOSED = Uncancellable()
+
+Respond: TypeAlias = Callable[[ConsulApi, KvRequest[Any], Any], Result]
+"""Gets the outcome of the command."""
+
+
+def write(api: ConsulApi, request: KvRequest, command: Command, respond: Respond) -> Result:
+    """Carry out a command."""
+    api.node.submit(command, DEFAULT_TIMEOUT_S, partial(request.resume, _finish, api, request, command, respond))
+    return _PROPOSED
+
+
+def _finish(
+    api: ConsulApi, request: KvRequest, command: Command, respond: Respond, outcome: Outcome | NodeError
+) -> Result:
+    if not isinstance(outcome, NodeError):
+        return respond(api, request, outcome)
+    forward: Callable[..., Any] = api.site.forwarder.try_leader
+    again = partial(write, api, request, command, respond)
+    relayed = maybeDeferred(forward, Failure(outcome), request, True, DEFAULT_TIMEOUT_S)
+    relayed.addBoth(partial(request.resume, _hold, api, request, again))
+    return _PROPOSED
+
+
+def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], result: Response | Failure) -> Result:
+    site = api.site
+    problem = site.explain(result.value) if isinstance(result, Failure) and result.value is not None else None
+    if problem is None or problem.code not in _BETWEEN_LEADERS:
+        return result
+
+    def retry() -> Result:
+        # Check the time only now: this process may have been paused meanwhile.
+        return result if site.is_stopping or site.now() > request.started_at + HOLD_S else again()
+
+    site.reactor.callLater(RETRY_S, request.resume, retry)
+    return _PROPOSED

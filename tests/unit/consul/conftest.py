@@ -1,0 +1,30 @@
+import pytest
+
+from tests.support.world import RealWorld, new_cluster
+from tests.unit.consul.client import Client
+
+
+@pytest.fixture(scope="session")
+def clusters():
+    """Clusters that tests have left as they were. It takes longer to found one than to run most tests."""
+    return []
+
+
+@pytest.fixture
+def make_client(clusters):
+    """Make a client of a follower, each time in another cluster."""
+    made = []
+
+    def make_client(**settings):
+        made.append(Client(RealWorld(clusters.pop() if clusters else new_cluster(), **settings)))
+        return made[-1]
+
+    yield make_client
+    clusters.extend(
+        client.world.cluster for client in made if client.world.clean_up() and not len(client.world.node().store.leases)
+    )
+
+
+@pytest.fixture
+def consul(make_client):
+    return make_client()

@@ -1,0 +1,110 @@
+from twisted.logger import eventAsText, globalLogPublisher
+
+from minicloud.node.errors import ProposalUnresolved, StoreFull
+from tests.sim.stage import ELECTION_S
+from tests.unit.consul.client import UNKNOWN, document, error, has_response, operation
+
+TOKEN = "s3cret+/="
+
+
+def test_the_token_may_be_in_three_places(make_client):
+    consul = make_client(auth_token=TOKEN, auth_reads=True)
+    assert consul.put("kv/a", headers={"X-Consul-Token": TOKEN, "Authorization": "Basic eDp5"})
+    assert consul.put("kv/b", headers={"Authorization": f"Bearer {TOKEN}"})
+    assert consul.put("kv/c?token=s3cret%2B%2F%3D&flags=3", headers={"X-Consul-Token": "wrong"})
+    assert document(consul.get(f"kv/c?token={TOKEN}"))[0]["Flags"] == 3
+    assert consul.world.ask("GET", "/kv/a", {"X-Consul-Token": TOKEN}).code == 401
+
+
+def test_every_route_but_the_status_needs_the_token(make_client):
+    consul = make_client(auth_token=TOKEN, auth_reads=True)
+    routes = consul.world.servers[consul.world.id_of("follower")].application.dialect.routes.routes
+    for route in routes:
+        path = route.template.removeprefix("/v1/").replace("{id}", UNKNOWN)
+        for method in {method.decode() for method in route.endpoints} - {"HEAD"}:
+            if path.startswith("status/"):
+                assert consul.ask(method, path).code == 200
+                continue
+            for query, text in (("", "Permission denied"), ("?token=wrong%0A", "ACL not found")):
+                code, said = error(consul.ask(method, path + query))
+                assert (code, said.startswith(text)) == (403, True), (method, path)
+
+
+def test_a_token_in_the_query_is_in_no_url_and_no_log(make_client, monkeypatch):
+    consul, events, urls = make_client(auth_token=TOKEN), [], []
+    sender = consul.world.servers[consul.world.id_of("follower")].application.forwarder._sender
+    fetch = sender.fetch
+
+    def fail_once(method, url, *rest, **named):
+        urls.append(url)
+        return fetch(method, url if len(urls) > 1 else f"bad {url}", *rest, **named)
+
+    monkeypatch.setattr(sender, "fetch", fail_once)
+    globalLogPublisher.addObserver(events.append)
+    try:
+        assert consul.put(f"kv/a?%74oken={TOKEN}&token={TOKEN}")
+    finally:
+        globalLogPublisher.removeObserver(events.append)
+    log = "".join(map(eventAsText, events))
+    assert (len(urls), "Forwarding" in log, "s3cret" in log + "".join(urls)) == (2, True, False)
+
+
+def test_the_checks_of_all_routes_apply_and_speak_plain_text(make_client, monkeypatch):
+    consul = make_client(max_value_bytes=4)
+    assert error(consul.get("kv/a", headers={"Host": "evil.example"}))[0] == 421
+    assert error(consul.ask("PUT", "kv/a", headers={"Origin": "http://evil.example"}))[0] == 403
+    chunked = consul.ask("PUT", "kv/a", b"5\r\n12345\r\n0\r\n\r\n", {"Transfer-Encoding": "chunked"})
+    in_transaction = consul.ask("PUT", "txn", [operation("set", "a", b"12345")])
+    for response in (consul.ask("PUT", "kv/a", b"12345"), chunked, in_transaction):
+        code, said = error(response)
+        assert (code, "is too large" in said) == (413, True)
+    monkeypatch.setattr(consul.world.node(), "submit", lambda command, timeout_s, done: done(StoreFull(9, 8, "node1")))
+    assert error(consul.ask("PUT", "kv/a"))[0] == 507
+
+
+def test_a_write_with_an_unknown_outcome_is_not_repeated(consul, monkeypatch):
+    submitted = []
+
+    def submit(command, timeout_s, done):
+        submitted.append(command)
+        done(ProposalUnresolved())
+
+    monkeypatch.setattr(consul.world.node(), "submit", submit)
+    assert [error(consul.ask("PUT", "kv/a", node=role))[0] for role in ("leader", "follower")] == [500, 500]
+    assert len(submitted) == 2
+
+
+def test_without_a_leader_a_write_waits_and_then_gets_the_status_that_clients_retry(consul):
+    consul.world.lose_leader()
+    assert document(consul.get("status/leader")) == ""
+    waiting = consul.send("PUT", "kv/a")
+    consul.world.pass_time(6)
+    assert not has_response(waiting)
+    consul.world.cluster.until(lambda: has_response(waiting), ELECTION_S)
+    code, said = error(waiting.response())
+    assert (code, said.startswith("No cluster leader")) == (500, True)
+
+
+def test_the_status_and_the_agent(consul):
+    assert document(consul.get("status/leader")) == consul.world.member().raft_addr
+    assert len(document(consul.get("status/peers"))) == 3
+    assert document(consul.get("agent/self"))["Config"]["NodeName"] == consul.world.id_of("follower")
+
+
+def test_metrics_have_no_text_of_the_client(consul):
+    consul.put("kv/secret", node="leader")
+    for path in ("kv/secret", "kv/secret?keys", "kv/secret?keys&index=1", f"session/info/{UNKNOWN}", "secret"):
+        consul.get(path)
+    counts = consul.world.counts
+    assert {route for _, route, *_ in counts.requests} == {
+        "/v1/kv/{key}",
+        "/v1/kv/{key}?recurse",
+        "/v1/kv/{key}?wait",
+        "/v1/session/info/{id}",
+        "unmatched",
+    }
+    assert (counts.operations.puts, counts.operations.gets) == (1, 1)
+
+
+def test_the_native_description_has_none_of_these_routes(consul):
+    assert b"/v1/" not in consul.world.ask("GET", "/openapi.json").body
