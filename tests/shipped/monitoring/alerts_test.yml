@@ -1,5 +1,5 @@
 # promtool test rules tests/shipped/monitoring/alerts_test.yml
-rule_files: [../../configs/monitoring/alerts.yml]
+rule_files: [../../../configs/monitoring/alerts.yml]
 evaluation_interval: 5s
 
 tests:
