@@ -11,9 +11,11 @@ from twisted.internet.defer import Deferred
 
 from minicloud.kv.commands import (
     ALWAYS,
+    Acquire,
     Command,
     Delete,
     DeleteDone,
+    Leave,
     Outcome,
     Precondition,
     PreconditionNotMet,
@@ -38,6 +40,9 @@ TIMEOUT_S = 2.0
 
 NODE_TIMEOUT_S = 1.5
 """Timeout that the client gives the node. After this time, the node responds that the outcome is unknown."""
+
+LOCK_WAIT_S = 0.4
+"""How long one request waits in the queue of a lock."""
 
 
 def read_barrier(node: Node, timeout_s: float) -> Deferred[None]:
@@ -194,7 +199,11 @@ class Clients:
     def _begin(self, call: Call, process: Process) -> None:
         node = process.node
         read = self._read if process.storage.identity.cluster_id else self._read_after_join
-        if call.command is not None:
+        if isinstance(call.command, Acquire):
+            self._await(node.acquire(call.command, LOCK_WAIT_S, NODE_TIMEOUT_S), self._written, call, process)
+        elif isinstance(call.command, Leave):
+            self._await(node.leave(call.command, NODE_TIMEOUT_S), self._written, call, process)
+        elif call.command is not None:
             self._await(node.propose(call.command, NODE_TIMEOUT_S), self._written, call, process)
         elif call.stale:
             self._read(None, call, process)
@@ -253,7 +262,7 @@ class Clients:
         call.outcome = outcome
         call.revision = getattr(outcome, "revision", 0)
         self.newest_revision = max(self.newest_revision, call.revision)
-        if isinstance(outcome, PutDone):
+        if isinstance(outcome, PutDone) and call.key:
             self._know(call.key, outcome.revision, call.number)
         self._settle(call, "done")
 

@@ -44,6 +44,7 @@ def _of_requests(process: Process) -> dict[str, object]:
             *core.aborted,
         ],
         "watches": [*driver.watches._groups(), *driver.watches._woken],
+        "waiting requests": [*process.node._waiters._locks, *process.node._waiters._leaving],
         "times of keys": _times_without_a_key(process),
     }
 
@@ -56,9 +57,11 @@ def _times_without_a_key(process: Process) -> list[str]:
     expiry, store = process.node._expiry, process.node.store
     if store.restored_at and process.node.status().state == "Removed":
         return list(store.ttl_changes)
-    held = {key for key, record in store.items(KeyRange()) if record.ttl_ms}
     times = [key for key, _ in expiry._timers.items(KeyRange())] + [key for _, key in expiry._queue.items(KeyRange())]
-    return [*store.ttl_changes, *(key for key in (*times, *expiry._estimated) if key not in held)]
+    return [
+        *store.ttl_changes,
+        *(key for key in (*times, *expiry._estimated) if not getattr(store.timed(key), "ttl_ms", 0)),
+    ]
 
 
 def _of_transfers(process: Process) -> dict[str, object]:

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING
 
 from minicloud.kv.commands import (
     Abandon,
+    Acquire,
+    Acquired,
     AddDone,
     Command,
     DeleteDone,
@@ -21,6 +23,8 @@ from minicloud.kv.commands import (
     Fence,
     Keyed,
     KeyReused,
+    Leave,
+    NotAcquired,
     PutDone,
     PutManyDone,
     TransactionDone,
@@ -44,13 +48,27 @@ def check_log_order(calls: Sequence[Call], model: Model, entries: Iterable[Entry
         model: with the whole log applied.
         entries: the log.
     """
-    done = [call for call in calls if call.status == "done"]
+    entries = list(entries)
+    # A waiter that is told to go on waiting may get that from the leader's store, without a log entry.
+    done = [call for call in calls if call.status == "done" and not isinstance(call.outcome, NotAcquired)]
+    _place_acquisitions(done, model, entries)
     _check_time(done)
     for call in done:
         _check_result(call, model)
     _check_counts(calls, Counter(entry.data for entry in entries if not isinstance(entry.data, Expire | None)))
     _check_repeats(done)
     _check_fences(done)
+
+
+def _place_acquisitions(done: Sequence[Call], model: Model, entries: Sequence[Entry]) -> None:
+    """A client that gets a lock must get it through an entry with its own ticket."""
+    commands = {entry.index: entry.data for entry in entries}
+    for call in done:
+        if isinstance(call.command, Acquire) and isinstance(call.outcome, Acquired):
+            call.place = model.index_of(call.outcome.revision)
+            found = commands.get(call.place)
+            if not isinstance(found, Acquire) or (found.key, found.ticket) != (call.command.key, call.command.ticket):
+                raise Violation("linearizable", f"{call}, but that entry has {found}")
 
 
 def _check_time(done: Sequence[Call]) -> None:
@@ -85,12 +103,12 @@ def _check_result(call: Call, model: Model) -> None:
 def _check_counts(calls: Sequence[Call], applied: Counter[Command]) -> None:
     """A write that returned is in the log once, one with an unknown outcome at most once, and a refused one never.
 
-    Abandon is left out, because leaders propose it, too.
+    Abandon, Acquire and Leave are left out, because leaders propose them, too.
     """
     known = Counter(call.command for call in calls if call.status == "done" and call.command is not None)
     unknown = Counter(call.command for call in calls if call.status == "unknown" and call.command is not None)
     for command in applied | known:
-        if isinstance(command, Abandon):
+        if isinstance(command, Abandon | Acquire | Leave):
             continue
         if not known[command] <= applied[command] <= known[command] + unknown[command]:
             detail = (

@@ -6,28 +6,39 @@ The model copies all keys for each entry. That would be slow for a real store, b
 from __future__ import annotations
 
 from bisect import bisect_left
+from itertools import zip_longest
 
 from msgspec.structs import replace
 
 from minicloud.kv import store
 from minicloud.kv.commands import (
+    NO_EXTRAS,
     Abandon,
+    Acquire,
+    Acquired,
     Add,
     AddDone,
     Change,
     ChangeKind,
     Command,
     Condition,
+    CreateToken,
     DeleteDone,
     DeletePrefix,
     DeletePrefixDone,
     Expire,
+    Extras,
     Fence,
     FenceLost,
     Get,
     GetDone,
+    GrantLease,
     Keyed,
     KeyReused,
+    LeaseDone,
+    Leave,
+    NoLease,
+    NotAcquired,
     NotANumber,
     Operation,
     Outcome,
@@ -38,16 +49,29 @@ from minicloud.kv.commands import (
     PutMany,
     PutManyDone,
     Record,
+    RenewLease,
     Restore,
     RestoreDone,
     RestoreLost,
+    RevokeLease,
+    RevokeToken,
     Stage,
     StageDone,
+    Step,
+    StepFailure,
+    Steps,
+    StepsDone,
+    TokenDone,
     Transaction,
     TransactionDone,
     TransactionFailed,
     Write,
+    extras_of,
+    with_extras,
 )
+from minicloud.kv.leases import Lease
+from minicloud.kv.store import Store
+from minicloud.kv.tokens import Token
 
 INT64 = range(-(2**63), 2**63)
 
@@ -66,10 +90,19 @@ class Model:
         """The revision of each entry, by index. It grows by one, or leaps at the Restore of another cluster's backup."""
         self.restores: list[int] = []
         """The revisions of all successful Restores."""
+        self._delayed: dict[str, int] = {}
+        """The ended session that delays each key."""
         self.restore_id = ""
         """Id of the restore in progress; empty without one."""
-        self._staged: dict[str, tuple[bytes, int]] = {}
-        """Its keys, with their values and TTLs."""
+        self._staged: dict[str, tuple[bytes, int, int]] = {}
+        """Its keys, with their values, TTLs and flags."""
+        self.leases: dict[int, Lease] = {}
+        """Also the sessions that have ended, during their delay."""
+        self.waiters: list[tuple[str, str]] = []
+        """The key and the ticket of each waiter, in the order of their arrival."""
+        self.tokens: dict[str, Token] = {}
+        self.others: list[object] = [self._others()]
+        """The leases, delays, waiters and tokens after each entry, by index, as :func:`others_of` returns them."""
         self._records: dict[str, Record] = {}
         self._written: dict[str, None] = {}
         """The keys that the current entry has written so far, in order."""
@@ -85,12 +118,23 @@ class Model:
         """Return the index of the first entry that has at least that revision."""
         return bisect_left(self.revisions, revision)
 
+    def _others(self) -> object:
+        waiters = sorted(self.waiters, key=lambda waiter: waiter[0])
+        return dict(self.leases), dict(self._delayed), waiters, dict(self.tokens)
+
+    def timed(self) -> dict[str, Record | Lease | Token]:
+        """Return all keys, leases and tokens that have a TTL, by a name for messages."""
+        leases = {f"lease {lease.id}": lease for lease in self.leases.values()}
+        tokens = {f"token {token.name}": token for token in self.tokens.values()}
+        return {name: each for name, each in (self._records | leases | tokens).items() if each.ttl_ms}
+
     def apply(self, command: Command | None) -> None:
         """Apply the next entry. ``command`` is None for an entry without a command."""
         self.revisions.append(self.revisions[-1] + 1)
         before, self._records, self._written = self._records, dict(self._records), {}
         self.outcomes.append(None if command is None else self._apply(self.revisions[-1], command))
         self.states.append(self._records)
+        self.others.append(self._others())
         changed = [key for key in self._written if before.get(key) != self._records.get(key)]
         self.changes.append(
             tuple(
@@ -114,7 +158,7 @@ class Model:
 
     def _apply(self, revision: int, command: Command) -> Outcome | None:
         if isinstance(command, Expire):
-            self._expire(command)
+            self._expire(revision, command)
             return None
         if isinstance(command, Stage | Restore | Abandon):
             return self._restore(revision, command)
@@ -126,12 +170,18 @@ class Model:
         first, fingerprint, outcome = self._remembered[command.id]
         return outcome if fingerprint == command.fingerprint else KeyReused(first)
 
-    def _expire(self, command: Expire) -> None:
+    def _expire(self, revision: int, command: Expire) -> None:
         for key, ttl_revision in command.keys:
             if key in self._records and self._records[key].ttl_revision == ttl_revision:
                 self._set(key, None)
-        for id_, (revision, _, _) in list(self._remembered.items()):
-            if revision <= command.outcomes_through:
+        for lease, ttl_revision in command.leases:
+            if lease in self.leases and self.leases[lease].ttl_revision == ttl_revision:
+                self._end_lease(revision, lease)
+        for name, ttl_revision in command.tokens:
+            if name in self.tokens and self.tokens[name].create_revision == ttl_revision:
+                del self.tokens[name]
+        for id_, (first, _, _) in list(self._remembered.items()):
+            if first <= command.outcomes_through:
                 del self._remembered[id_]
 
     def _restore(self, revision: int, command: Stage | Restore | Abandon) -> Outcome:
@@ -145,18 +195,22 @@ class Model:
         if (command.restore_id, count) != (self.restore_id, len(self._staged)):
             return RestoreLost()
         if isinstance(command, Stage):
-            self._staged |= {key: (value, ttl_ms) for key, value, ttl_ms in command.puts}
+            self._staged |= {
+                put[0]: (*put[1:], flags) for put, flags in zip_longest(command.puts, command.flags, fillvalue=0)
+            }
             return StageDone(revision, len(self._staged))
         revision = self.revisions[-1] = max(revision, command.min_revision)
-        self._records = {}
-        for key, (value, ttl_ms) in self._staged.items():
-            self._put(revision, key, value, ttl_ms)
+        self._records, self.leases, self._delayed, self.waiters = {}, {}, {}, []
+        for key, (value, ttl_ms, flags) in self._staged.items():
+            self._put(revision, key, value, ttl_ms, Extras(flags=flags))
         self._written = {}  # watchers have to start over, so they see no changes
         self.restores.append(revision)
         self.restore_id, self._staged = "", {}
         return RestoreDone(revision, count)
 
-    def _write(self, revision: int, command: Write) -> Outcome:
+    def _write(self, revision: int, command: Command) -> Outcome:
+        if not isinstance(command, Write):
+            return self._coordinate(revision, command)
         if command.fence is not None and (lost := self._lost(command.fence)):
             return lost
         match command:
@@ -169,8 +223,9 @@ class Model:
                     self._set(key, None)
                 return DeletePrefixDone(revision, len(deleted), more=found != deleted)
             case PutMany(puts):
-                for key, value, ttl_ms in {put[0]: put for put in puts}.values():
-                    self._put(revision, key, value, ttl_ms)
+                last = {put[0]: (*put, flags) for put, flags in zip_longest(puts, command.flags, fillvalue=0)}
+                for key, value, ttl_ms, flags in last.values():
+                    self._put(revision, key, value, ttl_ms, replace(self._session(key), flags=flags))
                 return PutManyDone(revision, len(puts))
             case _:
                 return self._operate(revision, command)
@@ -204,7 +259,7 @@ class Model:
     def _operate(self, revision: int, operation: Operation) -> Outcome | GetDone:
         old = self._records.get(operation.key)
         if isinstance(operation, Get):
-            return GetDone(old)
+            return GetDone(old and with_extras(old, Extras()), extras_of(old))
         if operation.fence is not None and (lost := self._lost(operation.fence)):
             return lost
         if isinstance(operation, Add):
@@ -212,15 +267,23 @@ class Model:
         if not _is_met(operation.precondition, old):
             return PreconditionNotMet(None if old is None else old.revision)
         if isinstance(operation, Put):
-            self._put(revision, operation.key, operation.value, operation.ttl_ms)
+            key, lease, fence = operation.key, operation.lease, operation.fence
+            if lease and not self._is_live(lease):
+                return NoLease(lease)
+            extras = self._attached(lease) if lease else self._session(key)
+            if operation.ttl_ms and fence is not None and fence.key == key:
+                extras = replace(extras, ticket=extras_of(old).ticket)
+            self._put(revision, key, operation.value, operation.ttl_ms, extras)
             return PutDone(revision, created=old is None)
         self._set(operation.key, None)
         return DeleteDone(revision, deleted=old is not None)
 
-    def _put(self, revision: int, key: str, value: bytes, ttl_ms: int) -> None:
+    def _put(self, revision: int, key: str, value: bytes, ttl_ms: int, extras: Extras = NO_EXTRAS) -> None:
         old = self._records.get(key)
         created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
-        self._set(key, Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0))
+        self._set(
+            key, with_extras(Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0), extras)
+        )
 
     def _add(self, revision: int, command: Add, old: Record | None) -> AddDone | NotANumber:
         if old is None:
@@ -233,6 +296,142 @@ class Model:
             return NotANumber(old.revision, overflows=True)
         self._set(command.key, replace(old, value=b"%d" % total, revision=revision, version=old.version + 1))
         return AddDone(revision, total, created=False)
+
+    # Leases, queues, tokens and Consul's steps
+
+    def _coordinate(self, revision: int, command: Command) -> Outcome:
+        match command:
+            case Steps():
+                return self._steps(revision, command)
+            case Acquire():
+                return self._acquire(revision, command)
+            case Leave(key, tickets):
+                self.waiters = [waiter for waiter in self.waiters if waiter[0] != key or waiter[1] not in tickets]
+                deletes = command.releases and extras_of(self._records.get(key)).ticket in tickets
+                if deletes:
+                    self._set(key, None)
+                return DeleteDone(revision, deletes)
+            case CreateToken(name, digest, read_only, prefixes, ttl_ms):
+                token = Token(name, digest, revision, read_only, prefixes, ttl_ms)
+                return TokenDone(revision, self.tokens.setdefault(name, token) is token)
+            case RevokeToken(name):
+                return TokenDone(revision, self.tokens.pop(name, None) is not None)
+            case GrantLease(ttl_ms, name, owner, session):
+                self.leases[revision] = Lease(revision, ttl_ms, revision, name, owner, session)
+                return LeaseDone(revision, revision, ttl_ms, 0)
+        assert isinstance(command, RenewLease | RevokeLease), command
+        return self._renew_or_revoke(revision, command)
+
+    def _renew_or_revoke(self, revision: int, command: RenewLease | RevokeLease) -> Outcome:
+        if not self._is_live(command.lease):
+            return NoLease(command.lease)
+        lease = self.leases[command.lease]
+        done = LeaseDone(revision, lease.id, lease.ttl_ms, len(self._keys_of(lease.id)))
+        if isinstance(command, RenewLease):
+            self.leases[lease.id] = replace(lease, ttl_revision=revision)
+        else:
+            self._end_lease(revision, lease.id)
+        return done
+
+    def _is_live(self, lease: int) -> bool:
+        return lease in self.leases and not self.leases[lease].has_ended
+
+    def _keys_of(self, lease: int) -> list[str]:
+        return sorted(key for key, record in self._records.items() if extras_of(record).lease == lease)
+
+    def _attached(self, lease: int) -> Extras:
+        session = self.leases[lease].session
+        return Extras(lease) if session is None else Extras(lease, "release" if session.releases else "delete")
+
+    def _session(self, key: str) -> Extras:
+        lease = extras_of(self._records.get(key)).lease
+        return self._attached(lease) if lease and self.leases[lease].session is not None else NO_EXTRAS
+
+    def _end_lease(self, revision: int, lease_id: int) -> None:
+        lease, keys = self.leases.pop(lease_id), self._keys_of(lease_id)
+        self._delayed = {key: ended for key, ended in self._delayed.items() if ended != lease_id}
+        for key in keys:
+            old = self._records[key]
+            released = replace(old, revision=revision, version=old.version + 1)
+            stays = lease.session is not None and lease.session.releases
+            self._set(key, with_extras(released, replace(extras_of(old), lease=0, hold="")) if stays else None)
+        if keys and lease.session is not None and lease.session.delay_ms:
+            self.leases[lease_id] = replace(lease, ttl_ms=lease.session.delay_ms, ttl_revision=revision, has_ended=True)
+            self._delayed |= dict.fromkeys(keys, lease_id)
+
+    def _acquire(self, revision: int, command: Acquire) -> Outcome:
+        key, old, waiter = command.key, self._records.get(command.key), (command.key, command.ticket)
+        queue = [each for each in self.waiters if each[0] == key]
+        is_next = queue[0] == waiter if queue else command.mode != "resume"
+        if extras_of(old).ticket == command.ticket or (old is None and key not in self._delayed and is_next):
+            self.waiters = [each for each in self.waiters if each != waiter]
+            self._put(revision, key, command.value, command.ttl_ms, Extras(ticket=command.ticket))
+            return Acquired(revision, self._records[key].create_revision)
+        if command.mode == "queue" and waiter not in queue:
+            self.waiters = [*self.waiters, waiter]
+        is_permanent = old is not None and not old.ttl_ms and not extras_of(old).lease
+        return NotAcquired(waiter in self.waiters, None if old is None else old.revision, is_permanent)
+
+    def _steps(self, revision: int, command: Steps) -> Outcome:
+        before, results, failures = dict(self._records), [], []
+        for number, step in enumerate(command.steps):
+            old = self._records.get(step.key)
+            if problem := self._problem(step, old):
+                failures.append(StepFailure(number, problem, old))
+                continue
+            tree = sorted(key for key in self._records if key.startswith(step.key))
+            keys = tree if step.verb.endswith("-tree") else [step.key]
+            if step.verb.startswith("delete"):
+                for key in keys:
+                    self._set(key, None)
+                continue
+            if step.verb in ("set", "cas", "lock", "unlock"):
+                self._write_step(revision, step, old)
+            if step.verb != "check-not-exists":
+                results += [(number, key, self._records.get(key)) for key in keys]
+        if failures:
+            self._records = before
+        return StepsDone(revision, () if failures else tuple(results), tuple(failures))
+
+    def _problem(self, step: Step, old: Record | None) -> str:
+        """Return the first of the verb's conditions that does not hold."""
+        holder, is_at_index = extras_of(old).lease, old is not None and old.revision == step.index
+        exists = {"missing": old is not None}
+        conditions = {
+            "cas": {"missing": old is not None or not step.index, "other_index": old is None or is_at_index},
+            "delete-cas": {"other_index": old is None or is_at_index},
+            "lock": {
+                "delayed": step.key not in self._delayed,
+                "no_session": self._is_live(step.session),
+                "held": holder in (0, step.session) and not (old and old.ttl_ms),
+            },
+            "unlock": exists | {"not_held": holder == step.session != 0},
+            "get": exists,
+            "check-index": exists | {"other_index": is_at_index},
+            "check-session": exists | {"not_held": holder == step.session},
+            "check-not-exists": {"exists": old is None},
+        }
+        return next((problem for problem, holds in conditions.get(step.verb, {}).items() if not holds), "")
+
+    def _write_step(self, revision: int, step: Step, old: Record | None) -> None:
+        had = extras_of(old)
+        extras = Extras(had.lease, had.hold, flags=step.flags)
+        if step.verb == "unlock":
+            extras = Extras(flags=step.flags, lock_index=had.lock_index)
+        elif step.verb == "lock":
+            count = had.lock_index if had.lease == step.session else had.lock_index + 1
+            extras = replace(self._attached(step.session), flags=step.flags, lock_index=count)
+        if old is None or (old.value, old.ttl_ms, had) != (step.value, 0, extras):
+            self._put(revision, step.key, step.value, 0, extras)
+
+
+def others_of(found: Store) -> object:
+    """Return the leases, delays, waiters and tokens of a store, in a form that does not depend on how it keeps them."""
+    frozen = found.leases.freeze()
+    leases = {each.id: each for each in frozen if isinstance(each, Lease)}
+    delays = {each.key: each.lease for each in frozen if not isinstance(each, Lease)}
+    waiters = [(key, ticket) for key in sorted(found.queues.locks) for ticket in found.queues.tickets(key)]
+    return leases, delays, waiters, {token.name: token for token in found.tokens}
 
 
 def _is_number(value: bytes) -> bool:

@@ -41,6 +41,12 @@ RESTORES_SHARE = 0.3
 RESTORES_APART_S = (0.0, 0.02, 0.2, 1.0)
 """Delay of a restore after a moment that all restores of the run share. Two of them often compete."""
 
+TENANTS_SHARE = 0.6
+"""Share of the runs with leases, queued locks, Consul's sessions and tokens."""
+
+TENANTS = ("lease", "lease", "waiter", "waiter", "waiter", "session", "session", "steps", "steps", "token")
+"""The kinds of clients in ``tenants``."""
+
 TTLS_MS = (100, 400, 1000, 2000)
 """From less than an election timeout to most of a run, in milliseconds."""
 
@@ -71,7 +77,8 @@ class Request:
 
     at_s: float
     kind: str
-    """``get``, ``stale``, ``newer``, ``put`` or ``delete``. With all operations also ``watch``, ``restore``, and the writes of ``Mix``."""
+    """``get``, ``stale``, ``newer``, ``put`` or ``delete``. With all operations also ``watch``, ``restore``, TENANTS, and the
+    writes of ``Mix``."""
     key: str
     pick: float
     """From 0 to 1: selects the node that gets the request."""
@@ -173,7 +180,25 @@ def _requests(random: Random, settings: SimSettings, length_s: float) -> list[Re
         requests += [_watch(random, settings, length_s) for _ in range(random.randint(*WATCHERS))]
         if random.random() < RESTORES_SHARE:
             requests += _restores(random, length_s)
+        if random.random() < TENANTS_SHARE:
+            requests += _tenants(random, settings, length_s)
     return requests
+
+
+def _tenants(random: Random, settings: SimSettings, length_s: float) -> list[Request]:
+    """Draw clients that begin close together, so that they compete."""
+    kinds, at_s = random.sample(TENANTS, random.randint(2, 5)), random.uniform(0.1, length_s / 2)
+    return [
+        Request(
+            at_s + random.expovariate(2.0),
+            random.choice(kinds),
+            f"k{random.randrange(min(2, settings.keys))}",
+            random.random(),
+            ttl_ms=random.choice(TTLS_MS[:-1]),
+            amount=random.random(),
+        )
+        for _ in range(random.randint(3, 8))
+    ]
 
 
 def _restores(random: Random, length_s: float) -> list[Request]:

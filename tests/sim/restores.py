@@ -3,19 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from random import Random
-from typing import TYPE_CHECKING
 
-from twisted.internet.defer import Deferred
-
-from minicloud.kv.commands import Abandon, Command, Outcome, Restore, RestoreDone, Stage, StageDone
-from tests.sim.violation import Violation
-
-if TYPE_CHECKING:
-    from twisted.python.failure import Failure
-
-    from tests.sim.clients import Call, Clients
-    from tests.sim.plan import Request
+from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
+from tests.sim.scripted import ScriptedClient
 
 SILENCE_S = 0.6
 """A leader abandons a restore after this time without new keys."""
@@ -42,26 +32,17 @@ _MIN_REVISIONS = (0, 0, 40, 150, 10**6, 10**14)
 """0 for the cluster's own backup. The revisions of another cluster may be behind ours, a little ahead, or far ahead."""
 
 
-class RestoreClient:
+class RestoreClient(ScriptedClient):
     """Restores one small backup."""
-
-    def __init__(self, clients: Clients, request: Request, via: str) -> None:
-        self.is_done = False
-        self._clients = clients
-        self._random = Random(request.amount)
-        self._name = f"restore-{request.amount}"
-        self._via = via
-        Deferred.fromCoroutine(self._run()).addErrback(self._failed)
 
     async def _run(self) -> None:
         for attempt in range(MAX_ATTEMPTS):
-            restore_id = f"{self._name}-{attempt}"
+            restore_id = f"restore-{self._request.amount}-{attempt}"
             if await self._restore(restore_id):
                 break
             await self._propose(Abandon(restore_id))
             await self._pause(RETRY_S)
-            self._via = self._random.choice(sorted(self._clients.world.machines))
-        self.is_done = True
+            self._try_another_node()
 
     async def _restore(self, restore_id: str) -> bool:
         """Return True if the store was replaced or the client has disappeared, and False if the client should try again."""
@@ -85,17 +66,3 @@ class RestoreClient:
         for begin in range(0, len(keys) or 1, size):
             value = self._clients.new_value()
             yield tuple((key, value, random.choice(_TTLS_MS)) for key in keys[begin : begin + size])
-
-    async def _propose(self, command: Command) -> Outcome | None:
-        settled: Deferred[Call] = Deferred()
-        self._clients.write(command, self._via).on_settled = settled.callback
-        return (await settled).outcome
-
-    async def _pause(self, seconds: float) -> None:
-        waiting: Deferred[None] = Deferred()
-        self._clients.world.clock.call_in(seconds, waiting.callback, None)
-        await waiting
-
-    def _failed(self, failure: Failure) -> None:
-        assert isinstance(failure.value, Exception)
-        self._clients.world.violation = Violation.by_simulator(failure.value)

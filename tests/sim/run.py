@@ -10,7 +10,7 @@ from attrs import Factory, define
 from twisted.logger import globalLogPublisher
 
 from minicloud.kv import history, ordered, store
-from minicloud.node import driver, expiry, membership, reads, snapshot_transfer, snapshots, watches
+from minicloud.node import driver, expiry, membership, reads, snapshot_transfer, snapshots, waiters, watches
 from minicloud.peer.links import BAR_S
 from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
@@ -26,6 +26,8 @@ from tests.sim.mix import Mix
 from tests.sim.plan import READS, Fault, Plan, Request
 from tests.sim.process import CLUSTER_ID, Process
 from tests.sim.restores import SILENCE_S, RestoreClient
+from tests.sim.scripted import ScriptedClient
+from tests.sim.tenants import TENANT_CLIENTS
 from tests.sim.violation import Violation
 from tests.sim.watchers import MAX_CHANGES, MAX_PART_CHANGES, Watcher, begin_watching, check_streams
 from tests.sim.world import World
@@ -63,6 +65,8 @@ SMALL_LIMITS = {
     (snapshot_transfer, "MAX_CHUNK_BYTES"): 500,
     (snapshots, "KEPT_INTERVALS"): 1,
     (expiry, "SILENCE_S"): SILENCE_S,
+    (waiters, "GRACE_S"): 0.5,
+    (waiters, "ABSENCE_S"): 1.5,
 }
 """Limits that are smaller in a run. So a few keys make several blocks of a store and several chunks of a snapshot, and followers need
 snapshots more often."""
@@ -119,6 +123,7 @@ class Run:
         self.mix = Mix(self.world.clients)
         self.watchers: list[Watcher] = []
         self.restores: list[RestoreClient] = []
+        self.tenants: list[ScriptedClient] = []
         self._undo: dict[int, Undo] = {}
         self._requests_left = len(plan.requests)
 
@@ -170,6 +175,8 @@ class Run:
             self.watchers.append(begin_watching(self.world, request))
         elif request.kind == "restore":
             self.restores.append(RestoreClient(clients, request, via))
+        elif request.kind in TENANT_CLIENTS:
+            self.tenants.append(TENANT_CLIENTS[request.kind](clients, request, via))
         elif self.plan.settings.all_operations and request.kind not in READS:
             self.mix.ask(request, via)
         elif request.kind == "put":
@@ -253,6 +260,7 @@ class Run:
             lambda: all(request.is_done for request in self.mix.keyed_requests), CONVERGENCE_S, "all retries are done"
         )
         world.until(lambda: all(restore.is_done for restore in self.restores), CONVERGENCE_S, "all restores are done")
+        world.until(lambda: all(tenant.is_done for tenant in self.tenants), CONVERGENCE_S, "all tenants are done")
         until_s = world.clock.rightNow + CONVERGENCE_S
         while True:
             repeats = self.mix.repeat_all()
@@ -267,11 +275,8 @@ class Run:
             if world.clock.rightNow > until_s or any(call.status not in ("done", "refused") for call in repeats):
                 raise Violation("liveness", f"repeated requests after all faults: {[str(call) for call in repeats]}")
             world.run(1.0)
-        world.until(
-            lambda: not any(record.ttl_ms for record in model.states[-1].values()),
-            EXPIRY_S,
-            "all keys with a TTL expire",
-        )
+        world.until(lambda: not model.timed(), EXPIRY_S, "all keys with a TTL expire")
+        world.until(lambda: not model.waiters, EXPIRY_S, "waiters that have gone are removed")
         world.until(lambda: not model.restore_id, EXPIRY_S, "an unfinished restore is abandoned")
 
     def _end_watches(self) -> None:

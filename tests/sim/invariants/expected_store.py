@@ -1,4 +1,4 @@
-"""Each store matches the model after each entry, and no key expires early or much too late."""
+"""Each store matches the model after each entry, and no key, lease or token expires early or much too late."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.raft.entries import Entry
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import CHECKPOINT_FORMAT
-from tests.sim.model import Model
+from tests.sim.model import Model, others_of
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -65,6 +65,9 @@ class ExpectedStore:
             keys = [key for key in sorted({*found, *expected}) if found.get(key) != expected.get(key)]
             wrong = "; ".join(f"{key}: {found.get(key)}, not {expected.get(key)}" for key in keys)
             raise Violation("stores match the model", f"{process.name}, after {what}: {wrong}")
+        if (others := others_of(store)) != model.others[store.applied_index]:
+            detail = f"{process.name} has {others}, not {model.others[store.applied_index]}"
+            raise Violation("stores match the model", detail)
 
     @property
     def _now(self) -> tuple[float, float]:
@@ -73,8 +76,11 @@ class ExpectedStore:
     def _check_time(self, process: Process, command: Expire) -> None:
         """Compare the age of each key with its TTL. The leader measures the age with its own clock, which may leap."""
         now_s = max(process.busy_until, self._world.clock.rightNow)
-        for key, ttl_revision in command.keys:
-            record = self.model.states[-1].get(key)
+        leases = [(f"lease {lease}", ttl_revision) for lease, ttl_revision in command.leases]
+        tokens = [(f"token {name}", ttl_revision) for name, ttl_revision in command.tokens]
+        timed = self.model.timed()
+        for key, ttl_revision in (*command.keys, *leases, *tokens):
+            record = timed.get(key)
             if record is None or record.ttl_revision != ttl_revision:
                 continue
             began_s, leaped_s = self._began[ttl_revision]
@@ -96,10 +102,9 @@ class ExpectedStore:
             self._led_s += min(now_s - self._last[0], MAX_GAP_S)
         self._last = (now_s, entry.term) if is_working else None
         self._led_at[self.model.revisions[-1]] = self._led_s, entry.term
-        for key, record in self.model.states[-1].items():
-            if record.ttl_ms:
-                began_s, term = self._led_at[record.ttl_revision]
-                age_s, elections = (self._led_s - began_s) / FASTEST_CLOCK, entry.term - term
-                if age_s > record.ttl_ms / 1000 + LATE_S + elections * ELECTION_DELAY_S:
-                    detail = f"{key} of {record.ttl_ms} ms is there after {age_s:.3f} s and {elections} elections"
-                    raise Violation("keys expire in time", f"{process.name}: {detail}")
+        for key, record in self.model.timed().items():
+            began_s, term = self._led_at[record.ttl_revision]
+            age_s, elections = (self._led_s - began_s) / FASTEST_CLOCK, entry.term - term
+            if age_s > record.ttl_ms / 1000 + LATE_S + elections * ELECTION_DELAY_S:
+                detail = f"{key} of {record.ttl_ms} ms is there after {age_s:.3f} s and {elections} elections"
+                raise Violation("keys expire in time", f"{process.name}: {detail}")

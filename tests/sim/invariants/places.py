@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from minicloud.kv.commands import Acquire
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -15,6 +16,8 @@ class Places:
     """Records the place of an operation when the node responds. ``log_order`` checks it later."""
 
     def acknowledging(self, process: Process, call: Call, outcome: Any) -> None:
+        if isinstance(call.command, Acquire):
+            return  # The leader may propose it again, or not at all. An Acquired names its entry.
         log, last_index = process.raft.log, process.node.store.applied_index
         entries = log.between(log.first_index, last_index) if log.first_index <= last_index else ()
         found = [entry.index for entry in entries if entry.data is call.command]

@@ -9,6 +9,7 @@ from tests.sim.planted import (
     elections,
     forks,
     leaks,
+    leases,
     membership,
     operations,
     reads,
@@ -37,6 +38,7 @@ for _each in (
     watches,
     restores,
     forks,
+    leases,
 ):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):
@@ -190,6 +192,15 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "silence_ends_a_suspension": (56, "only an operator ends a suspension"),
     "suspension_not_saved": (94, "only an operator ends a suspension"),
     "claim_is_outvoted": (64, "a cluster never forks"),
+    "ended_leases_keep_a_key": (0, "stores match the model"),
+    "renewed_leases_expire": (9, "stores match the model"),
+    "leases_expire_early": (0, "no key expires early"),
+    "leases_of_a_snapshot_stay": (9, "liveness"),
+    "snapshot_forgets_delays": (9, "state machine safety"),
+    "waiters_are_overtaken": (38, "stores match the model"),
+    "snapshot_reverses_queues": (30, "state machine safety"),
+    "dead_waiters_stay": (2, "liveness"),
+    "failed_steps_change_keys": (3, "watchers see every change once and in order"),
 }
 """For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.

@@ -1,0 +1,98 @@
+"""Bugs in leases, the queues of locks, and Consul's steps."""
+
+from __future__ import annotations
+
+import functools
+
+from msgspec.structs import replace
+
+from minicloud.kv.builder import StoreBuilder
+from minicloud.kv.leases import Leases
+from minicloud.kv.store import Store
+from minicloud.node.waiters import Waiters
+from tests.sim.planted import patcher as patchers
+from tests.sim.planted.patcher import Patcher
+
+bug = functools.partial(patchers.bug, needs_all_operations=True)
+
+
+@bug("When a lease ends, its first key stays.")
+def ended_leases_keep_a_key(patcher: Patcher) -> None:
+    original = Leases.keys_of
+    patcher.set(Leases, "keys_of", lambda leases, lease_id: original(leases, lease_id)[1:])
+
+
+@bug("An old Expire ends a lease that was renewed in the meantime.")
+def renewed_leases_expire(patcher: Patcher) -> None:
+    original = Store._expire
+
+    def expire(self, revision, command):
+        held = [(lease.id, lease.ttl_revision) for id_, _ in command.leases if (lease := self.leases.timed(id_))]
+        return original(self, revision, replace(command, leases=tuple(held)))
+
+    patcher.set(Store, "_expire", expire)
+
+
+@bug("A lease expires after half of its TTL.")
+def leases_expire_early(patcher: Patcher) -> None:
+    original = Store.timed
+
+    def timed(self, name):
+        found = original(self, name)
+        return replace(found, ttl_ms=found.ttl_ms // 2) if hasattr(found, "session") else found
+
+    patcher.set(Store, "timed", timed)
+
+
+@bug("Leases from a snapshot never expire.")
+def leases_of_a_snapshot_stay(patcher: Patcher) -> None:
+    original = StoreBuilder.add_others
+
+    def add_others(builder, others):
+        original(builder, others)
+        builder._timers.clear()
+
+    patcher.set(StoreBuilder, "add_others", add_others)
+
+
+@bug("A snapshot does not contain the delays of ended sessions.")
+def snapshot_forgets_delays(patcher: Patcher) -> None:
+    patcher.set(StoreBuilder, "add_others", _without_delays(StoreBuilder.add_others))
+
+
+def _without_delays(original):
+    return lambda builder, others: original(builder, [each for each in others if not hasattr(each, "lease")])
+
+
+@bug("Whoever asks first gets a free lock, even if others have waited longer.")
+def waiters_are_overtaken(patcher: Patcher) -> None:
+    patcher.set(Store, "has_turn", lambda store, key, ticket: store.is_free(key))
+
+
+@bug("A snapshot reverses the queues.")
+def snapshot_reverses_queues(patcher: Patcher) -> None:
+    original = StoreBuilder.add_others
+
+    def add_others(builder, others):
+        waiters = [each for each in others if hasattr(each, "ticket")]
+        original(builder, [*(each for each in others if each not in waiters), *reversed(waiters)])
+
+    patcher.set(StoreBuilder, "add_others", add_others)
+
+
+@bug("A waiter that has died stays in its queue.")
+def dead_waiters_stay(patcher: Patcher) -> None:
+    patcher.set(Waiters, "_remove_absent", lambda waiters, key, since_s, now: None)
+
+
+@bug("A step that fails does not undo the earlier ones.")
+def failed_steps_change_keys(patcher: Patcher) -> None:
+    original = Store._take_steps
+
+    def take_steps(self, revision, command):
+        outcome = original(self, revision, command)
+        if outcome.failures:
+            original(self, revision, replace(command, steps=command.steps[: outcome.failures[0].step]))
+        return outcome
+
+    patcher.set(Store, "_take_steps", take_steps)
