@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import islice
 from typing import TypeVar
 
@@ -175,6 +176,8 @@ class Store:
         revision = index + self.revision_offset
         if type(command) is Put or type(command) is Delete:  # nearly always
             return self._put_or_delete(revision, command)
+        if isinstance(command, Steps):
+            return self._set_plainly(revision, command) or self._together(partial(self._take_steps, revision, command))
         if isinstance(command, Keyed):
             return self._apply_once(revision, command)
         if isinstance(command, Expire):
@@ -185,8 +188,6 @@ class Store:
             return self._restore(revision, command)
         if isinstance(command, Abandon):
             return self._abandon(revision, command)
-        if isinstance(command, Steps):
-            return self._together(lambda: self._take_steps(revision, command))
         if isinstance(command, Acquire):
             return self._acquire(revision, command)
         if isinstance(command, Leave):
@@ -385,6 +386,19 @@ class Store:
         if isinstance(outcome, TransactionFailed):
             self._undo(before)
         return outcome
+
+    def _set_plainly(self, revision: int, command: Steps) -> StepsDone | None:
+        """A shortcut for the most common Steps: one ``set`` without extras. Return None for all others."""
+        if len(command.steps) != 1 or (step := command.steps[0]).verb != "set" or step.flags:
+            return None
+        key = step.key
+        record = self.get(key)
+        if type(record) is ExtraRecord:
+            return None
+        if record is None or record.ttl_ms or record.value != step.value:
+            self._put_or_delete(revision, Put(key, step.value))
+            record = self._records.get(key)
+        return StepsDone(revision, ((0, key, record),))
 
     def _take_steps(self, revision: int, command: Steps) -> StepsDone:
         before: dict[str, Record | None] = {}

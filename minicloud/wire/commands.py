@@ -76,6 +76,8 @@ def check_command(command: Command) -> None:
 
 def check_size(command: Command) -> None:
     """Raise WireError if a multi-key command is too large for one log entry. Costly, because it encodes the command."""
+    if type(command) is Steps and len(command.steps) == 1:
+        return  # it fits like a Put
     inner = command.command if isinstance(command, Keyed) else command
     if isinstance(inner, PutMany | Transaction | Stage | Steps) and len(ENCODER.encode(inner)) > MAX_MANY_BYTES:
         raise WireError(f"the encoded command has more than {MAX_MANY_BYTES} bytes")
