@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from minicloud.consul.blocking import BlockedQueries
+from minicloud.consul.blocking import Reads
 from minicloud.http.messages import NO_STORE, TEXT_TYPE, Problem, Response
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Declaration, RouteTable, new_app
@@ -42,7 +42,7 @@ class ConsulApi:
     def __init__(self, site: Site) -> None:
         self.site = site
         self.node = site.node
-        self.blocked = BlockedQueries(site)
+        self.reads = Reads(site)
         self.routes = RouteTable(self.app)
         self.execute: Callable[[str, Any], Any] = self.app.execute_endpoint
 

@@ -36,28 +36,13 @@ Respond: TypeAlias = Callable[[int], "Response | Deferred[Response]"]
 """Reads the store at once. It gets the client's index if nothing has changed since then, and otherwise 0."""
 
 
-def read(node: Node, request: KvRequest, stale: bool, respond: Respond) -> Result:
-    """Respond as soon as the store is consistent enough."""
-    if stale and _may_be_stale(node):
-        return respond(0)
-    return node.begin_read(DEFAULT_TIMEOUT_S, partial(request.resume, _finish, respond))
-
-
-def _finish(respond: Respond, error: Exception | None) -> Result:
-    return respond(0) if error is None else Failure(error)
-
-
-def _may_be_stale(node: Node) -> bool:
-    """Until a restarted node hears from a leader, its store is older than what it has shown before."""
-    return node.last_contact_ms is not None
-
-
-class BlockedQueries:
-    """The queries that wait on a node. They are long polls: they end when it stops, and may be dropped at its connection limit."""
+class Reads:
+    """The reads of a node. Those that wait are long polls: they end when it stops, and may be dropped at its connection limit."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
         self._node = site.node
+        self._has_caught_up = False
         self._timer: IDelayedCall | None = None
         self._need_leader: set[Deferred[bool]] = set()
         self._for_sessions: set[Deferred[bool]] = set()
@@ -69,17 +54,29 @@ class BlockedQueries:
         self._quiet: dict[WatchedKeys, tuple[int, int]] = {}
         """Two revisions between which the keys did not change. On a busy node, the history is shorter than one wait."""
 
-    def read(self, request: KvRequest[ReadQuery], keys: WatchedKeys | None, respond: Respond) -> Result:
+    def read(self, request: KvRequest, stale: bool, respond: Respond) -> Result:
+        """Respond as soon as the store is consistent enough."""
+        if stale and self._may_be_stale():
+            return respond(0)
+        return self._node.begin_read(DEFAULT_TIMEOUT_S, partial(request.resume, _finish, respond))
+
+    def _may_be_stale(self) -> bool:
+        """Until a restarted node has caught up, its store is older than what it has shown before."""
+        node = self._node
+        self._has_caught_up = self._has_caught_up or node.status().caught_up
+        return self._has_caught_up or (node.leader is None and node.last_contact_ms is not None)
+
+    def wait(self, request: KvRequest[ReadQuery], keys: WatchedKeys | None, respond: Respond) -> Result:
         """Respond when the keys have changed, or when the time is up. None stands for the sessions."""
         request.route = request.route.partition("?")[0] + "?wait"  # a label of its own, because of the latency
-        return Deferred.fromCoroutine(self._read(request.options, keys, respond))
+        return Deferred.fromCoroutine(self._wait(request.options, keys, respond))
 
-    async def _read(self, query: ReadQuery, keys: WatchedKeys | None, respond: Respond) -> Response:
+    async def _wait(self, query: ReadQuery, keys: WatchedKeys | None, respond: Respond) -> Response:
         node, until_s = self._node, self._site.now() + query.wait_s
         has_changed = None
         while has_changed is None:
             # A node that is behind the client must catch up, or the index would go back.
-            if not (query.stale and _may_be_stale(node)) or query.index > node.store.revision:
+            if not (query.stale and self._may_be_stale()) or query.index > node.store.revision:
                 await _confirmed(node)
             if query.index > node.store.revision:
                 has_changed = True  # the index comes from another cluster
@@ -201,3 +198,7 @@ def _confirmed(node: Node) -> Deferred[Any]:
     confirmed: Deferred[Any] = Deferred(lambda _: pending.cancel())
     pending = node.begin_read(DEFAULT_TIMEOUT_S, partial(fire, confirmed))
     return confirmed
+
+
+def _finish(respond: Respond, error: Exception | None) -> Result:
+    return respond(0) if error is None else Failure(error)

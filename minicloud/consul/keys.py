@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.blocking import Respond, read
+from minicloud.consul.blocking import Respond
 from minicloud.consul.documents import Empty, answer, entry, json_text, lease_id, read_lines, session_problem
 from minicloud.consul.listing import listing
 from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, refused, write_query
@@ -50,8 +50,8 @@ def get_keys(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     is_prefix = query.recurse or query.keys
     respond: Respond = partial(listing, api.site, request) if is_prefix else partial(_one_key, api, request)
     if query.index:
-        return api.blocked.read(request, WatchedKeys(request.key, is_prefix), respond)
-    return read(api.node, request, query.stale, respond)
+        return api.reads.wait(request, WatchedKeys(request.key, is_prefix), respond)
+    return api.reads.read(request, query.stale, respond)
 
 
 def _one_key(api: ConsulApi, request: KvRequest[ReadQuery], quiet_index: int) -> Response:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import islice
+from typing import Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
@@ -16,6 +18,7 @@ from minicloud.http.output import PieceSender
 from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
 from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.node.node import Node
 from minicloud.web.limits import MAX_EXPORTS, MAX_PAGE_BYTES
 from minicloud.web.request import KvRequest
 from minicloud.web.routes.listing import entries
@@ -25,9 +28,7 @@ RETRY_S = 0.05
 """How often a long list checks whether one of the MAX_EXPORTS has ended. One change wakes all who wait for its prefix."""
 
 
-def listing(
-    site: Site, request: KvRequest[ReadQuery], quiet_index: int, waited_s: float = 0.0
-) -> Response | Deferred[Response]:
+def listing(site: Site, request: KvRequest[ReadQuery], quiet_index: int) -> Response | Deferred[Response]:
     """Return the keys whose prefix is ``request.key``. See ``blocking.Respond`` for ``quiet_index``."""
     node, query, keys = site.node, request.options, KeyRange(request.key)
     store = node.store
@@ -46,40 +47,83 @@ def listing(
             return LazyResponse(
                 200, header_lines=lines, build=lambda: json_text([entry(node, *each) for each in found], query.pretty)
             )
+    return long_list(
+        site, request, lines, partial(_KeyItems, node, request.key, query), partial(listing, site, request, 0)
+    )
+
+
+def long_list(
+    site: Site,
+    request: KvRequest[ReadQuery],
+    header_lines: bytes,
+    freeze: Callable[[], Items],
+    again: Callable[[], Response | Deferred[Response]],
+) -> Response | Deferred[Response]:
+    """Stream the items that ``freeze`` captures in this reactor turn. If too many lists are being sent, call ``again`` later."""
     if site.exports < MAX_EXPORTS:
         return StreamedResponse(
-            200, header_lines=lines, begin=lambda stream: PieceSender(_LongList(site, request.key, query), stream)
+            200, header_lines=header_lines, begin=lambda stream: PieceSender(_Array(site, freeze()), stream)
         )
-    if waited_s >= DEFAULT_TIMEOUT_S:
+    query = request.options
+    if site.now() >= request.started_at + (query.wait_s if query.index else 0) + DEFAULT_TIMEOUT_S:
         raise overloaded(f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node.")
-    return deferLater(site.reactor, RETRY_S, listing, site, request, 0, waited_s + RETRY_S)
+    return deferLater(site.reactor, RETRY_S, lambda: None).addCallback(lambda _: again())
 
 
-class _LongList:
-    """A JSON array with at least one item (implements Pieces)."""
+class Items(Protocol):
+    """The items of a long list. There is at least one."""
 
-    def __init__(self, site: Site, prefix: str, query: ReadQuery) -> None:
+    def next_items(self) -> Sequence[object] | None:
+        """Return a few hundred items at most, or None at the end."""
+
+    def free_in_steps(self) -> Iterator[None]:
+        """See Pieces."""
+
+
+class _Array:
+    """Items as JSON (implements Pieces)."""
+
+    def __init__(self, site: Site, items: Items) -> None:
         self._site = site
-        self._prefix = prefix
-        self._query = query
-        self._view = site.node.store.freeze_range(KeyRange(prefix))
+        self._items = items
         self._before = b"["
         """What comes before the next item; empty once the array has ended."""
-        self._last_name = ""
         site.exports += 1
 
     def next_piece(self) -> bytes | None:
-        """Return the items for the next few hundred keys."""
-        records = self._view.next_records()
-        if not records:
+        """Return the next items."""
+        items = self._items.next_items()
+        if items is None:
             end, self._before = b"]" if self._before else None, b""
             return end
-        found = [(key, record) for key, record in records.items() if key.startswith(self._prefix)]
-        items = list(self._names(found)) if self._query.keys else [entry(self._site.node, *each) for each in found]
         if not items:
             return b""
         before, self._before = self._before, b","
         return before + encode(items)[1:-1]
+
+    def free_in_steps(self) -> Iterator[None]:
+        """Free the other items."""
+        self._site.exports -= 1
+        return self._items.free_in_steps()
+
+
+class _KeyItems:
+    """The entries or names with a prefix (implements Items)."""
+
+    def __init__(self, node: Node, prefix: str, query: ReadQuery) -> None:
+        self._node = node
+        self._prefix = prefix
+        self._query = query
+        self._view = node.store.freeze_range(KeyRange(prefix))
+        self._last_name = ""
+
+    def next_items(self) -> Sequence[object] | None:
+        """Return the items for the next few hundred keys."""
+        records = self._view.next_records()
+        if not records:
+            return None
+        found = [(key, record) for key, record in records.items() if key.startswith(self._prefix)]
+        return list(self._names(found)) if self._query.keys else [entry(self._node, *each) for each in found]
 
     def _names(self, found: Iterable[tuple[str, Record]]) -> Iterator[str]:
         separator = self._query.separator
@@ -92,5 +136,4 @@ class _LongList:
 
     def free_in_steps(self) -> Iterator[None]:
         """Free the rest of the view."""
-        self._site.exports -= 1
         return self._view.free_in_steps()

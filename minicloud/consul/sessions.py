@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import islice
 from typing import Any
 from urllib.parse import unquote
 
 import msgspec
+from twisted.internet.defer import Deferred
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.blocking import read
 from minicloud.consul.documents import answer, json_text, lease_id, read_lines, session_id, session_problem
+from minicloud.consul.listing import long_list
 from minicloud.consul.parsing import (
     SECOND_NS,
     ReadQuery,
@@ -30,6 +32,8 @@ from minicloud.durations import format_ttl
 from minicloud.http.messages import LazyResponse, Problem, Response, Result, bad_request
 from minicloud.kv.commands import GrantLease, LeaseDone, Outcome, RenewLease, RevokeLease, Session
 from minicloud.kv.leases import Lease
+from minicloud.kv.ordered import MAX_BLOCK_KEYS
+from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.forwarding import FORWARDED_FROM
 from minicloud.web.problems import rejected
@@ -226,18 +230,38 @@ def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     return _show(api, request, lambda: [each for each in node.store.leases if (each.session or _NATIVE).node == name])
 
 
-def _show(api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], Sequence[Lease]]) -> Result:
-    respond = partial(_respond, api, request.options, find)
+def _show(api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list[Lease]]) -> Result:
+    respond = partial(_respond, api, request, find)
     if request.options.index:
-        return api.blocked.read(request, None, respond)
-    return read(api.node, request, request.options.stale, respond)
+        return api.reads.wait(request, None, respond)
+    return api.reads.read(request, request.options.stale, respond)
 
 
-def _respond(api: ConsulApi, query: ReadQuery, find: Callable[[], Sequence[Lease]], quiet_index: int) -> Response:
-    node, leases = api.node, find()
-    api.blocked.sessions_changed_at()  # so that a query with this index can wait
+def _respond(
+    api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list[Lease]], quiet_index: int
+) -> Response | Deferred[Response]:
+    node, query, leases = api.node, request.options, find()
+    api.reads.sessions_changed_at()  # so that a query with this index can wait
+    lines = read_lines(node, quiet_index or node.store.revision, query.stale)
+    if len(leases) > MAX_PAGE_ITEMS:
+        again = partial(_respond, api, request, find, 0)
+        return long_list(api.site, request, lines, partial(_SessionItems, node, leases), again)
     return LazyResponse(
-        200,
-        header_lines=read_lines(node, quiet_index or node.store.revision, query.stale),
-        build=lambda: json_text([_document(node, lease) for lease in leases], query.pretty),
+        200, header_lines=lines, build=lambda: json_text([_document(node, lease) for lease in leases], query.pretty)
     )
+
+
+class _SessionItems:
+    """Many sessions (implements Items)."""
+
+    def __init__(self, node: Node, leases: list[Lease]) -> None:
+        self._node = node
+        self._leases = iter(leases)
+
+    def next_items(self) -> list[SessionDocument] | None:
+        """Return the next sessions."""
+        return [_document(self._node, lease) for lease in islice(self._leases, MAX_BLOCK_KEYS)] or None
+
+    def free_in_steps(self) -> Iterator[None]:
+        """Do nothing: most of the leases are still in the store."""
+        return iter(())

@@ -10,7 +10,6 @@ from typing import Any, NoReturn, cast, get_args
 import msgspec
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.blocking import read
 from minicloud.consul.documents import Entry, encode, entry, json_text, lease_id, session_id, session_problem
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
@@ -87,13 +86,14 @@ def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     respond = partial(_respond, command, [each.session for each in operations if each is not None], stale)
     if stale is None:
         return write(api, request, command, respond)
-    return read(api.node, request, stale, lambda _: respond(api, request, _look_up(api.node, command)))
+    return api.reads.read(request, stale, lambda _: respond(api, request, _look_up(api.node, command)))
 
 
 def _operations(request: KvRequest) -> list[_KeyOperation | None]:
     """Return the operations in the body, with None for one that is not about keys. Consul leaves out empty ones."""
-    items = None if request.body.count(b",") > _MAX_COMMAS else json_of(request)
-    if request.body.count(b",") > _MAX_COMMAS or (isinstance(items, list) and len(items) > MAX_STEPS):
+    is_long = request.body.count(b",") > _MAX_COMMAS
+    items = None if is_long else json_of(request)
+    if is_long or (isinstance(items, list) and len(items) > MAX_STEPS):
         detail = f"Transaction contains too many operations: the limit is {MAX_STEPS}."
         raise Problem(413, "body_too_large", "Body too large", detail)
     if not isinstance(items, list | None):

@@ -20,9 +20,7 @@ def make_client(clusters):
         return made[-1]
 
     yield make_client
-    clusters.extend(
-        client.world.cluster for client in made if client.world.clean_up() and not len(client.world.node().store.leases)
-    )
+    clusters.extend(client.world.cluster for client in made if client.world.clean_up())
 
 
 @pytest.fixture

@@ -1,4 +1,5 @@
 import pytest
+from attrs import evolve
 
 from minicloud.consul.parsing import duration_ns, read_query
 from minicloud.kv.history import Position
@@ -68,6 +69,14 @@ def test_a_node_that_is_cut_off_ends_its_waits_and_shows_no_older_index(consul):
     assert [error(each.response())[0] for each in (waiting, behind)] == [500, 500]
     assert not has_response(stale)
     assert consul.get("kv/lock?stale")["X-Consul-Knownleader"] == "false"
+
+
+def test_a_stale_read_asks_the_leader_until_the_node_has_caught_up(consul, monkeypatch):
+    node = consul.world.node("follower")
+    monkeypatch.setattr(node, "status", lambda status=node.status: evolve(status(), caught_up=False))
+    assert not has_response(consul.send("GET", "kv/a?stale"))
+    monkeypatch.undo()
+    assert has_response(consul.send("GET", "kv/a?stale"))
 
 
 def test_a_wait_ends_with_its_client_and_with_the_node(consul):

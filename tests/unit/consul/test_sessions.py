@@ -1,5 +1,6 @@
 import pytest
 
+from minicloud.consul import sessions
 from minicloud.consul.documents import session_id
 from minicloud.kv.commands import GrantLease
 from tests.unit.consul.client import UNKNOWN, document, error
@@ -54,6 +55,13 @@ def test_a_native_lease_is_a_session_only_in_its_own_cluster(consul):
         assert document(consul.get(f"session/info/{session}")) == []
     assert consul.put(f"session/renew/{shown['ID']}") == [shown]
     consul.put(f"session/destroy/{shown['ID']}")
+
+
+def test_many_sessions_are_streamed(consul, monkeypatch):
+    monkeypatch.setattr(sessions, "MAX_PAGE_ITEMS", 2)
+    monkeypatch.setattr(sessions, "MAX_BLOCK_KEYS", 2)
+    consul.world.apply(*(GrantLease(0, name) for name in "abc"))
+    assert [each["Name"] for each in document(consul.streamed(consul.send("GET", "session/list")))] == list("abc")
 
 
 @pytest.mark.parametrize(
