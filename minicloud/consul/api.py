@@ -22,6 +22,9 @@ route = partial(Declaration, klein=_app)
 _STATUSES = {401: 403, 503: 500, 504: 500}
 """Consul's statuses for ours. Its clients retry a 500, but ``consul lock`` gives up its lock after one 503."""
 
+NO_LEADER = "No cluster leader."
+"""How the text begins if nothing was done for lack of a leader."""
+
 _NOT_SERVED = (
     "minicloud serves only Consul's KV and lock API: /v1/kv/, /v1/session/, /v1/txn, /v1/status/leader, /v1/status/peers and "
     "/v1/agent/self. It has no catalog, health checks, DNS, events or ACL routes."
@@ -60,8 +63,8 @@ class ConsulApi:
         status, text, lines = problem.status, problem.detail, problem.header_lines
         if problem.code == "unknown_path":
             text = _NOT_SERVED
-        elif problem.code == "no_leader":
-            text = f"No cluster leader. {text}"
+        elif problem.code in ("no_leader", "not_leader"):
+            text = f"{NO_LEADER} {text}"
         elif status == 401:
             text, lines = f"ACL not found. {text}" if b"authorization" in request.headers else _NO_TOKEN, b""
         elif status == 403:

@@ -10,14 +10,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeAlias
 
+import msgspec
 from twisted.internet.defer import maybeDeferred
 from twisted.python.failure import Failure
 
-from minicloud.consul.api import ConsulApi
+from minicloud.consul.api import NO_LEADER, ConsulApi
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.messages import Response, Result, Uncancellable
+from minicloud.http.messages import PROBLEM_TYPE, Problem, Response, Result, Uncancellable
 from minicloud.kv.commands import Command, Outcome
-from minicloud.node.errors import NodeError
+from minicloud.node.errors import NodeError, UpgradeNeeded
+from minicloud.web.openapi import ProblemDocument
 from minicloud.web.request import KvRequest
 
 HOLD_S = 7.0
@@ -55,8 +57,17 @@ def _finish(
 
 def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], result: Response | Failure) -> Result:
     site = api.site
-    problem = site.explain(result.value) if isinstance(result, Failure) and result.value is not None else None
-    if problem is None or problem.code not in _BETWEEN_LEADERS:
+    if isinstance(result, Failure):
+        problem = None if result.value is None else site.explain(result.value)
+        may_retry = problem is not None and problem.code in _BETWEEN_LEADERS
+    elif result.content_type == PROBLEM_TYPE:
+        # The leader has not read the request, because it stops or has no room. Or its version does not know these routes.
+        said = msgspec.json.decode(result.body, type=ProblemDocument)
+        problem = Problem(said.status, said.code, said.title, said.detail)
+        result, may_retry = Failure(UpgradeNeeded() if said.code == "unknown_path" else problem), said.retryable
+    else:
+        may_retry = result.status == 500 and result.body.startswith(NO_LEADER.encode("ascii"))
+    if not may_retry:
         return result
 
     def retry() -> Result:

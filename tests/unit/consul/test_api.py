@@ -1,6 +1,6 @@
 from twisted.logger import eventAsText, globalLogPublisher
 
-from minicloud.node.errors import ProposalUnresolved, StoreFull
+from minicloud.node.errors import NotLeader, ProposalUnresolved, StoreFull
 from tests.sim.stage import ELECTION_S
 from tests.unit.consul.client import UNKNOWN, document, error, has_response, operation
 
@@ -72,6 +72,37 @@ def test_a_write_with_an_unknown_outcome_is_not_repeated(consul, monkeypatch):
     monkeypatch.setattr(consul.world.node(), "submit", submit)
     assert [error(consul.ask("PUT", "kv/a", node=role))[0] for role in ("leader", "follower")] == [500, 500]
     assert len(submitted) == 2
+
+
+def test_a_write_outlasts_a_leader_that_steps_down_or_stops(consul, monkeypatch):
+    leader = consul.world.node()
+    for target, name, value in (
+        (consul.world.servers[leader.node_id], "is_stopping", True),
+        (leader, "submit", lambda command, timeout_s, done: done(NotLeader(None))),
+    ):
+        monkeypatch.setattr(target, name, value)
+        waiting = consul.send("PUT", f"kv/{name}")
+        for _ in range(10):
+            consul.world.pump()
+        assert not has_response(waiting)
+        monkeypatch.undo()
+        assert document(waiting.response()) is True
+
+
+def test_a_leader_of_an_older_version_is_named_as_the_reason(consul):
+    consul.world.servers[consul.world.id_of("leader")].application.dialect = None
+    code, said = error(consul.ask("PUT", f"session/renew/{UNKNOWN}"))
+    assert (code, "older version" in said) == (500, True)
+
+
+def test_a_renewal_is_served_at_the_connection_limit(make_client):
+    consul = make_client(max_connections=4)
+    session = consul.session()
+    others = [consul.send("GET", "status/leader", node="leader") for _ in range(4)]
+    assert all(map(has_response, others))
+    code, said = error(consul.ask("PUT", "kv/a", node="leader"))
+    assert (code, "connection limit" in said) == (500, True)
+    assert consul.put(f"session/renew/{session}", node="leader")[0]["ID"] == session
 
 
 def test_without_a_leader_a_write_waits_and_then_gets_the_status_that_clients_retry(consul):
