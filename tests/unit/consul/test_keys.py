@@ -126,3 +126,15 @@ def test_a_plain_write_does_the_same_with_and_without_the_shortcut():
         padded = Steps((*plain.steps, Step("check-not-exists", "b"))) if command is plain else command
         assert short.apply(index, command) == long.apply(index, padded)
         assert (short.changes, short.ttl_changes, short.bytes_used) == (long.changes, long.ttl_changes, long.bytes_used)
+
+
+@pytest.mark.parametrize(("out", "back"), [("/kv", "/kv"), ("/raft/backup", "/raft/restore")])
+def test_flags_come_back_from_an_export_and_from_a_backup(consul, out, back):
+    consul.put(f"kv/a?flags={2**64 - 1}", b"v")
+    lines = {"Accept": "application/x-ndjson", "Content-Type": "application/x-ndjson"}
+    connection = consul.world.connect()
+    connection.request("GET", out, lines)
+    saved = consul.streamed(connection).body
+    consul.delete("kv/a")
+    assert consul.world.ask("POST", back, lines, saved).code == 200
+    assert consul.entry("a")["Flags"] == 2**64 - 1

@@ -69,3 +69,9 @@ def test_each_failure_is_named_and_nothing_is_written(consul):
 )
 def test_a_bad_body_changes_nothing(consul, body, status):
     assert (error(consul.ask("PUT", "txn", body))[0], consul.world.value("a")) == (status, None)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_body_may_come_from_a_file_that_was_saved_on_windows(consul, encoding):
+    consul.put("txn", '[{"KV": {"Verb": "set",\r\n"Key": "é", "Value": "d\\r\\ng=="}}]\r\n'.encode(encoding))
+    assert consul.world.value("é") == b"v"
