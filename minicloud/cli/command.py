@@ -15,6 +15,7 @@ from minicloud.cli import (
     dev,
     exits,
     keys,
+    leases,
     locking,
     shell,
     transfers,
@@ -24,7 +25,7 @@ from minicloud.cli.group import cli, explain_missing
 from minicloud.cli.output import write_message
 from minicloud.text import printable
 
-COMMANDS = (bench, cluster, completion, dev, keys, locking, shell, transfers, watching)
+COMMANDS = (bench, cluster, completion, dev, keys, leases, locking, shell, transfers, watching)
 """Importing these modules adds their commands to ``cli``."""
 
 

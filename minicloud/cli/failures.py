@@ -14,6 +14,7 @@ from minicloud.client import (
     FailedAttempt,
     ForeignRedirect,
     InvalidResponse,
+    LeaseLost,
     LockLost,
     LockTaken,
     NotFound,
@@ -26,6 +27,7 @@ from minicloud.client import (
 
 _STATUS_BY_ERROR: Mapping[type[ClientError], int] = {
     NotFound: exits.NOT_FOUND,
+    LeaseLost: exits.NOT_FOUND,
     Conflict: exits.CONFLICT,
     PreconditionFailed: exits.CONFLICT,
     LockLost: exits.CONFLICT,
@@ -46,6 +48,7 @@ _HINT_BY_CODE: Mapping[str, str] = {
     "compacted": "begin again with 'cloudctl watch --initial'",
     "no_leader": "'cloudctl status' shows which members are up. More than half of the voters must be up",
     "removed": "give the address of a member with --server URL. To add this node again: cloudctl join ID RAFT_ADDR",
+    "upgrade_needed": "upgrade all members first; 'cloudctl status' shows their versions",
     "read_timeout": "'cloudctl status' shows which members are up",
     "store_full": "'cloudctl status' shows how full the store is. Reads and deletes still work",
     "value_too_large": "store a smaller value, or raise max_value_bytes in the configuration of every node",

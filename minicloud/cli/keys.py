@@ -46,6 +46,18 @@ def check_key(ctx: click.Context, param: click.Parameter, key: str | None) -> st
     return key and check_text(ctx, param, key)
 
 
+def check_lease(ctx: click.Context, param: click.Parameter, text: str | None) -> str | None:
+    """Reject text that is not the id of a lease."""
+    if text is None:
+        return None
+    from minicloud.client.arguments import lease_id
+
+    try:
+        return lease_id(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
 _key_argument = click.argument("key", callback=check_key, shell_complete=suggest_keys)
 _if_revision = click.option(
     "--if-revision", type=WholeNumber(min=0), metavar="N", help="Only if the key is at revision N."
@@ -69,6 +81,7 @@ _stale = click.option("--stale", is_flag=True, help="Read from one node, which m
 @_if_revision
 @click.option("--if-absent", is_flag=True, help="Only if the key does not exist.")
 @_ttl
+@click.option("--lease", callback=check_lease, metavar="ID", help="Delete the key when this lease ends.")
 @fence_option
 @shared_options
 @click.pass_context
@@ -79,6 +92,7 @@ def put(
     if_revision: int | None,
     if_absent: bool,
     ttl: float | None,
+    lease: str | None,
     fence: str | None,
 ) -> int:
     """Store VALUE under KEY.
@@ -92,11 +106,15 @@ def put(
     """
     if if_absent and if_revision is not None:
         raise click.UsageError("give either --if-revision or --if-absent, not both")
+    if ttl is not None and lease is not None:
+        raise click.UsageError("give either --ttl or --lease, not both")
     data = _read_value(value)
     _warn_of_encoding(data)
     done, options = call_client(
         ctx,
-        lambda client: client.put(key, data, ttl=ttl, if_revision=if_revision, if_absent=if_absent, fence=fence),
+        lambda client: client.put(
+            key, data, ttl=ttl, if_revision=if_revision, if_absent=if_absent, fence=fence, lease=lease
+        ),
     )
     document = {"key": done.key, "revision": done.revision, "created": done.created}
     change = "created" if done.created else "changed"

@@ -58,10 +58,11 @@ def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, progra
         held = client.lock(name, ttl, timeout_s=0.0)
         try:
             await held.acquire()
-        except LockTaken:
+        except LockTaken as error:
             if wait_s == 0:
                 raise
-            output.write_message(f"Waiting for {printable(name)}: another client holds it.")
+            if not error.is_permanent:  # Otherwise, the client logs a warning.
+                output.write_message(f"Waiting for {printable(name)}: another client holds it.")
             held = client.lock(name, ttl, timeout_s=wait_s)
             await held.acquire()
         return await _run(running, held, program)

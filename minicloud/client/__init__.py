@@ -8,8 +8,8 @@
         kv["greeting"] = b"hello"
 
 The clients use only the HTTP interface of a cluster. They share all code that does no I/O: ``keys`` has the API, ``routing`` chooses the
-server for each request, ``watching`` follows changes, ``locks`` holds locks, ``requests`` builds requests, and ``responses`` parses
-responses. ``transport`` explains how the same code runs in all three clients.
+server for each request, ``watching`` follows changes, ``locks``, ``leases`` and ``renewals`` hold locks and leases,
+``requests`` builds requests, and ``responses`` parses responses. ``transport`` explains how the same code runs in all three clients.
 
 The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. The second needs
 httpx, and the third needs Twisted. ``cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
@@ -31,6 +31,7 @@ from minicloud.client.errors import (
     FailedAttempt,
     ForeignRedirect,
     InvalidResponse,
+    LeaseLost,
     LockLost,
     LockTaken,
     NotFound,
@@ -49,6 +50,8 @@ from minicloud.client.results import (
     DeletePrefixResult,
     DeleteResult,
     Item,
+    LeaseInfo,
+    LeaseResult,
     NodeReport,
     Page,
     PutResult,
@@ -89,6 +92,9 @@ __all__ = [
     "ForeignRedirect",
     "InvalidResponse",
     "Item",
+    "LeaseInfo",
+    "LeaseLost",
+    "LeaseResult",
     "LockLost",
     "LockTaken",
     "NodeReport",

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import re
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 from minicloud.addresses import DEFAULT_SERVER
+from minicloud.client.errors import LeaseLost
 from minicloud.durations import format_ttl, parse_seconds
 from minicloud.limits import MAX_TOKEN_BYTES, is_token
 
@@ -32,6 +34,39 @@ def seconds_of(name: str, duration: Duration) -> float:
 def duration_text(name: str, duration: Duration | None) -> str | None:
     """Return a duration as nodes read it. See :func:`seconds_of`."""
     return None if duration is None else format_ttl(seconds_of(name, duration))
+
+
+class Leased(Protocol):
+    """A lease, such as the result of ``lease`` or ``create_lease``."""
+
+    @property
+    def id(self) -> int:
+        """The lease's id."""
+
+
+LeaseName: TypeAlias = Leased | int | str
+"""A lease, its id, or the id of a session of Consul's API."""
+
+_LEASE_ID = re.compile(r"[1-9][0-9]*|[0-9a-fA-F-]{36}")
+
+
+def lease_id(lease: LeaseName) -> str:
+    """Return the id of a lease as nodes read it. Raises ValueError."""
+    text = str(getattr(lease, "id", lease))
+    if not _LEASE_ID.fullmatch(text):
+        raise ValueError(f"expected the id of a lease, such as 17, not {text!r}")
+    return text
+
+
+def lease_for_put(lease: LeaseName | None, ttl: object) -> str | None:
+    """Return the id of the lease that a key gets, or None. Raises LeaseLost if this client has given it up."""
+    if lease is None:
+        return None
+    if ttl is not None:
+        raise ValueError("give either ttl or lease, not both")
+    if getattr(lease, "is_lost", False):
+        raise LeaseLost(f"the lease {lease_id(lease)} is not held; nothing was changed")
+    return lease_id(lease)
 
 
 def value_bytes(value: bytes | str) -> bytes:

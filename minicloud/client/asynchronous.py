@@ -8,22 +8,26 @@ from collections.abc import Iterable
 from copy import copy
 from functools import partial
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Generic, Self, TypeVar
 from weakref import WeakKeyDictionary
 
 import httpx
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.arguments import Duration, from_environment
-from minicloud.client.errors import LockLost, LockTaken
+from minicloud.client.errors import ClientError, LockTaken
 from minicloud.client.httpx_transport import CLIENT_OPTIONS, AsyncTransport, ConnectionsByLoop, connection_options
 from minicloud.client.keys import Keys
+from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
+from minicloud.client.renewals import Renewed
 from minicloud.client.requests import ClientRequest
 from minicloud.client.servers import parse_servers
 from minicloud.client.transport import NodeResponse
 from minicloud.client.turns import Turns
 from minicloud.durations import DEFAULT_TIMEOUT_S
+
+_State = TypeVar("_State", bound=Renewed)
 
 
 class AsyncClient(Keys):
@@ -93,23 +97,78 @@ class AsyncClient(Keys):
         The block starts when no other client holds the lock. A background task renews the lock. If renewal fails, the block is cancelled,
         and raises LockLost. The arguments are as in ``Client.lock``.
         """
+        return AsyncClusterLock(LockState(self, self._transport, name, ttl, value, timeout_s, urgent=self._urgent()))
+
+    def lease(self, ttl: Duration = 10.0, *, name: str = "") -> AsyncClusterLease:
+        """Return a new lease, to be held in an ``async with`` block. See ``Client.lease``.
+
+        A background task renews the lease. If renewal fails, the block is cancelled, and raises LeaseLost.
+        """
+        return AsyncClusterLease(LeaseState(self, self._transport, ttl, name, urgent=self._urgent()))
+
+    def _urgent(self) -> Self:
         urgent = copy(self)
         urgent._turns = None
-        return AsyncClusterLock(LockState(self, self._transport, name, ttl, value, timeout_s, urgent=urgent))
+        return urgent
 
 
-class AsyncClusterLock:
-    """A lock that is held in an ``async with`` block. See :meth:`AsyncClient.lock`."""
+class _Block(Generic[_State]):
+    """Holds a lock or a lease in an ``async with`` block. A task renews it, and cancels the block if it is lost."""
 
-    def __init__(self, state: LockState) -> None:
+    def __init__(self, state: _State) -> None:
         self._state = state
-        self._in_use = asyncio.Lock()
-        """Only one task at a time may enter the block, because this object has only one ``fence``.
-        Otherwise, a task that has lost the lock could keep writing with the next task's ``fence``."""
         self._renewing: asyncio.Task[None] | None = None
         self._cancellations = 0
         """The task's ``cancelling()`` count on entering the block."""
-        self._loss: LockLost | None = None
+        self._loss: ClientError | None = None
+
+    async def __aenter__(self) -> Self:
+        await self._state.acquire()
+        block = asyncio.current_task()
+        assert block is not None, "a coroutine runs in a task"
+        self._loss, self._cancellations = None, block.cancelling()
+        self._renewing = asyncio.create_task(self._renew(block))
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        block = asyncio.current_task()
+        assert block is not None and self._renewing is not None, "it was acquired"
+        try:
+            if self._loss is not None:
+                # As in asyncio.timeout: replace CancelledError by the loss only if nobody else has cancelled the task.
+                if block.uncancel() <= self._cancellations and isinstance(error, asyncio.CancelledError):
+                    raise self._loss from error
+                return
+            self._renewing.cancel()
+            try:
+                await self._state.release()
+            except self._state.loss:
+                if error is None:  # Do not hide an error from the block.
+                    raise
+        finally:
+            self._left()
+
+    def _left(self) -> None:
+        """Do what follows the end of the block."""
+
+    async def _renew(self, block: asyncio.Task[object]) -> None:
+        try:
+            await self._state.keep()
+        except self._state.loss as error:
+            self._loss = error
+            block.cancel()
+
+
+class AsyncClusterLock(_Block[LockState]):
+    """A lock that is held in an ``async with`` block. See :meth:`AsyncClient.lock`."""
+
+    def __init__(self, state: LockState) -> None:
+        super().__init__(state)
+        self._in_use = asyncio.Lock()
+        """Only one task at a time may enter the block, because this object has only one ``fence``.
+        Otherwise, a task that has lost the lock could keep writing with the next task's ``fence``."""
 
     @property
     def fence(self) -> str:
@@ -123,39 +182,24 @@ class AsyncClusterLock:
         except TimeoutError:
             raise LockTaken(self._state.name) from None
         try:
-            await self._state.acquire()
+            return await super().__aenter__()
         except BaseException:
-            self._in_use.release()
+            self._left()
             raise
-        block = asyncio.current_task()
-        assert block is not None, "a coroutine runs in a task"
-        self._loss, self._cancellations = None, block.cancelling()
-        self._renewing = asyncio.create_task(self._renew(block))
-        return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        block = asyncio.current_task()
-        assert block is not None and self._renewing is not None, "the lock was acquired"
-        try:
-            if self._loss is not None:
-                # As in asyncio.timeout: replace CancelledError by LockLost only if nobody else has cancelled the task.
-                if block.uncancel() <= self._cancellations and isinstance(error, asyncio.CancelledError):
-                    raise self._loss from error
-                return
-            self._renewing.cancel()
-            try:
-                await self._state.release()
-            except LockLost:
-                if error is None:  # Do not hide an error from the block.
-                    raise
-        finally:
-            self._in_use.release()
+    def _left(self) -> None:
+        self._in_use.release()
 
-    async def _renew(self, block: asyncio.Task[object]) -> None:
-        try:
-            await self._state.keep()
-        except LockLost as error:
-            self._loss = error
-            block.cancel()
+
+class AsyncClusterLease(_Block[LeaseState]):
+    """A lease that is held in an ``async with`` block. See :meth:`AsyncClient.lease`."""
+
+    @property
+    def id(self) -> int:
+        """The lease's id."""
+        return self._state.id
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has ended, or may have expired."""
+        return self._state.is_lost

@@ -13,14 +13,16 @@ from contextlib import suppress
 from copy import copy
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.arguments import Duration, from_environment
 from minicloud.client.deprecated import deferred_client
-from minicloud.client.errors import ClientError, LockLost, LockTaken, NotFound
+from minicloud.client.errors import ClientError, LockTaken, NotFound
 from minicloud.client.keys import GetOptions, Keys
+from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
+from minicloud.client.renewals import Renewed
 from minicloud.client.results import Value, WatchEvent
 from minicloud.client.servers import parse_servers
 from minicloud.client.socket_transport import SocketTransport
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
+_State = TypeVar("_State", bound=Renewed)
 
 
 def _blocking(
@@ -147,6 +150,11 @@ class Client:
     page = _blocking(Keys.page)
     pages = _iterating(Keys.pages)
     list = _iterating(Keys.list)
+    create_lease = _blocking(Keys.create_lease)
+    renew_lease = _blocking(Keys.renew_lease)
+    revoke_lease = _blocking(Keys.revoke_lease)
+    lease_info = _blocking(Keys.lease_info)
+    leases = _iterating(Keys.leases)
     members = _blocking(Keys.members)
     status = _blocking(Keys.status)
 
@@ -178,13 +186,26 @@ class Client:
             with kv.lock("deploy") as lock:
                 kv.put("config/x", b"2", fence=lock)
 
-        The block starts when no other client holds the lock. A background thread renews the lock. If renewal fails, writes with this
+        Clients get the lock in the order in which they ask. A background thread renews the lock. If renewal fails, writes with this
         ``fence`` raise LockLost, and so does the end of the block.
 
         The lock is stored in the key ``name``. ``ttl``: seconds until it expires if this process dies. ``value``: the key's value; by
         default, the host name and process id. ``timeout_s``: seconds to wait before raising LockTaken; by default, wait forever.
         """
         return ClusterLock(LockState(self._keys, self._transport, name, ttl, value, timeout_s))
+
+    def lease(self, ttl: Duration = 10.0, *, name: str = "") -> ClusterLease:
+        """Return a new lease, to be held in a ``with`` block::
+
+            with kv.lease(ttl=10) as lease:
+                kv.put("services/web1", "10.0.0.7", lease=lease)
+                lease.wait_lost()
+
+        A background thread renews the lease. Its keys are deleted at the end of the block, or ``ttl`` after this process dies. If renewal
+        fails, ``is_lost`` becomes true, writes with this ``lease`` raise LeaseLost, and so does the end of the block.
+        ``name`` is only shown.
+        """
+        return ClusterLease(LeaseState(self._keys, self._transport, ttl, name))
 
     def __getitem__(self, key: str) -> bytes:
         """Return the value of ``key``. Raises NotFound (a subclass of KeyError)."""
@@ -261,20 +282,61 @@ class Watch(Generator[WatchEvent, None, None]):
         self.close()
 
 
-class ClusterLock:
+class _Block(Generic[_State]):
+    """Holds a lock or a lease in a ``with`` block. A thread renews it."""
+
+    def __init__(self, state: _State) -> None:
+        self._state = state
+        self._process = 0
+        """Id of the process that holds it."""
+        self._ended = threading.Event()
+        self._renewing: threading.Thread | None = None
+
+    def __enter__(self) -> Self:
+        run(self._state.acquire())
+        self._process = os.getpid()
+        self._ended.clear()
+        self._renewing = threading.Thread(target=self._renew, name="minicloud renewals", daemon=True)
+        self._renewing.start()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        assert self._renewing is not None, "it was acquired"
+        if self._process != os.getpid():  # A child forked inside the block must not release its parent's lock.
+            return
+        try:
+            self._ended.set()
+            self._renewing.join()
+            run(self._state.release())
+        except self._state.loss:
+            if error is None:  # Do not hide an error from the block.
+                raise
+        finally:
+            self._left()
+
+    def _left(self) -> None:
+        """Do what follows the end of the block."""
+
+    def _renew(self) -> None:
+        try:
+            while not self._ended.wait(self._state.renewal_in_s()):
+                run(self._state.renew())
+        except self._state.loss:  # ``release`` will raise it again.
+            self._ended.set()
+
+
+class ClusterLock(_Block[LockState]):
     """A lock that is held in a ``with`` block. See :meth:`Client.lock`."""
 
     def __init__(self, state: LockState) -> None:
-        self._state = state
+        super().__init__(state)
         self._in_use: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
         """Only one thread at a time may enter the block, because this object has only one ``fence``.
         Otherwise, a thread that has lost the lock could keep writing with the next thread's ``fence``.
 
         Keyed by process id, because a forked child may inherit a held ``threading.Lock`` that is never released."""
-        self._process = 0
-        """Id of the process that holds the lock."""
-        self._ended = threading.Event()
-        self._renewing: threading.Thread | None = None
 
     @property
     def fence(self) -> str:
@@ -286,33 +348,28 @@ class ClusterLock:
         if not self._in_use[os.getpid()].acquire(timeout=-1 if timeout_s > threading.TIMEOUT_MAX else timeout_s):
             raise LockTaken(self._state.name)
         try:
-            run(self._state.acquire())
-            self._process = os.getpid()
-            self._ended.clear()
-            self._renewing = threading.Thread(target=self._renew, name="minicloud lock", daemon=True)
-            self._renewing.start()
+            return super().__enter__()
         except BaseException:
-            self._in_use[os.getpid()].release()
+            self._left()
             raise
-        return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        assert self._renewing is not None, "the lock was acquired"
-        if self._process != os.getpid():  # A child forked inside the block must not release its parent's lock.
-            return
-        try:
-            self._ended.set()
-            self._renewing.join()
-            run(self._state.release())
-        except LockLost:
-            if error is None:  # Do not hide an error from the block.
-                raise
-        finally:
-            self._in_use[os.getpid()].release()
+    def _left(self) -> None:
+        self._in_use[os.getpid()].release()
 
-    def _renew(self) -> None:
-        with suppress(LockLost):  # ``fence`` and ``release`` will raise LockLost again.
-            while not self._ended.wait(self._state.renewal_in_s()):
-                run(self._state.renew())
+
+class ClusterLease(_Block[LeaseState]):
+    """A lease that is held in a ``with`` block. See :meth:`Client.lease`."""
+
+    @property
+    def id(self) -> int:
+        """The lease's id."""
+        return self._state.id
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has ended, or may have expired."""
+        return self._state.is_lost
+
+    def wait_lost(self, timeout_s: float | None = None) -> bool:
+        """Wait until the lease is lost or the block ends. Return False if ``timeout_s`` passes first."""
+        return self._ended.wait(timeout_s)

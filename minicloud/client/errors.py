@@ -174,14 +174,28 @@ class LockTaken(ClientError):
     """Waiting for the lock timed out: another client still holds it."""
 
     name: str
+    is_permanent: bool = False
+    """Whether the key never expires. Then it is probably not meant as a lock."""
 
     def __str__(self) -> str:
+        if self.is_permanent:
+            return f"the key {self.name!r} never expires, so it is not a lock: use another name, or delete the key"
         return f"another client holds the lock {self.name!r}"
 
 
 @define(eq=False)
 class LockLost(ClientError):
     """The lock has expired or its key was deleted, so another client may hold it. Writes with this lock as ``fence`` are rejected."""
+
+    reason: str
+
+    def __str__(self) -> str:
+        return self.reason
+
+
+@define(eq=False)
+class LeaseLost(ClientError):
+    """The lease has expired, was revoked, or never existed. Its keys are gone, or will be soon."""
 
     reason: str
 

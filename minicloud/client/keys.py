@@ -12,16 +12,27 @@ from attrs import evolve
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
-from minicloud.client.arguments import Duration, duration_text
+from minicloud.client.arguments import Duration, LeaseName, duration_text, lease_for_put, lease_id
 from minicloud.client.cluster import ClusterQuery
 from minicloud.client.errors import NotFound
-from minicloud.client.requests import ClientRequest, condition, key_path, put_request, query, write_request
+from minicloud.client.requests import (
+    ClientRequest,
+    condition,
+    create_lease_request,
+    key_path,
+    put_request,
+    query,
+    renew_lease_request,
+    write_request,
+)
 from minicloud.client.results import (
     AddResult,
     ClusterMembers,
     DeletePrefixResult,
     DeleteResult,
     Item,
+    LeaseInfo,
+    LeaseResult,
     NodeReport,
     Page,
     PutResult,
@@ -96,13 +107,17 @@ class Keys:
         if_revision: int | None = None,
         if_absent: bool = False,
         fence: Fenced | str | None = None,
+        lease: LeaseName | None = None,
     ) -> PutResult:
         """Store ``value`` under ``key``.
 
         ``ttl``: seconds until the key expires; by default, never. ``fence``: a lock that must still be held.
+        ``lease``: a lease or its id, instead of ``ttl``. The key ends with it. Raises LeaseLost if it has ended.
         Raises PreconditionFailed if the key is not at ``if_revision``, or if ``if_absent`` is set and the key exists.
         """
-        request = put_request(key, value, ttl, condition(if_revision, if_absent), fence_text(fence))
+        request = put_request(
+            key, value, ttl, condition(if_revision, if_absent), fence_text(fence), lease_for_put(lease, ttl)
+        )
         return responses.put_result(key, await self._send(request))
 
     @overload
@@ -218,6 +233,8 @@ class Keys:
         request = write_request("POST", target, _JSON, body)
         if txn.only_reads(document):  # With an Idempotency-Key, every node would keep the results for a minute.
             request = evolve(request.without_idempotency_key(), only_reads=True)
+        if txn.has_lease(document):
+            request = evolve(request, needs="0.3")
         return responses.txn_result(await self._send(request))
 
     async def count(
@@ -321,6 +338,33 @@ class Keys:
         watched = {"key": key} if key is not None else {"prefix": prefix}
         watch = watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after)
         return watching.AsyncWatch(watch)
+
+    async def create_lease(self, ttl: Duration = 10.0, *, name: str = "") -> LeaseResult:
+        """Create a lease that ends after ``ttl``, unless you call :meth:`renew_lease`. ``lease`` does both for you."""
+        return responses.lease_result(await self._send(create_lease_request(ttl, name)))
+
+    async def renew_lease(self, lease: LeaseName) -> LeaseResult:
+        """Restart the ttl of a lease. Raises LeaseLost if it has ended."""
+        return responses.lease_result(await self._send(renew_lease_request(lease_id(lease))))
+
+    async def revoke_lease(self, lease: LeaseName) -> LeaseResult:
+        """End a lease, and delete its keys. Raises LeaseLost if it has ended before."""
+        request = evolve(write_request("DELETE", f"/leases/{lease_id(lease)}"), needs="0.3")
+        return responses.lease_result(await self._send(request))
+
+    async def lease_info(self, lease: LeaseName) -> LeaseInfo:
+        """Return a lease with its keys and its remaining time. Raises LeaseLost if it has ended."""
+        request = ClientRequest("GET", f"/leases/{lease_id(lease)}", waits=True, needs="0.3")
+        return responses.lease_info(await self._send(request))
+
+    async def leases(self) -> AsyncGenerator[LeaseInfo, None]:
+        """Iterate over all leases, oldest first, without their keys. Pages are fetched as you iterate."""
+        cursor = "0"
+        while cursor:
+            target = "/leases" + query({"limit": str(MAX_PAGE_ITEMS), "cursor": cursor})
+            page, cursor = responses.leases(await self._send(ClientRequest("GET", target, waits=True, needs="0.3")))
+            for lease in page:
+                yield lease
 
     async def members(self) -> ClusterMembers:
         """Return the members as the leader sees them.

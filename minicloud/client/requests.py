@@ -26,6 +26,8 @@ STREAM_SILENCE_S = 10.0
 _ID_BYTES = 16
 """Size of a random Idempotency-Key. A UUID has the same size, so collisions are just as unlikely."""
 
+_BINARY = ("Content-Type", "application/octet-stream")
+
 _DOT_SEGMENTS = {".": "%2E", "..": "%2E%2E"}
 """Encodings of the keys ``.`` and ``..``. Unencoded, they would be removed from the path by HTTP clients and proxies."""
 
@@ -57,16 +59,20 @@ class ClientRequest:
     """The release to name if a node does not know the route or a parameter."""
     only_reads: bool = False
     """Whether the request is a transaction that only reads. Like a write it goes to the leader, but repeating it does no harm."""
+    is_idempotent: bool = False
+    """Whether a write can be repeated without an Idempotency-Key, such as the renewal of a lease."""
+    queues: bool = False
+    """Whether the request waits in the queue of a lock."""
 
     @property
     def stays_open(self) -> bool:
-        """Whether the request is a stream or a long poll."""
-        return self.streams or (self.delay_s > 0 and not self.writes)
+        """Whether the request is a stream or a long poll, or waits for a lock."""
+        return self.streams or self.queues or (self.delay_s > 0 and not self.writes)
 
     @property
     def can_repeat(self) -> bool:
         """Whether a retry is safe even if an earlier attempt took effect."""
-        return self.overwrites or self.only_reads or self.has_idempotency_key
+        return self.overwrites or self.only_reads or self.is_idempotent or self.has_idempotency_key
 
     @property
     def has_idempotency_key(self) -> bool:
@@ -97,14 +103,38 @@ def write_request(
 
 
 def put_request(
-    key: str, value: bytes | str, ttl: Duration | None, conditions: tuple[tuple[str, str], ...], fence: str | None
+    key: str,
+    value: bytes | str,
+    ttl: Duration | None,
+    conditions: tuple[tuple[str, str], ...],
+    fence: str | None,
+    lease: str | None = None,
 ) -> ClientRequest:
     """Return a PUT of a key."""
-    target = key_path(key) + query({"ttl": duration_text("ttl", ttl), "fence": fence})
-    return write_request("PUT", target, (*conditions, ("Content-Type", "application/octet-stream")), value_bytes(value))
+    target = key_path(key) + query({"ttl": duration_text("ttl", ttl), "fence": fence, "lease": lease})
+    request = write_request("PUT", target, (*conditions, _BINARY), value_bytes(value))
+    return request if lease is None else evolve(request, needs="0.3")
 
 
-def key_path(key: str) -> str:
+def lock_request(method: str, key: str, parameters: Mapping[str, str], value: bytes | None) -> ClientRequest:
+    """Return a request to the queue of a lock. The ticket among the ``parameters`` makes it safe to repeat."""
+    request = write_request(method, key_path(key, "/locks/") + query(parameters), body=value)
+    return evolve(request, headers=() if value is None else (_BINARY,), is_idempotent=True, needs="0.3")
+
+
+def create_lease_request(ttl: Duration, name: str) -> ClientRequest:
+    """Return the request that creates a lease."""
+    return evolve(
+        write_request("POST", "/leases" + query({"ttl": duration_text("ttl", ttl), "name": name})), needs="0.3"
+    )
+
+
+def renew_lease_request(lease_id: str) -> ClientRequest:
+    """Return the request that renews a lease."""
+    return ClientRequest("PUT", f"/leases/{lease_id}", writes=True, waits=True, is_idempotent=True, needs="0.3")
+
+
+def key_path(key: str, route: str = "/kv/") -> str:
     """Return the path of a key. Everything except letters, digits and ``_.-~`` is encoded, so that any key arrives unchanged.
 
     A key from a command line may contain invalid UTF-8, which Python stores as surrogates (PEP 383). These bytes are sent, and the node
@@ -112,7 +142,7 @@ def key_path(key: str) -> str:
     """
     if not key:
         raise ValueError("a key must not be empty")
-    return f"/kv/{_DOT_SEGMENTS.get(key) or _quoted(key)}"
+    return f"{route}{_DOT_SEGMENTS.get(key) or _quoted(key)}"
 
 
 def query(parameters: Mapping[str, str | None], flags: Sequence[str] = ()) -> str:

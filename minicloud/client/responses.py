@@ -16,6 +16,7 @@ from minicloud.client.errors import (
     ErrorResponse,
     FailedAttempt,
     InvalidResponse,
+    LeaseLost,
     LockLost,
     NotFound,
     NotModified,
@@ -33,6 +34,8 @@ from minicloud.client.results import (
     DeleteResult,
     EventKind,
     Item,
+    LeaseInfo,
+    LeaseResult,
     OperationResult,
     Page,
     PutResult,
@@ -81,6 +84,45 @@ def add_result(key: str, response: NodeResponse) -> AddResult:
     """Return the result of a POST with ``add``, or raise its error."""
     document = json_object(response)
     return AddResult(key, _number(response, document, "value"), _number(response, document, "revision"))
+
+
+def acquired(response: NodeResponse) -> int:
+    """Return the ``create_revision`` of the lock in a response to ``POST /locks/<key>``, or raise its error."""
+    return _number(response, json_object(response), "create_revision")
+
+
+def lease_result(response: NodeResponse) -> LeaseResult:
+    """Return the result of a change of a lease, or raise its error."""
+    document = json_object(response)
+    lease_id, key_count, revision = (_number(response, document, name) for name in ("id", "key_count", "revision"))
+    return LeaseResult(lease_id, parse_seconds(_text(document.get("ttl"))), key_count, revision, document)
+
+
+def lease_info(response: NodeResponse) -> LeaseInfo:
+    """Return the lease in a response to ``GET /leases/<id>``, or raise its error."""
+    return _lease(response, json_object(response))
+
+
+def leases(response: NodeResponse) -> tuple[list[LeaseInfo], str]:
+    """Return the leases in a response to ``GET /leases`` and the cursor of the next page, or raise its error."""
+    document = json_object(response)
+    listed = document.get("leases")
+    if not isinstance(listed, list) or not all(isinstance(each, dict) for each in listed):
+        raise invalid(response, "has no list of leases")
+    return [_lease(response, each) for each in listed], _text(document.get("next_cursor"))
+
+
+def _lease(response: NodeResponse, document: Mapping[str, Any]) -> LeaseInfo:
+    keys = document.get("keys")
+    return LeaseInfo(
+        id=_number(response, document, "id"),
+        name=_text(document.get("name")),
+        ttl_s=parse_seconds(_text(document.get("ttl"))),
+        expires_in_s=parse_seconds(_text(document.get("expires_in"))),
+        key_count=_number(response, document, "key_count"),
+        keys=tuple(map(_text, keys)) if isinstance(keys, list) else None,
+        document=document,
+    )
 
 
 def txn_result(response: NodeResponse) -> TxnResult:
@@ -257,6 +299,8 @@ def succeed_or_raise(response: NodeResponse) -> None:
         raise Unavailable((FailedAttempt(response.server, str(found), found),), timed_out=False)
     if found.code == "fence_lost":
         raise LockLost(found.detail)
+    if found.code == "lease_not_found":
+        raise LeaseLost(found.detail)
     raise _ERROR_BY_STATUS.get(response.status, ErrorResponse)(response.server, found)
 
 

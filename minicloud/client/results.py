@@ -49,6 +49,35 @@ class AddResult:
 
 
 @frozen
+class LeaseResult:
+    """A lease that was created, renewed or revoked."""
+
+    id: int
+    ttl_s: float | None
+    """None for a session of Consul's API that never expires."""
+    key_count: int
+    revision: int
+    document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
+    """The JSON object from the response."""
+
+
+@frozen
+class LeaseInfo:
+    """A lease as a node sees it."""
+
+    id: int
+    name: str
+    ttl_s: float | None
+    """None for a session of Consul's API that never expires."""
+    expires_in_s: float | None
+    key_count: int
+    keys: tuple[str, ...] | None
+    """None in a listing."""
+    document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
+    """The JSON object from the response."""
+
+
+@frozen
 class RestoreResult:
     """A successful restore."""
 
@@ -87,6 +116,11 @@ class Item:
     """Seconds until the key expires; None if it does not expire."""
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
+
+    @property
+    def lease(self) -> int | None:
+        """The id of the key's lease; None if it has none."""
+        return self.document.get("lease")
 
 
 OperationResult: TypeAlias = PutResult | DeleteResult | AddResult | Item | None

@@ -121,6 +121,7 @@ class _Call:
         # With an Idempotency-Key, a 409 or 412 proves that the write failed. If an earlier attempt had succeeded, the node would have
         # responded to the retry with that attempt's result. A failed ``delete_prefix`` may still have deleted some keys.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
+        is_outcome = is_outcome or (response.status == 404 and problem(response).code == "lease_not_found")
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)
         if response.status in (400, 404, 405) and _is_too_new(found := problem(response)):
@@ -350,6 +351,8 @@ def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | Fai
     found = problem(response)
     if found.code == "store_full":  # Even midway through an import: every node would respond the same.
         return response
+    if found.code == "upgrade_needed" and request.needs != "0.2":  # No retry helps before the upgrade.
+        return response
     failed = FailedAttempt(response.server, str(found), found)
     if request.writes:
         # An import or ``delete_prefix`` can fail midway. The response then says how many keys were changed.
@@ -373,7 +376,12 @@ def _rejects_idempotency_key(found: ProblemDetails) -> bool:
 def _is_too_new(found: ProblemDetails) -> bool:
     """Return whether a node does not know the route or a parameter. The client sends only those of its own version."""
     is_unknown_parameter = found.code == "bad_parameter" and found.detail.startswith("unknown parameter")
-    return is_unknown_parameter or found.code in ("unsupported", "unknown_path", "method_not_allowed")
+    is_unknown_field = (
+        found.code == "bad_body" and "unknown field `lease` - at" in found.detail and ".put`" in found.detail
+    )
+    return (
+        is_unknown_parameter or is_unknown_field or found.code in ("unsupported", "unknown_path", "method_not_allowed")
+    )
 
 
 def _uncertain(attempt: FailedAttempt, request: ClientRequest) -> FailedAttempt:

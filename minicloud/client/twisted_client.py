@@ -7,9 +7,9 @@ import os
 import random as random_module
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
 from contextlib import aclosing
-from typing import Any, BinaryIO, TypeVar, cast
+from typing import Any, BinaryIO, Self, TypeVar, cast
 
-from twisted.internet.defer import Deferred, FirstError, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.iweb import IAgent
 
@@ -18,9 +18,10 @@ from minicloud.backups import NDJSON_TYPE, BackupReader, BadBackup
 from minicloud.client import responses
 from minicloud.client.arguments import Duration
 from minicloud.client.cluster import ClusterQuery
-from minicloud.client.errors import ClientError, FailedAttempt, Unavailable
+from minicloud.client.errors import ClientError, FailedAttempt, LeaseLost, Unavailable
 from minicloud.client.exchange import Exchange
 from minicloud.client.keys import Keys, fence_text
+from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
 from minicloud.client.requests import SLOWEST_UPLOAD, ClientRequest, query
 from minicloud.client.results import RestoreResult
@@ -78,6 +79,35 @@ class TreqTransport:
             return FailedAttempt(server, str(error), too_long=isinstance(error, ResponseTooLong))
 
 
+class TwistedLease(LeaseState):
+    """A lease that is held in an ``async with`` block. See :meth:`TwistedClient.lease`."""
+
+    lost: Deferred[None]
+    """Fires when the lease is lost inside the block."""
+
+    async def __aenter__(self) -> Self:
+        await self.acquire()
+        self.lost = Deferred()
+        self._keeping = Deferred.fromCoroutine(self._keep_and_tell())
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._keeping.addErrback(lambda failure: failure.trap(CancelledError))
+        if not self._not_held:  # Otherwise, the renewals have ended, and may be firing ``lost`` right now.
+            self._keeping.cancel()
+        try:
+            await self.release()
+        except LeaseLost:
+            if error is None:  # Do not hide an error from the block.
+                raise
+
+    async def _keep_and_tell(self) -> None:
+        try:
+            await self.keep()
+        except LeaseLost:
+            self.lost.callback(None)
+
+
 class TwistedClient(Keys):
     """A client for the keys and the members of a cluster. Its methods are coroutines.
 
@@ -112,6 +142,13 @@ class TwistedClient(Keys):
     ) -> LockState:
         """Return the lock ``name``. Call its methods ``acquire``, ``keep`` and ``release``. The arguments are as in ``Client.lock``."""
         return LockState(self, self._transport, name, ttl, value, timeout_s)
+
+    def lease(self, ttl: Duration = 10.0, *, name: str = "") -> TwistedLease:
+        """Return a new lease, to be held in an ``async with`` block. See ``Client.lease``.
+
+        If renewal fails, the Deferred ``lost`` fires, and the end of the block raises LeaseLost.
+        """
+        return TwistedLease(self, self._transport, ttl, name)
 
     async def export(self, prefix: str = "") -> AsyncGenerator[bytes, None]:
         """Export the keys that begin with ``prefix``, all at one revision. Yields chunks of newline-delimited JSON.

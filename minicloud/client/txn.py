@@ -6,7 +6,7 @@ from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any, Required, TypedDict
 
-from minicloud.client.arguments import Duration, duration_text, value_bytes
+from minicloud.client.arguments import Duration, LeaseName, duration_text, lease_for_put, value_bytes
 
 
 class TxnCondition(TypedDict, total=False):
@@ -26,11 +26,12 @@ class TxnKey(TypedDict):
 
 
 class TxnPut(TypedDict, total=False):
-    """A ``put``. ``ttl``: seconds until the key expires."""
+    """A ``put``. ``ttl``: seconds until the key expires. ``lease``: the key ends with this lease instead."""
 
     key: Required[str]
     value: Required[bytes | str]
     ttl: Duration
+    lease: LeaseName
 
 
 class TxnAdd(TypedDict, total=False):
@@ -69,6 +70,15 @@ def only_reads(document: Mapping[str, Any]) -> bool:
     )
 
 
+def has_lease(document: Mapping[str, Any]) -> bool:
+    """Return whether a ``put`` in the JSON document of a transaction names a lease. The document may be invalid."""
+    branches = [document.get(name) for name in ("then", "else")] if isinstance(document, Mapping) else []
+    operations = [
+        each for branch in branches if isinstance(branch, Sequence) for each in branch if isinstance(each, Mapping)
+    ]
+    return any(isinstance(each.get("put"), Mapping) and "lease" in each["put"] for each in operations)
+
+
 def _operation(operation: Mapping[str, Any]) -> dict[str, Any]:
     return {name: _fields(fields) for name, fields in operation.items()}
 
@@ -80,4 +90,6 @@ def _fields(fields: Mapping[str, Any]) -> dict[str, Any]:
         converted["value_base64"] = b64encode(value_bytes(converted.pop("value"))).decode("ascii")
     if converted.get("ttl") is not None:
         converted["ttl"] = duration_text("ttl", converted["ttl"])
+    if (lease := lease_for_put(converted.pop("lease", None), converted.get("ttl"))) is not None:
+        converted["lease"] = lease
     return converted

@@ -1,25 +1,17 @@
-"""Keys, ids of sessions and responses, as Consul writes them."""
+"""Keys and responses, as Consul writes them."""
 
 from __future__ import annotations
 
-import re
-from functools import lru_cache
-from hashlib import blake2b
 from typing import Any
-from uuid import UUID
 
 import msgspec
 
 from minicloud.http.messages import JSON_TYPE, NO_STORE, Response
 from minicloud.kv.commands import ExtraRecord, Record
 from minicloud.node.node import Node
-from minicloud.wire.limits import MAX_INT
+from minicloud.web.session_ids import SESSION_ID, session_id
 
 encode = msgspec.json.Encoder().encode
-
-_UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
-
-_LEASE_BITS = 64
 
 
 class Entry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
@@ -44,31 +36,15 @@ def entry(node: Node, key: str, record: Record) -> Entry:
     return shown
 
 
-# The id of a session is a hash of the cluster's id, followed by the id of its lease.
-
-
-def session_id(node: Node, lease: int) -> str:
-    """Return the id of a lease as a UUID; empty for 0."""
-    return str(UUID(int=_mark(node.cluster_id) << _LEASE_BITS | lease)) if lease else ""
-
-
-def lease_id(node: Node, session: str) -> int:
-    """Return the lease of a session. For any other text, also another cluster's session, return a lease that never exists."""
-    mark, lease = divmod(UUID(session).int, 1 << _LEASE_BITS) if _UUID.fullmatch(session) else (0, 0)
-    return lease if mark == _mark(node.cluster_id) and 0 < lease < MAX_INT else MAX_INT
-
-
 def session_problem(session: str) -> str | None:
     """Return why a text cannot be the id of a session, or None."""
     if not session:
         return "missing session"
-    return None if _UUID.fullmatch(session) else "failed session lookup: the id of a session is a UUID of 36 characters"
-
-
-@lru_cache(16)
-def _mark(cluster_id: str) -> int:
-    original = cluster_id.partition(".")[0]  # a recovered cluster keeps its leases
-    return int.from_bytes(blake2b(original.encode("utf-8"), digest_size=8).digest())
+    return (
+        None
+        if SESSION_ID.fullmatch(session)
+        else "failed session lookup: the id of a session is a UUID of 36 characters"
+    )
 
 
 # Responses

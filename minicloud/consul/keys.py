@@ -6,7 +6,7 @@ from functools import partial
 
 from minicloud.consul.api import ConsulApi, route
 from minicloud.consul.blocking import Respond
-from minicloud.consul.documents import Empty, answer, entry, json_text, lease_id, read_lines, session_problem
+from minicloud.consul.documents import Empty, answer, entry, json_text, read_lines, session_problem
 from minicloud.consul.listing import listing
 from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, refused, write_query
 from minicloud.consul.transactions import failure_text
@@ -17,6 +17,7 @@ from minicloud.kv.history import WatchedKeys
 from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
 from minicloud.web.routes.reads import SANDBOX
 from minicloud.web.routing import Access
+from minicloud.web.session_ids import lease_id
 from minicloud.web.site import Site
 
 TEMPLATE = "/v1" + KEY_TEMPLATE

@@ -12,7 +12,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.documents import answer, json_text, lease_id, read_lines, session_id, session_problem
+from minicloud.consul.documents import answer, json_text, read_lines, session_problem
 from minicloud.consul.listing import long_list
 from minicloud.consul.parsing import (
     SECOND_NS,
@@ -39,6 +39,7 @@ from minicloud.web.forwarding import FORWARDED_FROM
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access
+from minicloud.web.session_ids import lease_id, session_id
 from minicloud.wire.limits import MAX_INT, MAX_NAME_CHARACTERS
 
 MIN_TTL_NS = 10 * SECOND_NS

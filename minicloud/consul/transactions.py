@@ -10,7 +10,7 @@ from typing import Any, NoReturn, cast, get_args
 import msgspec
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.documents import Entry, encode, entry, json_text, lease_id, session_id, session_problem
+from minicloud.consul.documents import Entry, encode, entry, json_text, session_problem
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
 from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result
@@ -32,6 +32,7 @@ from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.request import KvRequest, value_too_large
 from minicloud.web.routing import Access
+from minicloud.web.session_ids import lease_id, session_id
 from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_INT
 

@@ -12,12 +12,13 @@ from functools import lru_cache
 from typing import Any, ClassVar
 from urllib.parse import unquote_to_bytes
 
-from attrs import NOTHING, Attribute, evolve, field, fields, frozen
+from attrs import NOTHING, Attribute, field, fields, frozen
 
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, PATTERN, parse_seconds, parse_ttl_ms
 from minicloud.kv.commands import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.web.limits import KEPT_QUERIES, MAX_QUERY_BYTES
 from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter
+from minicloud.web.session_ids import SESSION_ID
 from minicloud.wire.limits import MAX_INT
 
 
@@ -150,7 +151,13 @@ TEXT = OptionKind("a text", str, {"type": "string"})
 KEY = OptionKind("a key", _key, {**_KEY, "minLength": 1})
 PART_OF_KEY = OptionKind("a part of a key", _part_of_key, _KEY)
 REVISION = integer(0, MAX_INT)
-LEASE = evolve(integer(1, MAX_INT), expected="the id of a lease, such as 17")
+_LEASE_ID = integer(1, MAX_INT)
+LEASE = OptionKind(
+    "the id of a lease, such as 17",
+    lambda text: text if SESSION_ID.fullmatch(text) else _LEASE_ID.parse(text),
+    matching(f"[1-9][0-9]{{0,17}}|{SESSION_ID.pattern}", examples=["17"]),
+)
+"""A number, or the id of a session as text. ``routes.items.lease_number`` takes both."""
 TIMEOUT = OptionKind(f"a duration such as 500ms, 5s or 2m, at most {MAX_TIMEOUT_S:.0f}s", _timeout_s, _DURATION)
 TTL = OptionKind("a duration such as 500ms, 30s or 5m", parse_ttl_ms, _DURATION)
 

@@ -24,6 +24,7 @@ from minicloud.client import (
     Conflict,
     DeleteResult,
     Item,
+    LeaseLost,
     LockLost,
     LockTaken,
     NotFound,
@@ -339,7 +340,9 @@ def test_only_one_client_holds_a_lock(server: str) -> None:
 @pytest.mark.parametrize("timeout_s", [-0.5, 0, inf])
 def test_a_free_lock_is_acquired_with_any_timeout(timeout_s: float) -> None:
     """A program may calculate how much time it has left."""
-    free = httpx.MockTransport(lambda _: httpx.Response(200, json={"revision": 5, "created": True, "deleted": True}))
+    free = httpx.MockTransport(
+        lambda _: httpx.Response(200, json={"revision": 5, "create_revision": 5, "deleted": True})
+    )
     with Client(transport=free) as kv, kv.lock("test/lock", timeout_s=timeout_s) as lock:
         assert lock.fence == "test/lock:5"
 
@@ -350,6 +353,33 @@ def test_a_lock_is_renewed_while_it_is_held(server: str) -> None:
         events = kv.watch(key="test/lock", initial=True)
         renewed = [event.kind for event, _ in zip(events, range(5), strict=False)]
         assert renewed == ["put", "synced", "put", "put", "put"]
+
+
+@pytest.mark.thorough
+def test_a_lease_is_renewed_until_it_is_lost(server: str) -> None:
+    with Client(server) as kv, pytest.raises(LeaseLost, match="is not held"), kv.lease(ttl=2) as lease:
+        kv.put("leased", "1", lease=lease)
+        assert not lease.wait_lost(2.5)
+        assert kv.item("leased").lease == lease.id
+        kv.revoke_lease(lease)
+        assert lease.wait_lost(TIMEOUT_S) and lease.is_lost
+        assert "leased" not in kv
+
+
+@pytest.mark.thorough
+def test_an_asynchronous_lease_ends_with_its_block_and_the_block_with_the_lease(server: str) -> None:
+    async def register() -> None:
+        async with AsyncClient(server) as kv:
+            async with kv.lease() as lease:
+                await kv.put("leased", "1", lease=lease)
+            assert await kv.get("leased", None) is None
+            with pytest.raises(LeaseLost):
+                async with kv.lease(ttl=2) as lease:
+                    await kv.revoke_lease(lease)
+                    await asyncio.sleep(TIMEOUT_S)
+                    pytest.fail("the block goes on")
+
+    asyncio.run(register())
 
 
 def test_a_block_ends_with_an_error_if_its_lock_is_lost(server: str) -> None:
@@ -438,7 +468,7 @@ from minicloud import Client
 deletes = []
 def respond(request):
     deletes.extend([request] * (request.method == "DELETE"))
-    return httpx.Response(200, json={"revision": 5, "created": True, "deleted": True})
+    return httpx.Response(200, json={"revision": 5, "create_revision": 5, "deleted": True})
 lock = Client(transport=httpx.MockTransport(respond)).lock("test/lock")
 with lock:
     child = os.fork()

@@ -1,9 +1,12 @@
 """A cluster of an earlier release is upgraded node by node, under writers. Real processes."""
 
+import os
+import subprocess
 import sys
 
 import pytest
 
+from minicloud.client import Client, ClientError, LockTaken
 from tests.releases.served import cluster_of
 from tests.releases.sources import RELEASES
 from tests.support.cluster import NAMES
@@ -97,3 +100,51 @@ def test_the_secret_changes_while_a_node_of_the_last_release_is_a_member(source_
         load.wait_acknowledged(WRITES)
         assert_nothing_lost(cluster, load.finish().written)
         assert "lost the link" not in kept.log[logged:]
+
+
+TRY_LOCK = """
+import sys
+from minicloud.client import Client, LockTaken
+try:
+    with Client(sys.argv[1]).lock("job", timeout_s=0):
+        print("free", flush=True)
+        sys.stdin.read()
+except LockTaken:
+    print("taken")
+"""
+
+
+def url_of(node):
+    return f"http://127.0.0.1:{node.http_port}"
+
+
+def assert_old_and_new_clients_exclude_each_other(node, old, folder):
+    url = url_of(node)
+    command = [sys.executable, "-c", TRY_LOCK, url]
+    options = {"env": os.environ | old, "cwd": folder, "stdout": subprocess.PIPE, "text": True}
+    with Client(url) as kv:
+        with kv.lock("job") as lock:
+            kv.put("fenced", "1", fence=lock)
+            assert subprocess.run(command, input="", check=True, **options).stdout == "taken\n"
+        with subprocess.Popen(command, stdin=subprocess.PIPE, **options) as holder:
+            assert holder.stdout.readline() == "free\n"
+            with pytest.raises(LockTaken), kv.lock("job", timeout_s=0.1):
+                pass
+
+
+def test_locks_work_throughout_an_upgrade_and_leases_wait_for_its_end(source_of, tmp_path):
+    old = {"PYTHONPATH": str(source_of("0.2"))}
+    with cluster_of(tmp_path, **old, **SNAPSHOTS) as cluster, load_on(cluster) as load:
+        first, last = cluster.members["node1"], cluster.members["node3"]
+        restart(cluster, load, "node1")
+        for node, message in ((first, "waits for that upgrade"), (last, "needs minicloud 0.3")):
+            assert_old_and_new_clients_exclude_each_other(node, old, tmp_path)
+            with Client(url_of(node)) as kv, pytest.raises(ClientError, match=message):
+                kv.create_lease()
+        restart(cluster, load, "node2")
+        restart(cluster, load, "node3")
+        last.wait_until(lambda: last.ask("POST", "/leases?ttl=1m").status == 200, "leases work")
+        assert_old_and_new_clients_exclude_each_other(first, old, tmp_path)
+        with Client(url_of(first)) as kv, kv.lock("job"):
+            assert kv.item("job").document["lock"]
+        assert_no_node_was_rebuilt(cluster)

@@ -8,6 +8,7 @@ from minicloud.durations import format_ttl, parse_ttl_ms
 from minicloud.kv.commands import ExtraRecord, Record
 from minicloud.node.node import Node
 from minicloud.web.request import bad_body, value_too_large
+from minicloud.web.session_ids import lease_id
 from minicloud.wire import commands as wire
 from minicloud.wire.errors import WireError
 
@@ -82,6 +83,11 @@ def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> by
     if len(value) > max_value_bytes:
         raise value_too_large(max_value_bytes)
     return value
+
+
+def lease_number(node: Node, lease: int | str) -> int:
+    """Return the id of a lease, given that id or the id of a session."""
+    return lease if isinstance(lease, int) else lease_id(node, lease)
 
 
 def ttl_ms(text: str | None) -> int:

@@ -17,6 +17,7 @@ from minicloud.web.limits import DEFAULT_PAGE_ITEMS
 from minicloud.web.options import LEASE, REVISION, TTL, OptionKind, integer, option
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest, has_body
+from minicloud.web.routes.items import lease_number
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, LeaderOptions, begin_write, propose
 from minicloud.web.routing import Access, route
@@ -58,12 +59,12 @@ class LeasesDocument(msgspec.Struct):
     next_cursor: str | None
 
 
-def lease_of(request: KvRequest) -> int:
+def lease_of(site: Site, request: KvRequest) -> int:
     """Return the id in the path of a request. Raises Problem (400)."""
-    lease_id: int | None = LEASE.parse(request.rest.decode("latin-1"))
-    if lease_id is None:
+    lease = LEASE.parse(request.rest.decode("latin-1"))
+    if lease is None:
         raise bad_request(f"After /leases/, expected {LEASE.expected}.", "invalid_lease", "Invalid lease id")
-    return lease_id
+    return lease_number(site.node, lease)
 
 
 def _ttl_text(ttl_ms: int) -> str | None:
@@ -89,7 +90,7 @@ class CreateLeaseOptions(LeaderOptions):
 
 def _begin_change(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
     if request.route == LEASE_TEMPLATE:
-        lease_of(request)
+        lease_of(site, request)
     if has_body(request):  # It may hold a ttl or a name, which must not be ignored.
         raise bad_request(f"{request.method.decode('ascii')} {request.route} takes no body.")
     return begin_write(site, request)
@@ -122,7 +123,7 @@ def create_lease(site: Site, request: KvRequest[CreateLeaseOptions]) -> Result:
 )
 def renew_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     """Restart the ttl of a lease."""
-    return propose(site, request, RenewLease(lease_of(request)), _changed)
+    return propose(site, request, RenewLease(lease_of(site, request)), _changed)
 
 
 @route(
@@ -137,7 +138,7 @@ def renew_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
 )
 def revoke_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     """End a lease, and delete its keys."""
-    return propose(site, request, RevokeLease(lease_of(request)), _changed)
+    return propose(site, request, RevokeLease(lease_of(site, request)), _changed)
 
 
 def _changed(site: Site, command: object, outcome: Outcome) -> Response:
@@ -180,7 +181,7 @@ def _page(node: Node, options: ListLeasesOptions) -> bytes:
 @route("GET", LEASE_TEMPLATE, Access.READER, options=ReadOptions, returns=LeaseDocument, otherwise=_NO_LEASE)
 def show_lease(site: Site, request: KvRequest[ReadOptions]) -> Result:
     """Show a lease with its keys."""
-    return read(site.node, request, request.options, partial(_show, site.node, lease_of(request)))
+    return read(site.node, request, request.options, partial(_show, site.node, lease_of(site, request)))
 
 
 def _show(node: Node, lease_id: int, header_lines: bytes) -> Response:

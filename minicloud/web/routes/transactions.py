@@ -29,10 +29,10 @@ from minicloud.kv.commands import (
 )
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
-from minicloud.web.options import KEY, LEASE, TTL
+from minicloud.web.options import KEY, LEASE, REVISION, TTL
 from minicloud.web.problems import rejected
 from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json
-from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, ttl_ms, value_bytes
+from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, lease_number, ttl_ms, value_bytes
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, WriteOptions, begin_write, document, propose
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -44,7 +44,10 @@ _Key = Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)]
 _Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
 """Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`_text`."""
 _Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
-_Lease = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [LEASE.schema, {"type": "null"}]})]
+_Lease = Annotated[
+    msgspec.Raw,
+    msgspec.Meta(extra_json_schema={"anyOf": [REVISION.schema, LEASE.schema, {"type": "null"}]}),
+]
 
 
 class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -149,8 +152,8 @@ def transact(site: Site, request: KvRequest[WriteOptions]) -> Result:
     max_value_bytes = site.settings.max_value_bytes
     command = Transaction(
         _convert("if", body.conditions, _condition, max_value_bytes),
-        _convert("then", body.then, _operation, max_value_bytes),
-        _convert("else", body.otherwise, _operation, max_value_bytes),
+        _convert("then", body.then, partial(_operation, site.node), max_value_bytes),
+        _convert("else", body.otherwise, partial(_operation, site.node), max_value_bytes),
         request.options.fence,
     )
     return propose(site, request, command, _respond)
@@ -193,19 +196,19 @@ def _condition(body: ConditionBody, max_value_bytes: int) -> Condition:
     return condition
 
 
-def _operation(body: OperationBody, max_value_bytes: int) -> Operation:
+def _operation(node: Node, body: OperationBody, max_value_bytes: int) -> Operation:
     named = [each for each in (body.put, body.delete, body.add, body.get) if each is not None]
     if len(named) != 1:
         raise bad_body("expected one of put, delete, add and get")
     check_key(named[0].key)
     if body.put is not None:
-        return _put(body.put, max_value_bytes)
+        return _put(node, body.put, max_value_bytes)
     if body.add is not None:
         return Add(body.add.key, body.add.by, ttl_ms(_text("ttl", body.add.ttl)))
     return Get(named[0].key) if body.delete is None else Delete(named[0].key)
 
 
-def _put(body: PutBody, max_value_bytes: int) -> Put:
+def _put(node: Node, body: PutBody, max_value_bytes: int) -> Put:
     value = value_bytes(_text("value", body.value), body.value_base64, max_value_bytes)
     own_ttl_ms, lease_text = ttl_ms(_text("ttl", body.ttl)), _text("lease", body.lease)
     lease = 0 if lease_text is None else LEASE.parse(lease_text)
@@ -213,7 +216,7 @@ def _put(body: PutBody, max_value_bytes: int) -> Put:
         raise bad_body(f"lease: expected {LEASE.expected}, not {lease_text!r}")
     if lease and own_ttl_ms:
         raise bad_body(TTL_WITH_LEASE)
-    return Put(body.key, value, ttl_ms=own_ttl_ms, lease=lease)
+    return Put(body.key, value, ttl_ms=own_ttl_ms, lease=lease_number(node, lease))
 
 
 def _respond(site: Site, command: Transaction, outcome: Outcome) -> Response:

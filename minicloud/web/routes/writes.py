@@ -47,7 +47,7 @@ from minicloud.web.options import (
 )
 from minicloud.web.problems import CHANGE_PROBLEMS, bad_parameter, rejected, with_progress
 from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
-from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE
+from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE, lease_number
 from minicloud.web.routing import Access, Header, route
 from minicloud.web.site import Site
 
@@ -211,7 +211,7 @@ class PutOptions(WriteOptions):
     """The options of a PUT."""
 
     ttl_ms: int = option(TTL, "The key expires after this time.", 0, name="ttl")
-    lease: int = option(LEASE, "The key is deleted when this lease ends.", 0)
+    lease: int | str = option(LEASE, "The key is deleted when this lease ends.", 0)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
@@ -234,7 +234,8 @@ def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     """Store the body under the key."""
     options = request.options
     precondition = write_precondition(request.headers)
-    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence, options.lease)
+    lease = lease_number(site.node, options.lease) if options.lease else 0
+    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence, lease)
     return propose(site, request, command, _respond)
 
 

@@ -10,8 +10,10 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import Factory, Protocol
 from twisted.web.client import Agent
 
-from minicloud.client import LockLost, LockTaken, TwistedClient
+from minicloud.client import LeaseLost, LockLost, LockTaken, TwistedClient, Unavailable
 from minicloud.client.locks import LockState
+from minicloud.node.errors import UpgradeNeeded
+from minicloud.web.routing import RouteTable, unknown_path
 from tests.sim.stage import rejoin
 from tests.support.world import TURN_S, RealWorld, new_cluster
 
@@ -219,6 +221,116 @@ def test_a_cancelled_acquisition_leaves_no_lock(world: LockWorld, turns: int) ->
 
 def test_a_waiter_says_that_an_ordinary_key_is_in_its_way(world: LockWorld, caplog: pytest.LogCaptureFixture) -> None:
     world.put("lock", b"an ordinary value")
-    with pytest.raises(LockTaken):
-        world.result(world.lock(timeout_s=0.2).acquire())
+    for timeout_s in (0, 0.2):
+        with pytest.raises(LockTaken, match="never expires"):
+            world.result(world.lock(timeout_s).acquire())
     assert caplog.messages == ["The key 'lock' never expires, so it is not a lock. Waiting until it is deleted."]
+
+
+def waiters(world: LockWorld) -> int:
+    return len(world.node().store.queues)
+
+
+def test_waiters_keep_their_order_through_a_change_of_leader(world: LockWorld) -> None:
+    holder, *others = locks = [world.lock() for _ in range(4)]
+    world.result(holder.acquire())
+    waiting = []
+    for lock in others:
+        waiting.append(world.start(lock.acquire()))
+        world.wait_for(lambda: waiters(world) == len(waiting), "it queues")
+    world.result(world.client().transfer(world.id_of("other")))
+    for number, acquiring in enumerate(waiting):
+        world.result(locks[number].release())
+        assert not any(later.called for later in waiting[number + 1 :])
+        world.result(acquiring)
+
+
+@pytest.mark.parametrize("timeout_s", [0, 0.1, None])
+def test_a_waiter_that_gives_up_leaves_the_queue(world: LockWorld, timeout_s: float | None) -> None:
+    world.result(world.lock(timeout_s=0).acquire())
+    assert world.result(world.client().item("lock")).document["lock"]
+    waiting = world.start(world.lock(timeout_s).acquire())
+    if timeout_s is None:
+        world.pass_time(0.1)
+        assert waiters(world) == 1
+        waiting.cancel()
+    with pytest.raises(CancelledError if timeout_s is None else LockTaken):
+        world.result(waiting)
+    assert (waiters(world), world.value("lock")) == (0, b"me")
+
+
+def refuse(command: object, timeout_s: float, on_outcome: Any) -> None:
+    on_outcome(UpgradeNeeded())
+
+
+@pytest.mark.parametrize("older", ["node", "member"])
+def test_with_older_nodes_a_lock_is_a_conditional_put(
+    world: LockWorld, monkeypatch: pytest.MonkeyPatch, older: str
+) -> None:
+    queued, racing = world.lock(), world.lock()
+    world.result(queued.acquire())
+    find = RouteTable.find
+
+    def find_old_route(table: RouteTable, method: bytes, path: bytes) -> Any:
+        if path.startswith(b"/locks/"):
+            raise unknown_path()
+        return find(table, method, path)
+
+    with monkeypatch.context() as patch:
+        if older == "node":
+            patch.setattr(RouteTable, "find", find_old_route)
+        else:
+            patch.setattr(world.node()._waiters, "_submit", refuse)
+        waiting = world.start(racing.acquire())
+        world.pass_time(0.1)
+    assert (waiting.called, waiters(world)) == (False, 0)
+    world.result(queued.release())
+    world.result(waiting)
+    with pytest.raises(LockTaken):
+        world.result(world.lock(timeout_s=0).acquire())
+
+
+def test_a_lease_says_at_once_that_it_waits_for_the_upgrade(world: LockWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(world.node(), "submit", refuse)
+    with pytest.raises(Unavailable, match="waits for that upgrade") as caught:
+        world.result(world.client().create_lease())
+    assert not caught.value.timed_out
+
+
+def test_a_lease_keeps_its_keys_until_its_block_ends(world: LockWorld) -> None:
+    client = world.client()
+
+    async def register() -> None:
+        async with client.lease(0.5, name="web") as lease:
+            await client.put("a", "1", lease=lease)
+            await client.txn(then=[{"put": {"key": "b", "value": "2", "lease": lease}}])
+            await client._transport.pause(1.0)
+            assert (await client.lease_info(lease)).keys == ("a", "b")
+            assert [(each.id, each.name, each.ttl_s) async for each in client.leases()] == [(lease.id, "web", 0.5)]
+
+    world.result(register())
+    assert len(world.node().store) == 0
+
+
+@pytest.mark.parametrize("cause", ["revoked", "no quorum"])
+def test_a_lease_tells_within_its_ttl_that_it_is_lost(world: LockWorld, cause: str) -> None:
+    client, lost_at = world.client(), []
+    lease = client.lease(TTL_S)
+
+    async def register() -> None:
+        async with lease:
+            await lease.lost
+            lost_at.append(world.clock.seconds())
+            with pytest.raises(LeaseLost):
+                await client.put("a", "1", lease=lease)
+
+    started_at = world.clock.seconds()
+    holding = world.start(register())
+    world.wait_for(lambda: not lease.is_lost, "it is created")
+    if cause == "revoked":
+        world.result(client.revoke_lease(lease.id))
+    else:
+        world.lose_leader()
+    with pytest.raises(LeaseLost):
+        world.result(holding)
+    assert lost_at[0] - started_at <= TTL_S + 0.01

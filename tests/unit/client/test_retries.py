@@ -433,9 +433,12 @@ def test_a_transaction_that_only_reads_is_retried_without_an_idempotency_key(
     assert ["idempotency-key" in seen.headers for seen in network.seen] == [has_key] * 2
 
 
+ACQUIRED = b'{"key":"k","fence":"k:12","create_revision":12,"revision":12}'
+
+
 def test_a_lock_is_taken_if_all_servers_are_further_away_than_its_ttl_suggests(network: Network) -> None:
     def late(request: Any) -> int:
-        timer = network.clock.callLater(0.6, lambda: (request.write(DONE(request)), request.finish()))
+        timer = network.clock.callLater(0.6, lambda: (request.write(ACQUIRED), request.finish()))
         request.notifyFinish().addErrback(lambda _: timer.cancel())
         return silence(request)
 
@@ -449,7 +452,7 @@ def test_a_lock_is_taken_if_all_servers_are_further_away_than_its_ttl_suggests(n
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_lock_whose_response_came_late_is_held_only_if_a_renewal_confirms_it(network: Network, is_lost: bool) -> None:
     def late(request: Any) -> int:
-        network.clock.callLater(4, lambda: (request.write(DONE(request)), request.finish()))
+        network.clock.callLater(4, lambda: (request.write(ACQUIRED), request.finish()))
         return silence(request)
 
     network.serve(A, late, problem(412, "fence_lost") if is_lost else DONE, always=silence)

@@ -1,8 +1,8 @@
 import pytest
 
 from minicloud.consul import sessions
-from minicloud.consul.documents import session_id
 from minicloud.kv.commands import GrantLease
+from minicloud.web.session_ids import session_id
 from tests.unit.consul.client import UNKNOWN, document, error
 
 

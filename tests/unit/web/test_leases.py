@@ -1,10 +1,12 @@
 """The routes of leases."""
 
 import json
+from uuid import UUID
 
 import pytest
 
 from minicloud.kv.commands import GrantLease, Session
+from minicloud.web.session_ids import session_id
 
 JSON = {"Content-Type": "application/json"}
 
@@ -52,9 +54,13 @@ def test_only_renewals_keep_the_keys(world):
 def test_a_session_is_a_lease(world):
     world.apply(GrantLease(0, session=Session()))
     lease = world.revision()
+    session = session_id(world.node(), lease)
     world.put(f"a?lease={lease}")
-    assert world.ask("PUT", f"/leases/{lease}").json["ttl"] is None
-    assert world.ask("GET", f"/leases/{lease}").json["keys"] == ["a"]
+    world.put(f"b?lease={session}")
+    transact(world, {"key": "c", "lease": session})
+    assert world.ask("PUT", f"/leases/{session}", node="follower").json["ttl"] is None
+    assert world.ask("GET", f"/leases/{lease}").json["keys"] == ["a", "b", "c"]
+    assert world.ask("PUT", f"/leases/{UUID(int=lease)}").problem == "lease_not_found"  # of another cluster
 
 
 def test_a_retry_creates_or_revokes_once(world):

@@ -1,0 +1,52 @@
+"""A lease that this client keeps alive."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from minicloud.client import responses
+from minicloud.client.arguments import Duration
+from minicloud.client.errors import LeaseLost
+from minicloud.client.keys import Keys
+from minicloud.client.renewals import Renewed
+from minicloud.client.requests import ClientRequest, create_lease_request, renew_lease_request
+from minicloud.client.transport import Transport
+
+
+class LeaseState(Renewed):
+    """This client's state of one lease. ``name`` is only shown. See :class:`Renewed` for the other arguments."""
+
+    loss = LeaseLost
+
+    def __init__(
+        self, keys: Keys, transport: Transport, ttl: Duration, name: str = "", *, urgent: Keys | None = None
+    ) -> None:
+        super().__init__(keys, transport, ttl, urgent)
+        self.name = name
+        self.id = 0
+        """The lease's id, once it is created."""
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease is not held, or may have expired."""
+        return bool(self._not_held) or self._left_s() <= 0
+
+    def _check(self) -> None:
+        if self._not_held:
+            raise LeaseLost(f"the lease {self.id} is not held: {self._not_held}")
+
+    async def acquire(self) -> None:
+        """Create the lease. Raises LeaseLost if the responses take longer than its ttl."""
+        if not self._not_held:
+            raise RuntimeError("this lease is in use; call lease() again for another one")
+        request = evolve(create_lease_request(self._ttl, self.name), silence_s=self._silence_s)
+        sent_at = self._transport.now()
+        self.id = responses.lease_result(await self._keys._send(request)).id
+        if not await self._begin(sent_at):
+            raise LeaseLost("the cluster took longer to respond than the lease lasts; use a longer ttl")
+
+    def _renewal(self) -> ClientRequest:
+        return renew_lease_request(str(self.id))
+
+    async def _end(self, keys: Keys) -> object:
+        return await keys.revoke_lease(self.id)

@@ -1,0 +1,134 @@
+"""What locks and leases share: a client renews them, and gives them up one ttl after it sent the last renewal that succeeded."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from contextlib import suppress
+from typing import ClassVar
+
+from attrs import evolve
+
+from minicloud.client import responses
+from minicloud.client.arguments import Duration, seconds_of
+from minicloud.client.errors import ClientError, LeaseLost, LockLost, OutcomeUnknown, Unavailable
+from minicloud.client.keys import Keys
+from minicloud.client.requests import ClientRequest
+from minicloud.client.routing import SILENCE_S
+from minicloud.client.transport import Transport
+from minicloud.durations import DEFAULT_TIMEOUT_S
+
+RENEW_AFTER = 1 / 3
+"""A lock or a lease is renewed after this fraction of its ttl, which leaves time for retries."""
+
+SILENT_AFTER = 1 / 6
+"""After this fraction of the ttl without a response, the next server is tried. So a holder can try a few servers before its lock expires,
+and a waiter soon leaves a frozen node."""
+
+MIN_SILENCE_S = 0.25
+"""Least time that a server gets, however short the ttl is. Otherwise, no request might succeed on a slow disk or link."""
+
+RETRY_AFTER = 1 / 20
+"""A failed renewal is retried after this fraction of the ttl."""
+
+
+class Renewed(ABC):
+    """This client's state of a lock or a lease.
+
+    ``ttl``: seconds until it expires if it is not renewed. ``urgent``: the client for renewals and the release, if ``keys`` could make
+    them wait.
+    """
+
+    loss: ClassVar[type[LockLost | LeaseLost]]
+    """The error that says that it is lost."""
+
+    def __init__(self, keys: Keys, transport: Transport, ttl: Duration, urgent: Keys | None) -> None:
+        self._ttl = seconds_of("ttl", ttl)
+        self._silence_s = min(SILENCE_S, max(self._ttl * SILENT_AFTER, MIN_SILENCE_S))
+        self._keys = keys
+        self._urgent = urgent or keys
+        self._transport = transport
+        self._renewed_at = 0.0
+        """When the last successful renewal was sent. The node starts the ttl later, so it lasts at least ``ttl`` from this time."""
+        self._not_held = "it was not acquired yet"
+        """Why it is not held; empty if it is."""
+
+    @abstractmethod
+    async def acquire(self) -> None:
+        """Take the lock, or create the lease."""
+
+    @abstractmethod
+    def _check(self) -> None:
+        """Raise ``loss`` unless it is held."""
+
+    @abstractmethod
+    def _renewal(self) -> ClientRequest:
+        """Return the request that restarts the ttl."""
+
+    @abstractmethod
+    async def _end(self, keys: Keys) -> object:
+        """Delete the lock, or revoke the lease."""
+
+    async def _begin(self, sent_at: float) -> bool:
+        """Hold what a request from that time has acquired. Return False if it may have expired by now. Raises ``loss``."""
+        self._renewed_at = sent_at
+        if self._left_s() < self._ttl * RENEW_AFTER:
+            # The request has waited, in a queue or for a leader. Only a renewal tells that it lasts a while longer.
+            await self._send_renewal(self._urgent)
+        if self._left_s() > 0:
+            self._not_held = ""
+        return not self._not_held
+
+    async def _send_renewal(self, keys: Keys) -> None:
+        sent_at = self._transport.now()
+        responses.json_object(await keys._send(evolve(self._renewal(), silence_s=self._silence_s)))
+        self._renewed_at = sent_at
+
+    async def renew(self) -> None:
+        """Try to renew it. Raises LockLost or LeaseLost if it is lost or has expired.
+
+        Other errors are ignored; :meth:`renewal_in_s` says when to retry.
+        """
+        self._check()
+        try:
+            await self._send_renewal(self._urgent.with_timeout(min(self._left_s(), DEFAULT_TIMEOUT_S)))
+        except self.loss as error:
+            self._not_held = error.reason
+            raise
+        except ClientError as error:
+            if self._left_s() <= 0:
+                self._not_held = f"it could not be renewed in time: {error}"
+                raise self.loss(self._not_held) from error
+
+    def renewal_in_s(self) -> float:
+        """Return the time until the next renewal, in seconds."""
+        due_in_s = self._renewed_at + self._ttl * RENEW_AFTER - self._transport.now()
+        return due_in_s if due_in_s > 0 else min(self._ttl * RETRY_AFTER, max(self._left_s(), 0.0))
+
+    async def keep(self) -> None:
+        """Renew it until cancelled. Raises LockLost or LeaseLost."""
+        while True:
+            await self._transport.pause(self.renewal_in_s())
+            await self.renew()
+
+    async def release(self) -> None:
+        """End it. Raises LockLost or LeaseLost if it was lost before. If no node can be reached, it expires by itself."""
+        self._check()
+        self._not_held = "it was released"
+        try:
+            await self._end(self._urgent)
+        except (Unavailable, OutcomeUnknown):
+            return
+        except (ClientError, GeneratorExit):
+            raise
+        except BaseException:
+            with suppress(ClientError):
+                await self._end(self._hasty)
+            raise
+
+    @property
+    def _hasty(self) -> Keys:
+        """The client for cleaning up after a cancellation, which must not take long."""
+        return self._urgent.with_timeout(min(self._ttl, SILENCE_S))
+
+    def _left_s(self) -> float:
+        return self._renewed_at + self._ttl - self._transport.now()

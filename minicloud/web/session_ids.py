@@ -1,0 +1,32 @@
+"""The ids of Consul's sessions: a hash of the cluster's id, followed by the id of a lease. The routes of leases take them, too."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from hashlib import blake2b
+from uuid import UUID
+
+from minicloud.node.node import Node
+from minicloud.wire.limits import MAX_INT
+
+SESSION_ID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+
+_LEASE_BITS = 64
+
+
+def session_id(node: Node, lease: int) -> str:
+    """Return the id of a lease as a UUID; empty for 0."""
+    return str(UUID(int=_mark(node.cluster_id) << _LEASE_BITS | lease)) if lease else ""
+
+
+def lease_id(node: Node, session: str) -> int:
+    """Return the lease of a session. For any other text, also another cluster's session, return a lease that never exists."""
+    mark, lease = divmod(UUID(session).int, 1 << _LEASE_BITS) if SESSION_ID.fullmatch(session) else (0, 0)
+    return lease if mark == _mark(node.cluster_id) and 0 < lease < MAX_INT else MAX_INT
+
+
+@lru_cache(16)
+def _mark(cluster_id: str) -> int:
+    original = cluster_id.partition(".")[0]  # a recovered cluster keeps its leases
+    return int.from_bytes(blake2b(original.encode("utf-8"), digest_size=8).digest())

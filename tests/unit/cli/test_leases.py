@@ -1,0 +1,41 @@
+"""``cloudctl lease`` and ``put --lease``, with the real routes."""
+
+import json
+
+import pytest
+
+from minicloud.web.app import make_server
+from minicloud.web.settings import WebSettings
+from tests.support.stand_in import StandInCluster
+
+
+@pytest.fixture(autouse=True)
+def _cluster(network):
+    cluster = StandInCluster()
+    for member in cluster.members:
+        settings, sender = WebSettings(advertise_addr=member.http_addr), network.sender(network.clock)
+        node = cluster.nodes[member.node_id]
+        node.ends_in = lambda lease: 20.0
+        network.servers[member.http_addr] = make_server(node, settings, network.clock, sender=sender)
+
+
+def test_a_lease_from_its_creation_to_its_end(cloudctl):
+    lease = cloudctl("lease", "create", "--ttl", "30s", "--name", "web").out.decode().strip()
+    assert cloudctl("put", "a", "1", "--lease", lease).status == 0
+    assert cloudctl("lease", "renew", lease).out.decode().strip() == f"lease {lease}: renewed"
+    assert cloudctl("lease", "show", lease).out.decode().splitlines()[1:] == [f"{lease}\tweb\t30s\t20s\t1", "a"]
+    assert json.loads(cloudctl("lease", "-o", "json", "show", lease).out)["keys"] == ["a"]
+    assert cloudctl("lease", "revoke", lease).status == 0
+    for arguments in (("get", "a"), ("lease", "renew", lease), ("put", "a", "1", "--lease", lease)):
+        assert cloudctl(*arguments).status == 3
+
+
+def test_a_list_has_all_pages(cloudctl, monkeypatch):
+    monkeypatch.setattr("minicloud.client.keys.MAX_PAGE_ITEMS", 2)
+    ids = [int(cloudctl("lease", "create").out) for _ in range(3)]
+    assert [json.loads(line)["id"] for line in cloudctl("lease", "list", "-o", "json").out.splitlines()] == ids
+
+
+@pytest.mark.parametrize("arguments", ["lease renew ../kv/a", "lease show 0", "put a 1 --lease 7 --ttl 1s"])
+def test_wrong_arguments_are_usage_errors(cloudctl, arguments):
+    assert cloudctl(*arguments.split()).status == 2
