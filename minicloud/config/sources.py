@@ -6,6 +6,7 @@ import enum
 import os
 import re
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -108,8 +109,8 @@ def with_environment(
 ) -> dict[str, Sourced]:
     """Return the values of a file with each ``${NAME}`` expanded, overridden by the settings in the environment."""
     overrides = read_environment(environ, variables)
-    expander = _Expander(environ)
-    expanded = {key: expander.expand(each) for key, each in from_file.items() if key not in overrides}
+    expander = _Expander(environ, {variable.key for variable in variables.values()})
+    expanded = {key: expander.expand(key, each) for key, each in from_file.items() if key not in overrides}
     # A variable that the file uses is no misspelled setting, even if its name begins with MINICLOUD_.
     used = {f"environment: {name}" for name in expander.names if name not in variables}
     return expanded | {key: each for key, each in overrides.items() if each.origin not in used}
@@ -118,36 +119,40 @@ def with_environment(
 class _Expander:
     """Replaces ``${NAME}`` and ``${NAME:-default}`` by an environment variable, and ``$${NAME}`` by the text ``${NAME}``."""
 
-    def __init__(self, environ: Mapping[str, str]) -> None:
+    def __init__(self, environ: Mapping[str, str], known_keys: set[str]) -> None:
         self._environ = environ
+        self._known_keys = known_keys
         self.names: set[str] = set()
         """The variables that were used."""
         self._count = 0
 
-    def expand(self, sourced: Sourced) -> Sourced:
+    def expand(self, key: str, sourced: Sourced) -> Sourced:
         """Return the value with its variables replaced. Raises ConfigError."""
         self._count = 0
         try:
-            return evolve(sourced, value=self._value(sourced.value))
+            # An unknown key may be the misspelled key of a secret.
+            return evolve(sourced, value=self._value(key, sourced.value, key not in self._known_keys))
         except ValueError as error:
             raise ConfigError(f"{sourced.origin}: expected {error}") from None
 
-    def _value(self, value: Any) -> Any:
+    def _value(self, key: str, value: Any, is_secret: bool) -> Any:
         self._count += 1
         if self._count > MAX_VALUES:
             raise ValueError(f"at most {MAX_VALUES} values")
         if isinstance(value, dict):
-            return {key: self._value(item) for key, item in value.items()}
+            return {inner: self._value(inner, item, is_secret) for inner, item in value.items()}
         if isinstance(value, list):
-            return [self._value(item) for item in value]
+            return [self._value(key, item, is_secret) for item in value]
         if not isinstance(value, str) or _is_old_folder(value):
             return value
+        is_secret = is_secret or _POSSIBLE_SECRET.search(f"{key}:{value}") is not None
         other = _REFERENCE_OF_A_SHELL.match(value)
         if other and (name := other[1] or other[2]) in self._environ:
-            raise ValueError(f"${{{name}}}: other ways to name a variable are not expanded")
-        return _REFERENCE.sub(self._variable, value) if "${" in value else value
+            shown = name if other[0] == value or not is_secret else "NAME"
+            raise ValueError(f"${{{shown}}}: other ways to name a variable are not expanded")
+        return _REFERENCE.sub(partial(self._variable, is_secret), value) if "${" in value else value
 
-    def _variable(self, reference: re.Match[str]) -> str:
+    def _variable(self, is_secret: bool, reference: re.Match[str]) -> str:
         if reference[1]:
             return reference[0][1:]
         parts = _NAME_AND_DEFAULT.fullmatch(reference[2])
@@ -156,16 +161,13 @@ class _Expander:
         name, default = parts.groups()
         self.names.add(name)
         text = self._environ.get(name) or default
+        # A name in mixed case may be a part of a random secret.
+        can_show = reference[0] == reference.string or (name.isupper() and not is_secret)
+        shown = f"the environment variable {name}" if can_show else "the variable in ${…}"
         if text is None:
-            # A name in mixed case may be a part of a random secret.
-            shown = (
-                f"the environment variable {name}"
-                if name.isupper() or reference[0] == reference.string
-                else "the variable in ${…}"
-            )
             raise ValueError(f"{shown} to be set and not empty; for the text ${{ itself, write $${{")
         if not _is_unicode(text):
-            raise ValueError(f"text in UTF-8 in the environment variable {name}")
+            raise ValueError(f"text in UTF-8 in {shown}")
         return text
 
 

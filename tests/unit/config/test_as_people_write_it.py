@@ -120,6 +120,28 @@ def test_a_misplaced_secret_is_not_shown(complaint, text: str) -> None:
     assert "Kq7" not in complaint(text, whole=True)
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "auth_token: a${KQ7}b",
+        "cluster_secret: ${KQ7}b",
+        "auth_tokn: a${KQ7}b",
+        "tls: {auth_token: 'a${KQ7}b'}",
+        "join_url: http://me:a${KQ7}b@a:1",
+        "auth_token: $KQ7_SET-b",
+        "auth_token: a${KQ7_BINARY}b",
+    ],
+)
+def test_a_part_of_a_secret_that_looks_like_a_variable_is_not_shown(complaint, text: str) -> None:
+    message = complaint(text, {"KQ7_SET": "x", "KQ7_BINARY": "\udcff"})
+    assert "${" in message
+    assert "KQ7" not in message
+
+
+def test_a_missing_variable_in_a_value_that_is_no_secret_is_named(complaint) -> None:
+    assert "the environment variable PEER to be set" in complaint("join_url: ['http://${PEER}:1']")
+
+
 def test_a_random_secret_is_read_as_written_or_rejected_without_being_shown(load) -> None:
     random = Random(1)
     accepted = 0
