@@ -70,6 +70,9 @@ class KeyFile:
             return "backup"
         if not text or (others and _is_entry(found)):
             return "ndjson"
+        if self._name.endswith(".properties"):
+            env_text.reject_other_meaning_as_properties(self._file.text())
+            return "env"
         if self._name.endswith((".yaml", ".yml")) and not _is_entry(found):
             return "yaml"
         if text.startswith(("{", "[", "/*")) and not _SECTION.fullmatch(text):

@@ -13,6 +13,7 @@ NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
 _QUOTED = re.compile(r"""[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE)
 _UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
 _COMMENT = re.compile(r"[ \t]#.*")
+_SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|.*[ \t]#)[ \t]*+(?:[^\\]*[^\\ \t])?)?")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
 
@@ -32,6 +33,17 @@ def assignments(text: str) -> Iterator[tuple[int, str, str]]:
         else:
             yield line, name[1], value[1] if value[2] is None else _unescape(value[2], line)
         position, line = value.end(), line + value[0].count("\n")
+
+
+def reject_other_meaning_as_properties(text: str) -> None:
+    """Raise BadInput unless each line means the same in a ``.env`` file and in a ``.properties`` file of Java."""
+    for number, line in enumerate(text.split("\n"), 1):
+        if not _SAME_AS_PROPERTY.fullmatch(line):
+            raise BadInput(
+                "expected a plain NAME=value, because .properties and .env files differ in quotes, backslashes, "
+                "comments and spaces at the end. Convert the file to JSON or YAML, or read it with --format env",
+                number,
+            )
 
 
 def _unescape(text: str, line: int) -> str:
