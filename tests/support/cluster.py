@@ -18,14 +18,14 @@ from attrs import define, field
 
 from tests.support.plain_http import NoResponse, NotSent, Response, ask_once
 from tests.support.ports import free_ports
-from tests.support.processes import NODE, TOP, Fork, begin, send_signal, set_frozen
+from tests.support.processes import NODE, SLOWNESS, TOP, Fork, begin, send_signal, set_frozen
 
 NAMES = ("node1", "node2", "node3")
 
 SHIPPED_PORTS = (9001, 9002, 9003, 9011, 9012, 9013)
 """The ports in the shipped configs: first for HTTP, then for peers."""
 
-TIMEOUT_S = 40.0
+TIMEOUT_S = 40.0 * SLOWNESS
 """How long tests wait for anything. No test measures speed by it, since the machine may be busy."""
 
 POLL_INTERVAL_S = 0.03

@@ -30,7 +30,10 @@ CLOUDCTL = ("cloudctl",)
 
 IS_WINE = sys.platform == "win32" and hasattr(ctypes.windll.ntdll, "wine_get_version")
 
-START_LIMIT_S = 30
+SLOWNESS = 5 if IS_WINE else 1
+"""Factor for timeouts that include the start of a program. Under Wine, all programs wait for one server to open each file."""
+
+START_LIMIT_S = 30 * SLOWNESS
 """Timeout for a program to start, respond or end. It is long, since the machine may be busy."""
 
 
