@@ -30,6 +30,9 @@ CLOUDCTL = ("cloudctl",)
 
 IS_WINE = sys.platform == "win32" and hasattr(ctypes.windll.ntdll, "wine_get_version")
 
+POWERSHELL = shutil.which("pwsh") or (None if IS_WINE else shutil.which("powershell"))
+"""PowerShell 7, or the version that comes with Windows. Wine's program of that name does nothing, and reports success."""
+
 SLOWNESS = 5 if IS_WINE else 1
 """Factor for timeouts that include the start of a program. Under Wine, all programs wait for one server to open each file."""
 

@@ -3,7 +3,6 @@
 import ast
 import re
 import shlex
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +17,7 @@ from minicloud.metrics import Metrics
 from minicloud.web.app import Site
 from tests.shipped.guides.session import ELSEWHERE
 from tests.support import document
-from tests.support.processes import TOP
+from tests.support.processes import POWERSHELL, TOP
 
 FIRST_SCREEN_LINES = 25
 
@@ -116,11 +115,10 @@ def test_commands_that_do_not_run_here_are_tested_elsewhere(example: document.Ex
 
 @pytest.mark.thorough
 def test_the_powershell_commands_have_valid_syntax() -> None:
-    program = shutil.which("pwsh") or shutil.which("powershell")
-    if program is None:
+    if POWERSHELL is None:
         pytest.skip("PowerShell is not installed")
     checked = subprocess.run(
-        [program, "-NoProfile", "-NonInteractive", "-Command", FIND_ERRORS],
+        [POWERSHELL, "-NoProfile", "-NonInteractive", "-Command", FIND_ERRORS],
         input="".join(example.powershell.text for example in EXAMPLES if example.powershell),
         capture_output=True,
         text=True,

@@ -17,7 +17,7 @@ from tests.support.dev_process import READY_LIMIT_S, dev_in
 from tests.support.document import examples
 from tests.support.plain_http import ask_once
 from tests.support.ports import free_range
-from tests.support.processes import TOP, environment
+from tests.support.processes import POWERSHELL, TOP, environment
 
 pytestmark = pytest.mark.thorough
 
@@ -82,12 +82,11 @@ def in_shell(shell: str, mark: str, more: str = "") -> list[str]:
         if sys.platform == "win32":
             pytest.skip("the commands are for a POSIX shell")
         return ["sh", "-ec", f"{example.block.text.rstrip()} {more}"]
-    powershell = shutil.which("pwsh") or shutil.which("powershell")
-    if powershell is None:
+    if POWERSHELL is None:
         pytest.skip("PowerShell is not installed")
     assert example.powershell is not None
     prelude = "" if sys.platform == "win32" else LIKE_WINDOWS
-    return [powershell, "-NoProfile", "-Command", f"{prelude}{example.powershell.text.rstrip()} {more}"]
+    return [POWERSHELL, "-NoProfile", "-Command", f"{prelude}{example.powershell.text.rstrip()} {more}"]
 
 
 def check_cluster(folder: Path, command: list[str], port: int, variables: dict[str, str]) -> None:

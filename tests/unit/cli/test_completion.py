@@ -14,6 +14,7 @@ import pytest
 from minicloud.cli.command import cli
 from minicloud.cli.completion import SHELLS, VARIABLE
 from tests.support.document import read
+from tests.support.processes import POWERSHELL, START_LIMIT_S
 from tests.unit.cli.fake_node import fake_node
 from tests.unit.cli.in_process import Cloudctl
 
@@ -78,7 +79,9 @@ def environment(folder: Path, **more: str) -> dict[str, str]:
 
 def in_shell(folder: Path, *command: str) -> list[str]:
     """Run a shell, and return the lines that it writes."""
-    done = subprocess.run(command, env=environment(folder), capture_output=True, text=True, timeout=30, check=True)
+    done = subprocess.run(
+        command, env=environment(folder), capture_output=True, text=True, timeout=START_LIMIT_S, check=True
+    )
     assert done.stderr == ""
     return done.stdout.split("\n")[:-1]
 
@@ -139,10 +142,6 @@ def test_fish_completes(folder: Path, typed: str, completed: list[str]) -> None:
     assert sorted(line.split("\t")[0] for line in found) == completed
 
 
-POWERSHELL = shutil.which("pwsh") or shutil.which("powershell")
-"""PowerShell 7, or the version that comes with Windows."""
-
-
 @pytest.mark.skipif(POWERSHELL is None, reason="needs PowerShell")
 @pytest.mark.thorough
 @pytest.mark.parametrize(
@@ -200,7 +199,7 @@ def test_powershell_gets_a_line_with_kind_value_and_help(
         env=environment(folder, **variables),
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=START_LIMIT_S,
         check=True,
     )
     assert done.stdout.splitlines() == lines

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.ports import free_ports
-from tests.support.processes import TOP, environment
+from tests.support.processes import START_LIMIT_S, TOP, environment
 from tests.unit.cli.fake_node import fake_node
 
 SLOW_MODULES = ("twisted", "treq", "rich", "msgspec", "asyncio", "ssl", "minicloud.client")
@@ -45,7 +45,7 @@ def python(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         env=environment(PYTHONPATH=str(TOP)),
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=2 * START_LIMIT_S,
         check=False,
     )
 
@@ -118,7 +118,7 @@ def took_s(folder: Path, *command: str, status: int = 0) -> float:
     """Run a command that must exit with this status, and return how long it took."""
     started = time.perf_counter()
     done = subprocess.run(
-        command, cwd=folder, env=environment(), capture_output=True, text=True, timeout=60, check=False
+        command, cwd=folder, env=environment(), capture_output=True, text=True, timeout=2 * START_LIMIT_S, check=False
     )
     took = time.perf_counter() - started
     assert done.returncode == status, done.stderr

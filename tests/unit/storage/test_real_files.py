@@ -21,9 +21,10 @@ from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity
 from minicloud.storage.real_files import RealFiles
 from tests.support.links import link_or_skip
+from tests.support.processes import SLOWNESS
 from tests.support.storage import append_synced, entries, open_storage
 
-PROCESS_TIMEOUT_S = 30
+PROCESS_TIMEOUT_S = 30 * SLOWNESS
 """For a child process, which needs well below a second."""
 
 needs_posix = pytest.mark.skipif(os.name == "nt", reason="modes, fdatasync and folder syncs are POSIX")
