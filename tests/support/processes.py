@@ -100,7 +100,8 @@ def begin(
             cwd=folder,
             env=environment(**variables),
             stdout=out,
-            stderr=err,
+            # On Windows, a child does not inherit "append": two handles of one file would overwrite each other's output.
+            stderr=out if stderr == stdout else err,
             preexec_fn=(lambda: [os.close(descriptor) for descriptor in closed]) if closed else None,
         )
 
