@@ -23,6 +23,9 @@ for name, examples in (("quick", 25), ("thorough", 500)):
 SPARE_PROCESSES = 2
 """Test processes beyond one for each core, because many tests wait for elections or a browser."""
 
+LONGEST_ID = 500
+"""A longer parameter is not a part of its test's name."""
+
 LONG = (
     "tests/cluster/test_membership.py",
     "tests/cluster/test_cloudctl.py",
@@ -116,6 +119,13 @@ def pytest_xdist_auto_num_workers() -> int:
     """Return how many test processes ``-n auto`` means."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     return cores + SPARE_PROCESSES
+
+
+def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
+    """Name a long value by its length. pytest puts the name of a test in a variable, and Windows limits that to 32,767 characters."""
+    if isinstance(val, str | bytes) and len(val) > LONGEST_ID:
+        return f"{argname} of length {len(val)}"
+    return None
 
 
 def thorough_only(items: list[pytest.Item]) -> Iterator[pytest.Item]:
