@@ -18,6 +18,7 @@ from minicloud.cli import (
     leases,
     locking,
     shell,
+    tokens,
     transfers,
     watching,
 )
@@ -25,7 +26,7 @@ from minicloud.cli.group import cli, explain_missing
 from minicloud.cli.output import write_message
 from minicloud.text import printable
 
-COMMANDS = (bench, cluster, completion, dev, keys, leases, locking, shell, transfers, watching)
+COMMANDS = (bench, cluster, completion, dev, keys, leases, locking, shell, tokens, transfers, watching)
 """Importing these modules adds their commands to ``cli``."""
 
 

@@ -41,6 +41,8 @@ ASK_ANOTHER_NODE = "ask a node that was not restarted, or start more nodes"
 
 _HINT_BY_CODE: Mapping[str, str] = {
     "unknown_member": "'cloudctl members' lists the ids of all members",
+    "token_not_found": "'cloudctl token list' shows the names of all tokens",
+    "forbidden": "use another token. With the administrator's token, 'cloudctl token list' shows the rights of each",
     "change_in_progress": "wait a moment and try again; 'cloudctl members' shows the progress",
     "quorum_at_risk": "start the other members first. With --force, the cluster may stop accepting writes",
     "transfer_failed": "'cloudctl members' shows which voters are healthy and have no lag",

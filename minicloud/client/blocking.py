@@ -157,6 +157,9 @@ class Client:
     leases = _iterating(Keys.leases)
     members = _blocking(Keys.members)
     status = _blocking(Keys.status)
+    create_token = _blocking(Keys.create_token)
+    tokens = _blocking(Keys.tokens)
+    revoke_token = _blocking(Keys.revoke_token)
 
     if TYPE_CHECKING:  # ``_blocking`` cannot pass on overloads.
 

@@ -96,7 +96,7 @@ class PreconditionFailed(Conflict):
 
 
 class Unauthorized(ErrorResponse):
-    """401: the token is missing or wrong. Or 403: the request is forbidden, for example by a proxy."""
+    """401: the token is missing, wrong, revoked or expired. Or 403: the token lacks a right, or a proxy forbids the request."""
 
 
 class Compacted(ErrorResponse):

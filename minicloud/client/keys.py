@@ -14,7 +14,7 @@ from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
 from minicloud.client.arguments import Duration, LeaseName, duration_text, lease_for_put, lease_id
 from minicloud.client.cluster import ClusterQuery
-from minicloud.client.errors import NotFound
+from minicloud.client.errors import NotFound, OutcomeUnknown
 from minicloud.client.requests import (
     ClientRequest,
     condition,
@@ -23,6 +23,7 @@ from minicloud.client.requests import (
     put_request,
     query,
     renew_lease_request,
+    token_path,
     write_request,
 )
 from minicloud.client.results import (
@@ -36,6 +37,7 @@ from minicloud.client.results import (
     NodeReport,
     Page,
     PutResult,
+    TokenInfo,
     TxnResult,
     Value,
 )
@@ -73,7 +75,7 @@ class Fenced(Protocol):
 
 
 class Keys:
-    """The methods for keys, and those that show the members.
+    """The methods for keys, and those that show the members and manage tokens.
 
     Every write accepts a lock as ``fence``. If that lock is lost, nothing is written, and the method raises LockLost.
     ``ttl``: how long until the key expires, as seconds, a timedelta, or a text such as ``"30s"``. A ``str`` value is stored as UTF-8.
@@ -379,6 +381,31 @@ class Keys:
         If a member is one of the ``servers``, the client uses that address. Otherwise, it uses the address that the member advertises.
         """
         return await ClusterQuery(self._router, self._transport, self._timeout_s).reports()
+
+    async def create_token(
+        self, name: str, *, read_only: bool = False, prefixes: str | Iterable[str] = (), ttl: Duration | None = None
+    ) -> TokenInfo:
+        """Create a token for an application. Only this result has its ``secret``. Needs the administrator's token.
+
+        ``prefixes``: the token reaches only keys that begin with one of them; by default, all keys. Raises Conflict if the name is taken.
+        """
+        listed = [prefixes] if isinstance(prefixes, str) else [*prefixes]
+        fields = {"name": name, "read_only": read_only, "prefixes": listed, "ttl": duration_text("ttl", ttl)}
+        body = json.dumps(fields).encode("ascii")
+        request = ClientRequest("POST", "/tokens", _JSON, body, writes=True, waits=True, needs="0.3")
+        try:
+            return responses.new_token(await self._send(request))
+        except OutcomeUnknown as error:
+            error.add_note("If the token exists, its secret is lost: revoke it, and create it again")
+            raise
+
+    async def tokens(self) -> tuple[TokenInfo, ...]:
+        """Return the tokens of applications, in the order of their names. Needs the administrator's token."""
+        return responses.tokens(await self._send(ClientRequest("GET", "/tokens", waits=True, needs="0.3")))
+
+    async def revoke_token(self, name: str) -> None:
+        """Revoke a token, and end its open requests. Needs the administrator's token. Raises NotFound if the name is unknown."""
+        responses.succeed_or_raise(await self._send(evolve(write_request("DELETE", token_path(name)), needs="0.3")))
 
     async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
         return await self._router.call(request, self._timeout_s + wait_s)

@@ -145,6 +145,11 @@ def key_path(key: str, route: str = "/kv/") -> str:
     return f"{route}{_DOT_SEGMENTS.get(key) or _quoted(key)}"
 
 
+def token_path(name: str) -> str:
+    """Return the path of a token."""
+    return f"/tokens/{_DOT_SEGMENTS.get(name) or _quoted(name)}"
+
+
 def query(parameters: Mapping[str, str | None], flags: Sequence[str] = ()) -> str:
     """Return a query string with its question mark. Parameters that are empty or None are left out."""
     parts = [*(f"{name}={_quoted(text)}" for name, text in parameters.items() if text), *flags]

@@ -40,6 +40,7 @@ from minicloud.client.results import (
     Page,
     PutResult,
     RestoreResult,
+    TokenInfo,
     TxnResult,
     Value,
     WatchEvent,
@@ -218,6 +219,33 @@ def members(response: NodeResponse) -> ClusterMembers:
         failure_tolerance=_number_or_none(document.get("failure_tolerance")),
         server=response.server,
         document=document,
+    )
+
+
+def new_token(response: NodeResponse) -> TokenInfo:
+    """Return the token in a response to ``POST /tokens``, or raise its error."""
+    token = _token(json_object(response))
+    if not token.secret:
+        raise invalid(response, "has no token")
+    return token
+
+
+def tokens(response: NodeResponse) -> tuple[TokenInfo, ...]:
+    """Return the tokens in a response to ``GET /tokens``, or raise its error."""
+    listed = json_object(response).get("tokens")
+    if not isinstance(listed, list) or not all(isinstance(item, dict) for item in listed):
+        raise invalid(response, "has no list of tokens")
+    return tuple(map(_token, listed))
+
+
+def _token(item: Mapping[str, Any]) -> TokenInfo:
+    return TokenInfo(
+        name=_text(item.get("name")),
+        read_only=item.get("read_only") is True,
+        prefixes=tuple(map(_text, item.get("prefixes") or ())),
+        expires_in_s=parse_seconds(_text(item.get("expires_in"))),
+        secret=_text(item.get("token")),
+        document=item,
     )
 
 

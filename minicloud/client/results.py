@@ -234,3 +234,19 @@ class NodeReport:
     """The node's entry in the list of members; None if it is not a member."""
     cluster_id: str = ""
     """The cluster that the node is in; empty if it is in none, or if that is unknown."""
+
+
+@frozen
+class TokenInfo:
+    """The token of an application."""
+
+    name: str
+    read_only: bool
+    prefixes: tuple[str, ...]
+    """Empty if the token reaches all keys."""
+    expires_in_s: float | None
+    """None if it never expires."""
+    secret: str = field(repr=False)
+    """What the application sends as its ``token``. Empty unless the token was just created."""
+    document: Mapping[str, Any] = field(repr=False)
+    """The JSON object from the response."""

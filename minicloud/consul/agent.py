@@ -9,6 +9,7 @@ from minicloud.consul.parsing import DATACENTER, ReadQuery, parse_read
 from minicloud.consul.sessions import MIN_TTL_NS
 from minicloud.http.messages import Response
 from minicloud.web.request import KvRequest
+from minicloud.web.rights import any_token
 from minicloud.web.routing import Access
 
 
@@ -27,7 +28,7 @@ def peers(api: ConsulApi, request: KvRequest[ReadQuery]) -> Response:
     return answer(voters, request.options.pretty)
 
 
-@route("GET", "/v1/agent/self", Access.READER, begin=parse_read)
+@route("GET", "/v1/agent/self", Access.READER, begin=parse_read, rights=any_token)
 def agent(api: ConsulApi, request: KvRequest[ReadQuery]) -> Response:
     """Describe this node. ``consul lock`` and ``consul watch`` need its name, and Patroni the shortest TTL."""
     name = api.node.node_id

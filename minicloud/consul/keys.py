@@ -14,7 +14,9 @@ from minicloud.consul.writing import write
 from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result, bad_request
 from minicloud.kv.commands import DeletePrefix, DeletePrefixDone, Step, Steps, StepsDone
 from minicloud.kv.history import WatchedKeys
+from minicloud.kv.tokens import Token
 from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
+from minicloud.web.rights import check_read, writes, writes_key
 from minicloud.web.routes.reads import SANDBOX
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import lease_id
@@ -44,7 +46,11 @@ def _begin_get(site: Site, request: KvRequest[ReadQuery]) -> None:
     _name_keys(request, query.recurse or query.keys)
 
 
-@route("GET", TEMPLATE, Access.READER, begin=_begin_get)
+def _reads_keys(token: Token, request: KvRequest[ReadQuery]) -> None:
+    check_read(token, request.key, is_prefix=request.route == _MANY)
+
+
+@route("GET", TEMPLATE, Access.READER, begin=_begin_get, rights=_reads_keys)
 def get_keys(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Read a key, or the keys with a prefix."""
     query = request.options
@@ -76,7 +82,7 @@ def _begin_put(site: Site, request: KvRequest[WriteQuery]) -> None:
     _name_keys(request, is_prefix=False)
 
 
-@route("PUT", TEMPLATE, Access.WRITER, begin=_begin_put)
+@route("PUT", TEMPLATE, Access.WRITER, begin=_begin_put, rights=writes_key)
 def put_key(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """Store the body under the key, and perhaps acquire or release the key."""
     query, lease = request.options, 0
@@ -106,12 +112,12 @@ def _begin_delete(site: Site, request: KvRequest[WriteQuery]) -> None:
     _name_keys(request, query.recurse)
 
 
-@route("DELETE", TEMPLATE, Access.WRITER, begin=_begin_delete)
+@route("DELETE", TEMPLATE, Access.WRITER, begin=_begin_delete, rights=writes)
 def delete_keys(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """Delete a key, or the keys with a prefix."""
     query = request.options
     if query.recurse:
-        return write(api, request, DeletePrefix(request.key), _deleted_many)
+        return write(api, request, DeletePrefix(request.key), _deleted_first)
     step = Step("delete-cas" if query.verb == "cas" else "delete", request.key, index=query.cas)
     return write(api, request, Steps((step,)), _deleted)
 
@@ -119,6 +125,11 @@ def delete_keys(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
 def _deleted(api: ConsulApi, request: KvRequest[WriteQuery], done: StepsDone) -> Response:
     api.site.operations.deletes += not done.failures
     return answer(not done.failures, request.options.pretty)
+
+
+def _deleted_first(api: ConsulApi, request: KvRequest[WriteQuery], done: DeletePrefixDone) -> Result:
+    api.site.log_change(request, f"deleted the keys that begin with {request.key!r}")
+    return _deleted_many(api, request, done)
 
 
 def _deleted_many(api: ConsulApi, request: KvRequest[WriteQuery], done: DeletePrefixDone) -> Result:

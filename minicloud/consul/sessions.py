@@ -38,6 +38,7 @@ from minicloud.node.node import Node
 from minicloud.web.forwarding import FORWARDED_FROM
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
+from minicloud.web.rights import any_token, check_owner, owns, writes
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import lease_id, session_id
 from minicloud.wire.limits import MAX_INT, MAX_NAME_CHARACTERS
@@ -108,7 +109,7 @@ def _document(node: Node, lease: Lease) -> SessionDocument:
 # Creating
 
 
-@route("PUT", "/v1/session/create", Access.WRITER, begin=parse_write)
+@route("PUT", "/v1/session/create", Access.WRITER, begin=parse_write, rights=writes)
 def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """Create a session."""
     body = json_of(request) if request.body.strip() else None
@@ -186,7 +187,7 @@ def _named(request: KvRequest) -> str:
     return session
 
 
-@route("PUT", "/v1/session/renew/{id}", Access.WRITER, is_vital=True, begin=parse_write)
+@route("PUT", "/v1/session/renew/{id}", Access.WRITER, is_vital=True, begin=parse_write, rights=writes)
 def renew_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """Restart the TTL of a session."""
     return write(api, request, RenewLease(lease_id(api.node, _named(request))), _renewed)
@@ -199,7 +200,7 @@ def _renewed(api: ConsulApi, request: KvRequest[WriteQuery], outcome: Outcome) -
     return answer([_document(api.node, lease)], request.options.pretty)
 
 
-@route("PUT", "/v1/session/destroy/{id}", Access.WRITER, begin=parse_write)
+@route("PUT", "/v1/session/destroy/{id}", Access.WRITER, begin=parse_write, rights=writes)
 def destroy_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """End a session, if it exists."""
     command = RevokeLease(lease_id(api.node, _named(request)))
@@ -209,20 +210,28 @@ def destroy_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
 # Reading
 
 
-@route("GET", "/v1/session/info/{id}", Access.READER, begin=parse_read)
+@route("GET", "/v1/session/info/{id}", Access.READER, begin=parse_read, rights=any_token)
 def session_info(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Show a session."""
     node, session = api.node, _named(request)
-    return _show(api, request, lambda: [lease] if (lease := node.store.leases.get(lease_id(node, session))) else [])
+
+    def find() -> list[Lease]:
+        lease = node.store.leases.get(lease_id(node, session))
+        if lease is None:
+            return []
+        check_owner(request.token, lease)
+        return [lease]
+
+    return _show(api, request, find)
 
 
-@route("GET", "/v1/session/list", Access.READER, begin=parse_read)
+@route("GET", "/v1/session/list", Access.READER, begin=parse_read, rights=any_token)
 def list_sessions(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Show all sessions."""
     return _show(api, request, lambda: list(api.node.store.leases))
 
 
-@route("GET", "/v1/session/node/{name}", Access.READER, begin=parse_read)
+@route("GET", "/v1/session/node/{name}", Access.READER, begin=parse_read, rights=any_token)
 def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Show the sessions that were created through a node."""
     node, name = api.node, unquote(request.rest)
@@ -232,7 +241,7 @@ def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
 
 
 def _show(api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list[Lease]]) -> Result:
-    respond = partial(_respond, api, request, find)
+    respond = partial(_respond, api, request, lambda: [each for each in find() if owns(request.token, each)])
     if request.options.index:
         return api.reads.wait(request, None, respond)
     return api.reads.read(request, request.options.stale, respond)

@@ -31,6 +31,7 @@ from minicloud.kv.steps import MAX_TREE_KEYS, StepTaker
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.request import KvRequest, value_too_large
+from minicloud.web.rights import any_token, authorize
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import lease_id, session_id
 from minicloud.web.site import Site
@@ -73,7 +74,7 @@ def _begin(site: Site, request: KvRequest[WriteQuery]) -> None:
     request.options = write_query(request.query)
 
 
-@route("PUT", "/v1/txn", Access.WRITER, begin=_begin)
+@route("PUT", "/v1/txn", Access.WRITER, begin=_begin, rights=any_token)
 def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """Carry out the operations in the body."""
     operations = _operations(request)
@@ -87,6 +88,7 @@ def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     respond = partial(_respond, command, [each.session for each in operations if each is not None], stale)
     if stale is None:
         return write(api, request, command, respond)
+    authorize(api.node.store, request, command)
     return api.reads.read(request, stale, lambda _: respond(api, request, _look_up(api.node, command)))
 
 
@@ -158,6 +160,8 @@ def _respond(
             (each.step, failure_text(node, steps[each.step], sessions[each.step], each)) for each in done.failures
         ]
         return _response(node, request, stale, None, errors)
+    for prefix in [step.key for step in steps if step.verb == "delete-tree"]:
+        api.site.log_change(request, f"deleted the keys that begin with {prefix!r}")
     counts.puts += sum(step.verb in _PUTS for step in steps)
     counts.deletes += sum(step.verb in _DELETES for step in steps)
     counts.gets += sum(step.verb.startswith("get") for step in steps)

@@ -21,6 +21,7 @@ from minicloud.kv.commands import Command, Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
 from minicloud.web.openapi import ProblemDocument
 from minicloud.web.request import KvRequest
+from minicloud.web.rights import authorize
 
 HOLD_S = 7.0
 """How long a write waits for a leader: the default of Consul's ``rpc_hold_timeout``."""
@@ -39,6 +40,8 @@ Respond: TypeAlias = Callable[[ConsulApi, KvRequest[Any], Any], Result]
 
 def write(api: ConsulApi, request: KvRequest, command: Command, respond: Respond) -> Result:
     """Carry out a command."""
+    if request.token is not None:
+        command = authorize(api.node.store, request, command)
     api.node.submit(command, DEFAULT_TIMEOUT_S, partial(request.resume, _finish, api, request, command, respond))
     return _PROPOSED
 

@@ -19,6 +19,7 @@ from minicloud.http.messages import (
     CLIENT_GONE,
     LazyResponse,
     Pending,
+    Postponed,
     Problem,
     Request,
     Response,
@@ -175,18 +176,32 @@ class Connection(Protocol):
         request.started_at = server.now()
         request.resume = self._run
         self._keeps_alive = reader.keeps_alive and not self.is_reserved
+        self._check_request(request)
+
+    def _check_request(self, request: Request) -> None:
+        reader, server = self._reader, self._server
         try:
-            self._early_response = application.begin(request)
+            self._early_response = server.application.begin(request)
             if self.is_reserved:
                 self._check_reserved(request)
             if not reader.is_complete and not request.streams_body:
                 self._expect_body(request)
+        except Postponed as postponed:
+            self.phase = _RESPONDING
+            self._pending = postponed.until
+            postponed.until.addCallbacks(partial(self._check_again, request), self._finish)
+            return
         except Exception:
             self._early_response = server.error_response(Failure(), request)
         if reader.is_complete:
             self._respond(request)
         else:
             self._begin_body(request)
+
+    def _check_again(self, request: Request, _: None) -> None:
+        self._pending = None
+        self._check_request(request)
+        self._server.turns.run(self.serve)
 
     def _expect_body(self, request: Request) -> None:
         """Read the body now if it arrived with the head, as most do. Raises Problem if the body exceeds a size limit."""
@@ -297,7 +312,8 @@ class Connection(Protocol):
             self.abort()
 
     def _build(self, lazy: LazyResponse) -> None:
-        assert self._request is not None
+        if self._request is None:
+            return  # The request was rejected while it waited for this turn.
         self._has_built, response = True, cast(Response, lazy)
         try:
             lazy.body = b"" if self._is_lost else lazy.build()
@@ -377,6 +393,15 @@ class Connection(Protocol):
         if result is not None:
             result.cancel()  # the application is reading a body that will never be complete
         self.close()
+
+    def interrupt(self, problem: Problem) -> None:
+        """End the ``lasting_request`` now. A finite stream is aborted, so that the client sees that it is incomplete."""
+        if self.stream is None:
+            self.reject(problem)
+        elif self.stream.has_end:
+            self.abort()
+        else:
+            self.stream.end()
 
     # Closing
 
@@ -487,10 +512,11 @@ class Connection(Protocol):
 
     @property
     def lasting_request(self) -> Request | None:
-        """The current request if it can last long: a stream, a read that waits, or an upload. Not a write that is being executed."""
+        """The current request if it can last long: a stream, a wait, or an upload. Not a write that is being executed."""
         if self.phase is Phase.STREAMING:
             return self._streamed_request
-        return self._request if self._only_reads or self.phase is _BODY else None
+        request = self._request
+        return request if request and (self._only_reads or self.phase is _BODY or request.needs_client) else None
 
     @property
     def _only_reads(self) -> bool:

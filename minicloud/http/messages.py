@@ -244,6 +244,13 @@ class Problem(Exception):
         return Response(self.status, json_line(members), PROBLEM_TYPE, lines)
 
 
+@define(eq=False)
+class Postponed(Exception):
+    """``Application.begin`` cannot judge the request yet. The server calls it again when ``until`` fires, and reads no body meanwhile."""
+
+    until: Deferred[None]
+
+
 def json_line(value: Any) -> bytes:
     """Return a value as one line of JSON."""
     return msgspec.json.encode(value) + b"\n"

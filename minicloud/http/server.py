@@ -45,7 +45,7 @@ class Application(Protocol):
     def begin(self, request: Any) -> Response | None:
         """Check the header of a request.
 
-        Raises Problem to reject the request. Returns a response if the body is not needed, else None.
+        Raises Problem to reject the request, or Postponed. Returns a response if the body is not needed, else None.
         """
 
     def respond(self, request: Any) -> Result:
@@ -223,11 +223,11 @@ class Server(protocol.Factory):
             self.counters.shed += 1
             stalled.abort()
 
-    def abort_requests(self, is_unwanted: Callable[[Any], bool]) -> None:
-        """Abort the connections whose ``lasting_request`` is unwanted."""
+    def interrupt_requests(self, problem_of: Callable[[Any], Problem | None]) -> None:
+        """End each ``lasting_request`` that has a problem, and close its connection."""
         for connection in list(self.connections):
-            if (request := connection.lasting_request) is not None and is_unwanted(request):
-                connection.abort()
+            if (request := connection.lasting_request) is not None and (problem := problem_of(request)) is not None:
+                connection.interrupt(problem)
 
     def forget(self, connection: Connection) -> None:
         """Forget a closed connection."""

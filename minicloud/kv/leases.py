@@ -68,9 +68,9 @@ class Leases:
         """Return a lease, or None if it has ended or never existed."""
         return self._live.get(lease_id)
 
-    def after(self, lease_id: int, limit: int) -> list[Lease]:
-        """Return the first ``limit`` leases with a higher id."""
-        ids = list(self._live)
+    def after(self, lease_id: int, limit: int, owner: int | None = None) -> list[Lease]:
+        """Return the first ``limit`` leases with a higher id. With ``owner``, return only its leases."""
+        ids = list(self._live) if owner is None else [each.id for each in self if each.owner == owner]
         begin = bisect_right(ids, lease_id)
         return [self._live[each] for each in ids[begin : begin + limit]]
 

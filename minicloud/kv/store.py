@@ -33,6 +33,7 @@ from minicloud.kv.commands import (
     Extras,
     Fence,
     FenceLost,
+    Get,
     GrantLease,
     Keyed,
     KeyReused,
@@ -163,6 +164,12 @@ class Store:
         record = self.get(key)
         is_permanent = record is not None and not record.ttl_ms and not extras_of(record).lease
         return NotAcquired(self.queues.has(key, ticket), None if record is None else record.revision, is_permanent)
+
+    def look_up(self, command: Transaction) -> TransactionDone | TransactionFailed | FenceLost:
+        """Return the outcome of a transaction that only reads, without a log entry."""
+        assert all(isinstance(operation, Get) for operation in (*command.then, *command.otherwise))
+        lost = None if command.fence is None else self._lost(command.fence)
+        return lost or self._transact(self.revision, command)
 
     def apply(self, index: int, command: Command) -> Outcome:
         """Apply a committed command.

@@ -114,6 +114,10 @@ class Driver:
         stale reads."""
         self.respond_together: Callable[[Callable[[], None]], object] = operator.call
         """See Node.respond_together."""
+        self.on_tokens_removed: Callable[[], object] = lambda: None
+        """See Node.on_tokens_removed."""
+        self._token_removals = 0
+        """``Tokens.removals`` at the last call of ``on_tokens_removed``; -1 after a snapshot, which may lack any token."""
         self._node_id = settings.node_id
         self._reactor = reactor
         self._call_soon: Callable[[Callable[[], None]], IDelayedCall] = getattr(
@@ -176,6 +180,15 @@ class Driver:
         if self.is_running:
             return None
         return NodeStarting() if self.network is None else NodeStopping()
+
+    def has_caught_up(self) -> bool:
+        """Return whether the store has the log that this node started with, and all that the leader has announced as committed.
+
+        The announcement alone is not enough: after a restart of all nodes, a new leader does not know yet what is committed.
+        """
+        index = self.raft.catch_up_index
+        replayed_index = min(self._recovered_index, self.raft.log.last_index)
+        return index is not None and self.store.applied_index >= max(index, replayed_index)
 
     def exclude(self, problem: str) -> None:
         """Take no more part in the cluster: close all links, neither vote nor lead, and serve only stale reads."""
@@ -313,6 +326,9 @@ class Driver:
             self.respond_together(self._respond)
 
     def _respond(self) -> None:
+        if self.store.tokens.removals != self._token_removals:
+            self._token_removals = self.store.tokens.removals
+            self.on_tokens_removed()
         self.proposals.deliver()
         self.reads.follow_offset(self.store.revision_offset)
         self.reads.applied(self.store.applied_index)
@@ -341,7 +357,7 @@ class Driver:
         store = self.receiver.install(meta)
         if store is not None:
             SlicedWork(self._reactor, self.store.freeze().free_in_steps(), self._guard)
-            self.store = store
+            self.store, self._token_removals = store, -1
             self.watches.replaced(store)
         self.proposals.snapshot_installed(meta.index)
 

@@ -46,6 +46,9 @@ from minicloud.wire.handshake import Claim, Verdicts
 HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. After that, it is faster to stop and let the others hold an election."""
 
+FAR_BEHIND_ENTRIES = 1000
+"""A node that lacks more committed entries than this is far behind. A follower always lacks those that are on their way."""
+
 
 class Node:
     """One node (implements PeerEvents). Cancelling a returned Deferred never cancels a proposal.
@@ -100,6 +103,8 @@ class Node:
         self.on_claimed: Callable[[str, str, Claim], object] = lambda node_id, cluster_id, claim: None
         """Called when this node may be in the wrong cluster, see :meth:`claimed` and :meth:`in_other_cluster`. Its arguments are the
         peer's node id, its cluster id, and what it says about that cluster."""
+        self.on_tokens_removed: Callable[[], object] = lambda: None
+        """Called when tokens may have left the store, before any reader or watcher sees what was applied with or after that."""
         self.unreachable_leader: tuple[Member, str] | None = None
         """A leader that this node's writes cannot reach, and the explanation for the operator."""
         self._together: Callable[[Callable[[], None]], object] = operator.call
@@ -112,6 +117,8 @@ class Node:
         """Load this node's state from disk. The node must not be running. Raises StorageError."""
         self._driver = self._load()
         self._driver.respond_together = self._together
+        self._driver.on_tokens_removed = lambda: self.on_tokens_removed()
+        self._has_caught_up = False
         self._membership = Membership(self.node_id, self._driver, self._reactor)
         self.presence.load(self._driver, self._membership)
         self._expiry = Expiry(self._driver.raft, self._driver.contact, self.propose, self._reactor.seconds)
@@ -137,6 +144,7 @@ class Node:
         self.stop()
         kept = storage.start_over(new)
         self.load()
+        self.on_tokens_removed()
         self.rivals.carry_over()
         self.start(links)
         return kept
@@ -203,6 +211,7 @@ class Node:
             return
         driver.gate.tell(driver.raft.tick, missed)
         driver.contact.update()
+        self._has_caught_up = self._has_caught_up or driver.has_caught_up()
         self._membership.identify()
         self._membership.record_moves()
         self._membership.promote()
@@ -254,6 +263,13 @@ class Node:
     def store(self) -> Store:
         """The replicated store, as far as this node has applied the log. Read only. A received snapshot replaces this object."""
         return self._driver.store
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether this node knows that its store is old: it has not caught up since it started, or has fallen far behind since."""
+        driver = self._driver
+        raft, far = driver.raft, driver.store.applied_index + FAR_BEHIND_ENTRIES
+        return not self._has_caught_up or raft.leader_commit_index > far or raft.commit_index > far
 
     def expires_in(self, key: str, record: Record) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""

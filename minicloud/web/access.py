@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import secrets
+from hashlib import sha256
 
 from minicloud.http.messages import Headers, Problem, Request, bad_request
+from minicloud.kv.tokens import Token
+from minicloud.node.node import Node
+from minicloud.web.problems import Unconfirmed, unauthorized
 from minicloud.web.routing import Access
 from minicloud.web.settings import WebSettings
 
@@ -22,6 +27,23 @@ _MAX_SHOWN_CHARACTERS = 100
 """How much of a rejected host the error message shows."""
 
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\[\]:/@\s]+)(?::([0-9]{1,5}))?")
+
+
+_SECRET_MARK = b"mc_"
+"""The secret of an application's token begins with this. Anything else is wrong without asking the leader."""
+
+_SECRET_BYTES = 32
+"""With this much randomness, a secret cannot be guessed from its hash. So the hash needs no salt, and may be fast."""
+
+
+def new_secret() -> str:
+    """Return the secret for a new token."""
+    return _SECRET_MARK.decode("ascii") + secrets.token_hex(_SECRET_BYTES)
+
+
+def digest_of(secret: bytes) -> bytes:
+    """Return ``Token.digest``."""
+    return sha256(secret).digest()
 
 
 def host_of(authority: str) -> str | None:
@@ -41,7 +63,8 @@ def _is_ip_address(host: str) -> bool:
 class AccessControl:
     """Checks requests. The ``check_…`` methods raise Problem."""
 
-    def __init__(self, settings: WebSettings) -> None:
+    def __init__(self, settings: WebSettings, node: Node) -> None:
+        self._node = node
         self._secrets = settings.secrets
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()
@@ -88,21 +111,30 @@ class AccessControl:
         """Return whether a value of the MEMBER_PROOF header is valid."""
         return self._secrets.has_member_proof(proof)
 
-    def check_access(self, access: Access, headers: Headers) -> None:
-        """Reject a request without the right token if the route needs one (RFC 6750, section 2.1)."""
+    def check_access(self, access: Access, headers: Headers, is_confirmed: bool = False) -> Token | None:
+        """Reject a request without a valid token if the route needs one (RFC 6750, section 2.1).
+
+        Return the token if it is an application's: the caller must check its rights. For ``is_confirmed``, see KvRequest.
+        """
         if access in self._unguarded:
-            return
+            return None
         if access is Access.CLOSED:
             raise Problem(403, "closed", "Closed", "This route is closed, because it declares no access level.")
         scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
-        if scheme.lower() != b"bearer" or not token.strip(b" "):
-            raise _unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")
-        if not self._secrets.has_token(token.strip(b" ")):
-            raise _unauthorized("The token is wrong.")
-
-
-def _unauthorized(detail: str) -> Problem:
-    return Problem(401, "unauthorized", "Unauthorized", detail, header_lines=b"WWW-Authenticate: Bearer\r\n")
+        token = token.strip(b" ")
+        if scheme.lower() != b"bearer" or not token:
+            raise unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")
+        if self._secrets.has_token(token):
+            return None
+        found = self._node.store.tokens.find(digest_of(token))
+        if found is None and not token.startswith(_SECRET_MARK):
+            raise unauthorized("The token is wrong.")
+        # This node may not have applied the token's creation yet, or its revocation.
+        if (found is None or self._node.is_behind) and not is_confirmed:
+            raise Unconfirmed.of("token")
+        if found is None:
+            raise unauthorized("The token is wrong, was revoked, or has expired.")
+        return found
 
 
 def _is_own_origin(origin: bytes, host: bytes | None) -> bool:

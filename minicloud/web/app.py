@@ -26,6 +26,7 @@ from minicloud.web.routes import (
     pages,
     reads,
     status,
+    tokens,
     transactions,
     watch,
     writes,
@@ -44,6 +45,7 @@ _ROUTE_MODULES = (
     bulk,
     watch,
     membership,
+    tokens,
     status,
     backup,
     events,
@@ -113,5 +115,5 @@ def make_server(
         on_stop=site.stop,
         on_stopped=sender.close,
     )
-    settings.secrets.on_changed = partial(server.abort_requests, site.has_lost_access)
+    settings.secrets.on_changed = node.on_tokens_removed = partial(server.interrupt_requests, site.lost_access)
     return server

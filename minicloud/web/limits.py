@@ -166,6 +166,11 @@ OUTAGE_MEMORY_S = 5.0
 """How long a node remembers whether a member was up, once it cannot tell any more. This bridges an election, and is too short for the
 member to restart and fail again unseen."""
 
+# Tokens
+
+CATCH_UP_TIMEOUT_S = 5.0
+"""How long a request waits for this node to catch up, if its token cannot be checked otherwise. Then another node is a better choice."""
+
 # Pages
 
 MAX_STATIC_FILE_BYTES = 4 * 1024 * 1024

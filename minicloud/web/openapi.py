@@ -169,7 +169,7 @@ class Description:
         """Yield the errors that a route can return without listing them in ``otherwise``."""
         yield from _ALWAYS
         if declared.access in self._guarded:
-            yield "401 unauthorized"
+            yield from ("401 unauthorized", "403 forbidden", "503 not_caught_up")
         if declared.method != "GET":
             yield "403 foreign_origin"
             yield "415 unsupported_encoding"

@@ -19,6 +19,7 @@ from minicloud.kv.commands import (
     ResultsTooLarge,
     TooMany,
 )
+from minicloud.kv.tokens import Token
 from minicloud.node import errors
 from minicloud.raft.configuration import Member
 
@@ -64,6 +65,26 @@ def removed() -> Problem:
 def not_leader(leader: Member | None, detail: str = "This node does not lead.") -> Problem:
     """Return a 503: only the leader can serve the request."""
     return unavailable("not_leader", "Not the leader", detail, leader)
+
+
+def unauthorized(detail: str) -> Problem:
+    """Return a 401: the request has no valid token (RFC 6750, section 3)."""
+    return Problem(401, "unauthorized", "Unauthorized", detail, header_lines=b"WWW-Authenticate: Bearer\r\n")
+
+
+def token_gone(token: Token) -> Problem:
+    """Return a 401 for a request that began while its token was valid."""
+    return unauthorized(f"The token {token.name!r} was revoked, or has expired.")
+
+
+class Unconfirmed(Problem):
+    """A 503: this node's store may be too old to judge a request. The Site catches up with the leader, and tries once more."""
+
+    @classmethod
+    def of(cls, what: str, reason: str = "") -> Unconfirmed:
+        """Return the problem for a token or a lease."""
+        detail = f"This node cannot check the {what} before it has caught up with the leader. {reason}".rstrip()
+        return cls(503, "not_caught_up", "Not caught up", detail, retryable=True, header_lines=RETRY_SOON)
 
 
 def outcome_unknown(detail: str) -> Problem:

@@ -14,6 +14,7 @@ from typing_extensions import TypeVar
 from minicloud.http.messages import Headers, Problem, Request, Response, bad_request
 from minicloud.inputs.text import BadInput, Recoder, reject_garbled
 from minicloud.kv.commands import MAX_KEY_BYTES, key_problem
+from minicloud.kv.tokens import Token
 from minicloud.web.event_stream import retry_later
 from minicloud.web.options import percent_decode
 
@@ -59,6 +60,10 @@ class KvRequest(Request, Generic[_Options]):
     """The decoded key, for ``/kv/{key}`` and ``/locks/{key}``."""
     dialect: Dialect | None = None
     """None for the native routes."""
+    token: Token | None = None
+    """The application's token, which limits the request. None for the administrator, and if the route needs no token."""
+    is_confirmed: bool = False
+    """Whether this node has caught up with the leader since the request arrived, see ``problems.Unconfirmed``."""
 
     @property
     def needs_client(self) -> bool:

@@ -15,8 +15,10 @@ from werkzeug.exceptions import NotFound
 from werkzeug.routing import BaseConverter, Rule
 
 from minicloud.http.messages import Problem, Response, Result
+from minicloud.kv.tokens import Token
 from minicloud.web.options import QueryOptions, options_of
 from minicloud.web.request import KvRequest
+from minicloud.web.rights import only_administrator
 
 
 class Access(enum.Enum):
@@ -25,9 +27,9 @@ class Access(enum.Enum):
     OPEN = "open"
     """Everybody: the route shows no keys and changes nothing."""
     READER = "reader"
-    """Needs the token if ``auth_reads`` is set; otherwise open."""
+    """Needs a token if ``auth_reads`` is set; otherwise open."""
     WRITER = "writer"
-    """Needs the token if the cluster has one; otherwise open."""
+    """Needs a token if the cluster has ``auth_token``; otherwise open."""
     CLOSED = "closed"
     """Nobody. This is the default, so that a route is not open by accident."""
 
@@ -97,6 +99,9 @@ class Declaration:
     """A hook that runs before the request's body is read. It may set limits for the request, or respond early."""
     klein: Klein = app
     """The app that gets the route. A ``Dialect`` has its own."""
+    rights: Callable[[Token, KvRequest[Any]], None] = only_administrator
+    """Checks whether an application's token allows the request, see :mod:`minicloud.web.rights`. It runs after ``begin``, and
+    before the body is read."""
     defaults: Any = field(init=False)
     """The options for an empty query string, so that most requests need no parsing. None if ``options`` is None or has a required
     parameter."""

@@ -6,11 +6,13 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any
 
+from attrs import frozen
 from twisted.internet.defer import Deferred
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
-from minicloud.http.messages import Problem, Response, Result, bad_request
+from minicloud.http.messages import Postponed, Problem, Response, Result, bad_request
 from minicloud.http.sender import Sender
 from minicloud.kv.commands import Change
 from minicloud.node.errors import NodeError, NodeStopping
@@ -21,10 +23,12 @@ from minicloud.web.events.rates import Rates
 from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.headers import CHECKED_HEADERS, check_headers
+from minicloud.web.limits import CATCH_UP_TIMEOUT_S
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
-from minicloud.web.problems import explain, removed
+from minicloud.web.problems import Unconfirmed, explain, removed, token_gone
 from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
+from minicloud.web.rights import only_administrator
 from minicloud.web.routing import RouteTable, app, unknown_path
 from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings
 from minicloud.web.static_files import Pages
@@ -35,6 +39,16 @@ _SLASH, _HASH = b"/#"
 
 _handles: Callable[[type[Exception]], Callable[[Any], object]] = app.handle_errors
 """Declares one of Klein's error handlers. Klein's types allow only results that it renders itself."""
+
+
+_log = Logger()
+
+
+@frozen
+class _Waiting:
+    """A request that will be resumed (implements Pending)."""
+
+    cancel: Callable[[], None]
 
 
 class Site:
@@ -97,7 +111,7 @@ class Site:
         self._leader: Member | None = None
         self._own_line = b"Minicloud-Node: %b\r\n" % node.node_id.encode("ascii")
         self._node_lines = self._own_line
-        self.access_control = AccessControl(self.settings)
+        self.access_control = AccessControl(self.settings, node)
         self._klein = self.app
         self._routes = RouteTable(self._klein)
         self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
@@ -133,13 +147,14 @@ class Site:
         return Description(self._routes, self.access_control.guarded).encode()
 
     def begin(self, request: KvRequest) -> Response | None:  # noqa: C901  # each call here would slow every request
-        """Check the header of a request. Return an early response, or None to go on and read the body. Raises Problem."""
+        """Check the header of a request. Return an early response, or None to go on and read the body. Raises Problem or Postponed."""
         if request.target[0] != _SLASH:
             _use_origin_form(request)
         routes, dialect = self._routes, self.dialect
         if dialect is not None and request.target.startswith(dialect.prefix):
             request.dialect, routes = dialect, dialect.routes
-            dialect.adopt(request)
+            if not request.is_confirmed:  # otherwise, this is the second call
+                dialect.adopt(request)
         if _HASH in request.target:
             raise bad_request("A request target must not have a fragment (RFC 9112, section 3.2).")
         path, _, request.query = request.target.partition(b"?")
@@ -156,7 +171,12 @@ class Site:
         request.is_vital = declared.is_vital
         if _MEMBER_PROOF in headers:
             request.is_from_member = access_control.is_member_proof(headers[_MEMBER_PROOF])
-        access_control.check_access(declared.access, headers)
+        try:
+            token = request.token = access_control.check_access(declared.access, headers, request.is_confirmed)
+        except Unconfirmed:
+            raise Postponed(self._catch_up(request, "token")) from None
+        if token is not None and declared.rights is only_administrator:
+            only_administrator(token, request)  # at once, because nothing else about the request matters
         if not CHECKED_HEADERS.isdisjoint(headers):
             check_headers(request, declared)
         if declared.template == KEY_TEMPLATE:
@@ -164,18 +184,40 @@ class Site:
         request.options = declared.defaults
         if declared.options is not None and (request.query or request.options is None):
             request.options = parse_options(declared.options, request.query)  # type: ignore[arg-type]  # classes are in fact hashable
-        return None if declared.begin is None else declared.begin(self, request)
+        early = None if declared.begin is None else declared.begin(self, request)
+        if token is not None:
+            declared.rights(token, request)
+        return early
 
-    def has_lost_access(self, request: KvRequest) -> bool:
-        """Return whether the token of a request that has begun is no longer valid."""
+    def lost_access(self, request: KvRequest) -> Problem | None:
+        """Return a 401 if the token of a request that has begun is no longer valid."""
+        if request.token is not None:
+            return None if self.node.store.tokens.find(request.token.digest) else token_gone(request.token)
         if b"authorization" not in request.headers:
-            return False
+            return None
         try:
             _, declared, _ = self._routes_for(request).find(request.method, request.target.partition(b"?")[0])
             self.access_control.check_access(declared.access, request.headers)
-        except (Problem, HTTPException) as error:
-            return isinstance(error, Problem)
-        return False
+        except (Unconfirmed, HTTPException):
+            return None
+        except Problem as problem:
+            return problem
+        return None
+
+    def _catch_up(self, request: KvRequest, what: str) -> Deferred[None]:
+        """Fire when the store has all that was committed before the request arrived. Fails with Unconfirmed."""
+
+        def end(error: Exception | None) -> None:
+            if error is None:
+                request.is_confirmed = True
+                caught_up.callback(None)
+            else:
+                reason = self.explain(error)
+                caught_up.errback(error if reason is None else Unconfirmed.of(what, reason.detail))
+
+        caught_up: Deferred[None] = Deferred(lambda _: read.cancel())
+        read = self.node.begin_read(CATCH_UP_TIMEOUT_S, end)
+        return caught_up
 
     def _routes_for(self, request: KvRequest) -> RouteTable:
         return self._routes if request.dialect is None else request.dialect.routes
@@ -183,8 +225,22 @@ class Site:
     def respond(self, request: KvRequest) -> Result:
         """Let Klein run the function of the route."""
         execute = self._execute if request.dialect is None else request.dialect.execute
-        result: Result = execute(request.endpoint, request)
+        try:
+            result: Result = execute(request.endpoint, request)
+        except Unconfirmed:
+            caught_up = self._catch_up(request, "lease")
+            caught_up.addBoth(lambda failure: request.resume(lambda: failure or self.respond(request)))
+            return _Waiting(caught_up.cancel)
         return result
+
+    def log_change(self, request: KvRequest, change: str) -> None:
+        """Log who has changed the members, the tokens, or many keys at once."""
+        if request.token is not None:
+            who = f"the token {request.token.name!r}"
+        else:
+            who = "the administrator (auth_token)" if self.settings.auth_token else "a client without a token"
+        request_id = request.request_id.decode("ascii")
+        _log.info("{who} {change}, in request {request_id}", who=who, change=change, request_id=request_id)
 
     def explain(self, error: BaseException) -> Problem | None:
         """Return the problem for an exception, or None if the exception is unexpected."""

@@ -24,6 +24,8 @@ def description():
 def check_documented(method, target, has_body, response):
     """Fail if the route does not declare this response, or that it takes a body."""
     target = target.encode() if isinstance(target, str) else target
+    if target.startswith(b"/v1/"):
+        return  # The description has only the native routes.
     try:
         _, declared, _ = ROUTES.find(method.encode(), ORIGIN.sub(b"", target.partition(b"?")[0]) or b"/")
     except HTTPException as error:

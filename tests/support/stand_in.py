@@ -56,6 +56,7 @@ class StandInNode:
     """A node. ``script`` has the errors and Deferreds that the next calls return."""
 
     cluster_format = FORMAT
+    is_behind = False
 
     def __init__(self, cluster, member):
         self.cluster = cluster

@@ -191,6 +191,8 @@ class RealWorld(World):
         if any(node.status().leader != self.member() for node in self.nodes.values()):
             return False
         store = self.node().store
+        if len(store.tokens):
+            return False
         endings = [RevokeLease(lease.id) for lease in store.leases]
         endings += [Leave(waiter.key, (waiter.ticket,)) for waiter in store.queues.freeze()]
         if len(store) or len(store.outcomes) or endings:

@@ -33,6 +33,7 @@ from minicloud.web.limits import MAX_IMPORTS
 from minicloud.web.options import ClusterOptions
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest, require_type
+from minicloud.web.rights import reads_all
 from minicloud.web.routes.bulk import NDJSON_TYPE, BadLine, BodyLines, ExportedLines, KeyLines, puts_of, stream_lines
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routing import Access, route
@@ -42,7 +43,7 @@ from minicloud.wire.handshake import OFFSET_FORMAT
 # ``GET /raft/backup``: the whole store at one revision, as lines of JSON with a checksum, see :mod:`minicloud.backups`.
 
 
-@route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE)
+@route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE, rights=reads_all)
 def raft_backup(site: Site, request: KvRequest[ReadOptions]) -> Result:
     """Return a backup of all keys."""
     return read(site.node, request, request.options, partial(stream_lines, site, partial(_Backup, site)))
@@ -149,6 +150,7 @@ class _RestoreRequest:
 
     def __init__(self, site: Site, request: KvRequest, timeout_s: float) -> None:
         self._site = site
+        self._request = request
         self._timeout_s = timeout_s
         self._id = secrets.token_hex(8)
         self._keys = BackupKeys()
@@ -174,6 +176,7 @@ class _RestoreRequest:
         finally:
             self._lines.close()
             self._site.imports -= 1
+        self._site.log_change(self._request, f"replaced all keys by the {outcome.restored} of a backup")
         if warning:
             _log.warn("{warning}", warning=warning)
         return json_response(RestoreDocument(outcome.restored, outcome.revision, warning))

@@ -31,6 +31,7 @@ from minicloud.web.limits import (
 )
 from minicloud.web.problems import rejected, with_progress
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest, has_body, require_type, value_too_large
+from minicloud.web.rights import authorize, writes
 from minicloud.web.routes.items import item, item_without_value
 from minicloud.web.routes.writes import WriteOptions, begin_write, forwards
 from minicloud.web.routing import Access, route
@@ -250,7 +251,7 @@ class _Import:
         # If this process was paused, the client may have retried elsewhere. This old batch could then overwrite newer writes.
         self._site.node.check_age(has_begun=True)
         puts, flags = puts_of(self._parse(batch))
-        command = PutMany(puts, self._options.fence, flags)
+        command = authorize(self._site.node.store, self._request, PutMany(puts, self._options.fence, flags))
 
         def send_to_leader(failure: Failure) -> Response | Deferred[Response] | Failure:
             part = copy(self._request)
@@ -321,6 +322,7 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     returns=ImportDocument,
     otherwise=("400 bad_line", "415 unsupported_media_type", "507 store_full"),
     begin=_begin,
+    rights=writes,
 )
 def import_keys(site: Site, request: KvRequest[WriteOptions]) -> Deferred[Response]:
     """Write the keys in the body."""

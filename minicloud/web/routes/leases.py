@@ -11,12 +11,14 @@ from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, bad_request, json_line, json_response
 from minicloud.kv.commands import GrantLease, LeaseDone, NoLease, Outcome, RenewLease, RevokeLease
 from minicloud.kv.leases import Lease
+from minicloud.kv.tokens import Token
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
 from minicloud.web.options import LEASE, REVISION, TTL, OptionKind, integer, option
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest, has_body
+from minicloud.web.rights import any_token, check_owner, reaches, writes
 from minicloud.web.routes.items import lease_number
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, LeaderOptions, begin_write, propose
@@ -105,6 +107,7 @@ def _begin_change(site: Site, request: KvRequest[LeaderOptions]) -> Response | N
     returns=LeaseChangeDocument,
     otherwise=("409 too_many", "507 store_full"),
     begin=_begin_change,
+    rights=writes,
 )
 def create_lease(site: Site, request: KvRequest[CreateLeaseOptions]) -> Result:
     """Create a lease."""
@@ -120,6 +123,7 @@ def create_lease(site: Site, request: KvRequest[CreateLeaseOptions]) -> Result:
     otherwise=_NO_LEASE,
     is_vital=True,
     begin=_begin_change,
+    rights=writes,
 )
 def renew_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     """Restart the ttl of a lease."""
@@ -135,6 +139,7 @@ def renew_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     returns=LeaseChangeDocument,
     otherwise=_NO_LEASE,
     begin=_begin_change,
+    rights=writes,
 )
 def revoke_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     """End a lease, and delete its keys."""
@@ -159,10 +164,10 @@ class ListLeasesOptions(ReadOptions):
     cursor: int = option(REVISION, "The `next_cursor` of the previous page.", 0)
 
 
-@route("GET", "/leases", Access.READER, options=ListLeasesOptions, returns=LeasesDocument)
+@route("GET", "/leases", Access.READER, options=ListLeasesOptions, returns=LeasesDocument, rights=any_token)
 def list_leases(site: Site, request: KvRequest[ListLeasesOptions]) -> Result:
-    """List the leases."""
-    respond = partial(_page, site.node, request.options)
+    """List the leases. An application's token gets only its own."""
+    respond = partial(_page, site.node, request.token, request.options)
     return read(
         site.node,
         request,
@@ -171,25 +176,35 @@ def list_leases(site: Site, request: KvRequest[ListLeasesOptions]) -> Result:
     )
 
 
-def _page(node: Node, options: ListLeasesOptions) -> bytes:
-    found = node.store.leases.after(options.cursor, options.limit + 1)
+def _page(node: Node, token: Token | None, options: ListLeasesOptions) -> bytes:
+    found = node.store.leases.after(options.cursor, options.limit + 1, None if token is None else token.create_revision)
     shown = [_document(node, lease) for lease in found[: options.limit]]
     next_cursor = str(shown[-1].id) if len(found) > len(shown) else None
     return json_line(LeasesDocument(shown, node.store.revision, next_cursor))
 
 
-@route("GET", LEASE_TEMPLATE, Access.READER, options=ReadOptions, returns=LeaseDocument, otherwise=_NO_LEASE)
+@route(
+    "GET",
+    LEASE_TEMPLATE,
+    Access.READER,
+    options=ReadOptions,
+    returns=LeaseDocument,
+    otherwise=_NO_LEASE,
+    rights=any_token,
+)
 def show_lease(site: Site, request: KvRequest[ReadOptions]) -> Result:
     """Show a lease with its keys."""
-    return read(site.node, request, request.options, partial(_show, site.node, lease_of(site, request)))
+    return read(site.node, request, request.options, partial(_show, site.node, request.token, lease_of(site, request)))
 
 
-def _show(node: Node, lease_id: int, header_lines: bytes) -> Response:
+def _show(node: Node, token: Token | None, lease_id: int, header_lines: bytes) -> Response:
     lease = node.store.leases.get(lease_id)
     if lease is None:
         raise rejected(NoLease(lease_id))
+    check_owner(token, lease)
     shown = _document(node, lease)
-    shown.keys = node.store.leases.keys_of(lease_id)
+    # The administrator may have attached keys that the token does not reach.
+    shown.keys = [key for key in node.store.leases.keys_of(lease_id) if reaches(token, key)]
     return json_response(shown, header_lines=NO_STORE + header_lines)
 
 

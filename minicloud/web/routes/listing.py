@@ -33,6 +33,7 @@ from minicloud.web.limits import (
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
 from minicloud.web.problems import bad_parameter
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
+from minicloud.web.rights import check_read
 from minicloud.web.routes.bulk import NDJSON_TYPE, export
 from minicloud.web.routes.items import KeyDocument, item, item_without_value
 from minicloud.web.routes.reads import ReadOptions, read
@@ -243,6 +244,7 @@ class ListOptions(ReadOptions):
     Access.READER,
     options=ListOptions,
     returns=(PageDocument, CountDocument, NDJSON_TYPE),
+    rights=lambda token, request: check_read(token, request.options.prefix, is_prefix=True),
 )
 def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
     """List, count or export keys."""

@@ -23,6 +23,7 @@ from minicloud.web.limits import MAX_WAITER_SHARE
 from minicloud.web.options import TIMEOUT, TTL, OptionKind, matching, one_of, option
 from minicloud.web.problems import bad_parameter, rejected
 from minicloud.web.request import LOCK_TEMPLATE, WAITING_FOR_LOCK, KvRequest, decode_key
+from minicloud.web.rights import authorize, writes_key
 from minicloud.web.routes.items import VALUE_TYPE
 from minicloud.web.routes.writes import DeleteDocument, LeaderOptions, begin_write, forwards
 from minicloud.web.routing import Access, route
@@ -94,6 +95,7 @@ def _begin(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
     returns=LockDocument,
     otherwise=("409 lock_taken", "409 too_many", "507 store_full"),
     begin=_begin,
+    rights=writes_key,
 )
 def acquire_lock(site: Site, request: KvRequest[AcquireOptions]) -> Result:
     """Wait for a lock, and take it. The body becomes the value of its key."""
@@ -142,11 +144,10 @@ async def _take_turn(site: Site, request: KvRequest[AcquireOptions], wait_s: flo
         elif not node.store.has_turn(key, ticket):
             _check_room(site)
     mode = options.mode if options.ticket or wait_s else "try"
+    command = authorize(node.store, request, Acquire(key, request.body, options.ttl_ms, ticket, mode))
     outcome = None
     try:
-        outcome = await node.acquire(
-            Acquire(key, request.body, options.ttl_ms, ticket, mode), wait_s, options.timeout_s
-        )
+        outcome = await node.acquire(command, wait_s, options.timeout_s)
         return outcome
     finally:
         may_have_place = outcome is None or (isinstance(outcome, NotAcquired) and outcome.is_queued)
@@ -180,7 +181,14 @@ async def _try_leader(site: Site, request: KvRequest[LeaderOptions], error: Node
 
 
 @route(
-    "DELETE", LOCK_TEMPLATE, Access.WRITER, options=LeaveOptions, returns=DeleteDocument, is_vital=True, begin=_begin
+    "DELETE",
+    LOCK_TEMPLATE,
+    Access.WRITER,
+    options=LeaveOptions,
+    returns=DeleteDocument,
+    is_vital=True,
+    begin=_begin,
+    rights=writes_key,
 )
 def leave_lock(site: Site, request: KvRequest[LeaveOptions]) -> Result:
     """Leave the queue of a lock. If the ticket holds the lock, release it."""
@@ -189,8 +197,9 @@ def leave_lock(site: Site, request: KvRequest[LeaveOptions]) -> Result:
 
 async def _leave(site: Site, request: KvRequest[LeaveOptions]) -> Response:
     options = request.options
+    command = authorize(site.node.store, request, Leave(request.key, (options.ticket,), releases=True))
     try:
-        outcome = await site.node.leave(Leave(request.key, (options.ticket,), releases=True), options.timeout_s)
+        outcome = await site.node.leave(command, options.timeout_s)
     except NodeError as error:
         return await _try_leader(site, request, error)
     assert isinstance(outcome, DeleteDone), "a Leave is never rejected"

@@ -88,7 +88,9 @@ def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respons
     join_request = JoinRequest(
         body.node_id, raft_addr, http_addr, body.voter, body.instance_id, body.cluster_id, body.only
     )
-    return _on_leader(site, request, partial(site.node.join, join_request))
+    return _on_leader(
+        site, request, partial(site.node.join, join_request), f"joined the member {body.node_id} at {raft_addr}"
+    )
 
 
 @route(
@@ -102,7 +104,9 @@ def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respons
 def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Remove a member."""
     body = decode_json(request, RemoveBody)
-    return _on_leader(site, request, partial(site.node.remove, body.node_id, body.force))
+    return _on_leader(
+        site, request, partial(site.node.remove, body.node_id, body.force), f"removed the member {body.node_id}"
+    )
 
 
 @route(
@@ -116,7 +120,8 @@ def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respo
 def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Transfer leadership."""
     body = decode_json(request, TransferBody, may_be_empty=True)
-    return _on_leader(site, request, partial(site.node.transfer, body.node_id))
+    change = f"transferred the leadership to {body.node_id or 'another voter'}"
+    return _on_leader(site, request, partial(site.node.transfer, body.node_id), change)
 
 
 @route(
@@ -129,22 +134,28 @@ def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Res
 )
 def cluster_dismiss(site: Site, request: KvRequest) -> Response:
     """Ignore another cluster for good, and end a suspension for it."""
-    site.node.dismiss(decode_json(request, DismissBody).cluster_id)
+    cluster_id = decode_json(request, DismissBody).cluster_id
+    site.node.dismiss(cluster_id)
+    site.log_change(request, f"dismissed the cluster {cluster_id}")
     return Response(204)
 
 
 def _on_leader(
-    site: Site, request: KvRequest[ChangeOptions], act: Callable[[float], Deferred[None]]
+    site: Site, request: KvRequest[ChangeOptions], act: Callable[[float], Deferred[None]], change: str
 ) -> Deferred[Response]:
-    """Carry out a request on the leader: here, or by forwarding it."""
+    """Carry out a request on the leader: here, or by forwarding it. ``change`` describes it for the log."""
     # If this process was just paused, the request may be old and could undo newer membership changes.
     site.node.check_age()
     timeout_s = request.options.timeout_s
 
+    def done(_: None) -> Response:
+        site.log_change(request, change)
+        return Response(204)
+
     def failed(failure: Failure) -> Response | Deferred[Response] | Failure:
         return site.forwarder.try_leader(failure, request, forward=True, timeout_s=timeout_s)
 
-    return act(timeout_s).addCallbacks(lambda _: Response(204), failed)
+    return act(timeout_s).addCallbacks(done, failed)
 
 
 def _address(name: str, text: str) -> str:

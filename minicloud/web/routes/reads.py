@@ -39,6 +39,7 @@ from minicloud.web.options import (
 )
 from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter, condition_failed
 from minicloud.web.request import KEY_TEMPLATE, KvRequest
+from minicloud.web.rights import reads_key
 from minicloud.web.routes.items import VALUE_TYPE, KeyDocument, item
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -149,6 +150,7 @@ So the key may be in an entry that the node has not applied yet."""
     headers=CONDITIONS,
     returns=(VALUE_TYPE, KeyDocument),
     otherwise=("304", "404 key_not_found"),
+    rights=reads_key,
 )
 def get_key(site: Site, request: KvRequest[GetOptions]) -> Result:
     """Read a key."""

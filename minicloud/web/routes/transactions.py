@@ -32,7 +32,9 @@ from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.options import KEY, LEASE, REVISION, TTL
 from minicloud.web.problems import rejected
 from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json
+from minicloud.web.rights import any_token, authorize
 from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, lease_number, ttl_ms, value_bytes
+from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, WriteOptions, begin_write, document, propose
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -42,8 +44,8 @@ _Revision = Annotated[int, msgspec.Meta(ge=0, le=MAX_INT)]
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 _Key = Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)]
 _Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
-"""Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`_text`."""
-_Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
+"""Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`text_of`."""
+Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
 _Lease = Annotated[
     msgspec.Raw,
     msgspec.Meta(extra_json_schema={"anyOf": [REVISION.schema, LEASE.schema, {"type": "null"}]}),
@@ -73,7 +75,7 @@ class PutBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     key: _Key
     value: _Text = msgspec.field(default_factory=msgspec.Raw)
     value_base64: bytes | None = None
-    ttl: _Ttl = msgspec.field(default_factory=msgspec.Raw)
+    ttl: Ttl = msgspec.field(default_factory=msgspec.Raw)
     lease: _Lease = msgspec.field(default_factory=msgspec.Raw)
 
 
@@ -82,7 +84,7 @@ class AddBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 
     key: _Key
     by: _Integer = 1
-    ttl: _Ttl = msgspec.field(default_factory=msgspec.Raw)
+    ttl: Ttl = msgspec.field(default_factory=msgspec.Raw)
 
 
 class OperationBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -142,9 +144,11 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
         "409 results_too_large",
         "409 too_many",
         "413 value_too_large",
+        "504 read_timeout",
         "507 store_full",
     ),
     begin=_begin,
+    rights=any_token,
 )
 def transact(site: Site, request: KvRequest[WriteOptions]) -> Result:
     """Carry out a transaction."""
@@ -156,7 +160,12 @@ def transact(site: Site, request: KvRequest[WriteOptions]) -> Result:
         _convert("else", body.otherwise, partial(_operation, site.node), max_value_bytes),
         request.options.fence,
     )
-    return propose(site, request, command, _respond)
+    if request.token is None or not request.token.read_only:
+        return propose(site, request, command, _respond)
+    # A read-only token must not even add a log entry, or an outcome to remember.
+    authorize(site.node.store, request, command)
+    options = ReadOptions(timeout_s=request.options.timeout_s)
+    return read(site.node, request, options, lambda _: _respond(site, command, site.node.store.look_up(command)))
 
 
 def _convert(
@@ -172,7 +181,7 @@ def _convert(
     return tuple(parts)
 
 
-def _text(name: str, raw: msgspec.Raw) -> str | None:
+def text_of(name: str, raw: msgspec.Raw) -> str | None:
     """Return a string, a number or a boolean as text; None for null or a missing field. Raises Problem (400)."""
     written = bytes(raw)
     if written in (b"", b"null"):
@@ -187,7 +196,7 @@ def _text(name: str, raw: msgspec.Raw) -> str | None:
 
 def _condition(body: ConditionBody, max_value_bytes: int) -> Condition:
     check_key(body.key)
-    text = _text("value", body.value)
+    text = text_of("value", body.value)
     has_value = text is not None or body.value_base64 is not None
     value = value_bytes(text, body.value_base64, max_value_bytes) if has_value else None
     condition = Condition(body.key, body.exists, body.revision, body.create_revision, value)
@@ -204,13 +213,13 @@ def _operation(node: Node, body: OperationBody, max_value_bytes: int) -> Operati
     if body.put is not None:
         return _put(node, body.put, max_value_bytes)
     if body.add is not None:
-        return Add(body.add.key, body.add.by, ttl_ms(_text("ttl", body.add.ttl)))
+        return Add(body.add.key, body.add.by, ttl_ms(text_of("ttl", body.add.ttl)))
     return Get(named[0].key) if body.delete is None else Delete(named[0].key)
 
 
 def _put(node: Node, body: PutBody, max_value_bytes: int) -> Put:
-    value = value_bytes(_text("value", body.value), body.value_base64, max_value_bytes)
-    own_ttl_ms, lease_text = ttl_ms(_text("ttl", body.ttl)), _text("lease", body.lease)
+    value = value_bytes(text_of("value", body.value), body.value_base64, max_value_bytes)
+    own_ttl_ms, lease_text = ttl_ms(text_of("ttl", body.ttl)), text_of("lease", body.lease)
     lease = 0 if lease_text is None else LEASE.parse(lease_text)
     if lease is None:
         raise bad_body(f"lease: expected {LEASE.expected}, not {lease_text!r}")

@@ -28,6 +28,7 @@ from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS, MAX_WATCHER_SHARE
 from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, convert, matching, option
 from minicloud.web.problems import bad_parameter, explain
 from minicloud.web.request import KvRequest
+from minicloud.web.rights import check_read
 from minicloud.web.routes.items import item
 from minicloud.web.routes.reads import ReadOptions, options_after, read
 from minicloud.web.routing import Access, Header, route
@@ -121,6 +122,7 @@ class WatchOptions(ReadOptions):
     ),
     returns=EVENTS_TYPE,
     otherwise=("410 compacted",),
+    rights=lambda token, request: check_read(token, request.options.keys.name, request.options.keys.is_prefix),
 )
 def watch_keys(site: Site, request: KvRequest[WatchOptions]) -> Result:
     """Stream the changes of a key, or of all keys with a prefix."""

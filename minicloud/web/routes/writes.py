@@ -14,7 +14,7 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import JSON_TYPE, Response, Result, Uncancellable, bad_request, json_response
+from minicloud.http.messages import JSON_TYPE, Problem, Response, Result, Uncancellable, bad_request, json_response
 from minicloud.kv.commands import (
     Add,
     AddDone,
@@ -47,6 +47,7 @@ from minicloud.web.options import (
 )
 from minicloud.web.problems import CHANGE_PROBLEMS, bad_parameter, rejected, with_progress
 from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
+from minicloud.web.rights import authorize, writes, writes_key
 from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE, lease_number
 from minicloud.web.routing import Access, Header, route
 from minicloud.web.site import Site
@@ -142,6 +143,8 @@ def forwards(site: Site, request: KvRequest[LeaderOptions]) -> bool:
 
 def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, respond: _Respond[_Command]) -> Result:
     """Propose a command, or send the request to the leader."""
+    if request.token is not None:
+        command = authorize(site.node.store, request, command)
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
     on_outcome = partial(request.resume, _finish, site, request, command, respond)
     site.node.submit(proposed, request.options.timeout_s, on_outcome)
@@ -172,8 +175,10 @@ def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -
         raise bad_request("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
     # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
+    # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
+    owner = "" if request.token is None else f"{request.token.create_revision}\t"
     fingerprint = blake2b(_encode_command(command), digest_size=_FINGERPRINT_BYTES).digest()
-    return Keyed(idempotency_key.decode("ascii") + suffix, fingerprint, command)
+    return Keyed(owner + idempotency_key.decode("ascii") + suffix, fingerprint, command)
 
 
 # Single keys
@@ -229,6 +234,7 @@ class PutOptions(WriteOptions):
     returns=PutDocument,
     otherwise=("404 lease_not_found", "409 too_many", "413 value_too_large", "507 store_full"),
     begin=_begin_key,
+    rights=writes_key,
 )
 def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     """Store the body under the key."""
@@ -247,6 +253,7 @@ def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     headers=(*CONDITIONS, IDEMPOTENCY_KEY),
     returns=DeleteDocument,
     begin=_begin_key,
+    rights=writes_key,
 )
 def delete_key(site: Site, request: KvRequest[WriteOptions]) -> Result:
     """Delete the key."""
@@ -276,6 +283,7 @@ class AddOptions(WriteOptions):
     returns=AddDocument,
     otherwise=("409 not_a_number", "507 store_full"),
     begin=begin_write,
+    rights=writes_key,
 )
 def add_to_key(site: Site, request: KvRequest[AddOptions]) -> Result:
     """Add to the key's integer value."""
@@ -341,6 +349,7 @@ class DeletePrefixOptions(WriteOptions):
     headers=(IDEMPOTENCY_KEY,),
     returns=DeletePrefixDocument,
     begin=begin_write,
+    rights=writes,
 )
 def delete_keys(site: Site, request: KvRequest[DeletePrefixOptions]) -> Result:
     """Delete all keys with a prefix."""
@@ -363,12 +372,15 @@ async def _delete_rest(
     for number in itertools.count(1):
         if not isinstance(outcome, DeletePrefixDone):
             raise with_progress(rejected(outcome), deleted=deleted)
+        if number == 1:
+            site.log_change(request, f"deleted the keys that begin with {command.prefix!r}")
         deleted += outcome.deleted
         if not outcome.more:
             site.operations.deletes += deleted
             return json_response(DeletePrefixDocument(deleted, outcome.revision))
         try:
-            outcome = await site.node.propose(only_once(request, command, number), max(0.0, until_s - site.now()))
-        except NodeError as error:
+            proposed = only_once(request, authorize(site.node.store, request, command), number)
+            outcome = await site.node.propose(proposed, max(0.0, until_s - site.now()))
+        except (NodeError, Problem) as error:
             raise with_progress(error, deleted=deleted) from None
     raise AssertionError("the loop has no end")

@@ -7,7 +7,7 @@ from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.backups import EMPTY
 from tests.unit.web.credentials import BEARER, TOKEN
 
-KEY, VALUE = "hidden", b"secret"
+KEY, VALUE = "hidden", b"classified"
 
 OPEN = {
     "GET /",
@@ -79,7 +79,7 @@ WRITES = {
     "POST /txn": [
         ("/txn", JSON, b'{"then":[{"get":{"key":"hidden"}}]}'),
         ("/txn", JSON, b'{"if":[{"key":"hidden","exists":false}],"else":[{"get":{"key":"hidden"}}]}'),
-        ("/txn", JSON, b'{"if":[{"key":"hidden","value":"secret"}]}'),
+        ("/txn", JSON, b'{"if":[{"key":"hidden","value":"classified"}]}'),
         ("/txn?fence=hidden:{revision}", JSON, b"{}"),
         ("/txn", JSON, b'{"then":[{"put":{"key":"new","value":"x"}},{"delete":{"key":"hidden"}}]}'),
     ],
@@ -93,6 +93,9 @@ WRITES = {
     "POST /raft/join": [("/raft/join", JSON, b'{"node_id":"new","raft_addr":"10.0.0.7:9011"}')],
     "POST /raft/remove": [("/raft/remove", JSON, b'{"node_id":"n3"}')],
     "POST /cluster/dismiss": [("/cluster/dismiss", JSON, b'{"cluster_id": "retired"}')],
+    "GET /tokens": [("/tokens", {}, None), ("/tokens?stale", {}, None)],
+    "POST /tokens": [("/tokens", JSON, b'{"name":"new"}')],
+    "DELETE /tokens/{name}": [("/tokens/old", {}, b"")],
     "POST /raft/transfer": [("/raft/transfer", JSON, b"{}")],
 }
 """Requests that always need the token."""
@@ -169,6 +172,8 @@ def test_the_token_is_checked_before_the_query(guarded, node):
 def test_the_same_requests_succeed_with_the_token(make_world, guarded, route, node, monkeypatch):
     for request in REQUESTS[route]:
         world = with_key(make_world(auth_token=TOKEN)) if route in WRITES else guarded
+        if route.startswith("DELETE /tokens"):
+            world.ask("POST", "/tokens", BEARER | JSON, b'{"name":"old"}')
         monkeypatch.setattr(world.node(node).rivals, "warnings", {"retired": "a cluster to dismiss"})
         assert send(world, route, request, node, BEARER).code < 400, request
 

@@ -22,7 +22,7 @@ def test_a_route_without_a_declaration_is_closed():
     assert access is Access.CLOSED
     for settings in (WebSettings("127.0.0.1:9001"), WebSettings("127.0.0.1:9001", auth_token="t")):
         with pytest.raises(Problem) as caught:
-            AccessControl(settings).check_access(access, {b"authorization": b"Bearer t"})
+            AccessControl(settings, node=None).check_access(access, {b"authorization": b"Bearer t"})
         assert caught.value.code == "closed"
 
 

@@ -1,0 +1,103 @@
+"""``cloudctl token``: creates, lists and revokes the tokens of applications."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from minicloud.cli import exits, output
+from minicloud.cli.group import call_client, cli, write_result
+from minicloud.cli.options import duration, shared_options
+from minicloud.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client import TokenInfo
+
+_COLUMNS = ("name", "rights", "prefixes", "expires in")
+
+
+@cli.group(short_help="Create, list and revoke tokens for applications.")
+@shared_options
+def token() -> None:
+    """Manage the tokens of applications. This needs the administrator's token, which is auth_token in the nodes' configuration.
+
+    \b
+    cloudctl token create shop --prefix shop/
+    cloudctl token list
+    cloudctl token revoke shop
+    """
+
+
+@token.command(short_help="Create a token, and print its secret.")
+@click.argument("name")
+@click.option("--read-only", is_flag=True, help="The token changes nothing.")
+@click.option(
+    "--prefix",
+    "prefixes",
+    multiple=True,
+    metavar="PREFIX",
+    help="Only keys that begin with this. May be repeated.  [default: all keys]",
+)
+@click.option(
+    "--ttl", type=duration("1ms", "87600h"), metavar="TIME", help="The token expires after this time.  [default: never]"
+)
+@shared_options
+@click.pass_context
+def create(ctx: click.Context, name: str, read_only: bool, prefixes: tuple[str, ...], ttl: float | None) -> int:
+    """Create a token, and print its secret. The secret cannot be shown again. No such token may manage members or tokens, or restore.
+
+    \b
+    cloudctl token create shop --prefix shop/ > shop.token
+    cloudctl token create audit --read-only --ttl 24h
+    """
+    if "" in prefixes:
+        raise click.BadParameter("the value is empty; set it, or omit the option", param_hint="--prefix")
+    created, options = call_client(
+        ctx, lambda client: client.create_token(name, read_only=read_only, prefixes=prefixes, ttl=ttl)
+    )
+    if options.output == "json":
+        output.write_json(created.document)
+    else:
+        output.write_line(created.secret)
+        output.write_message(f"{created.name}: created. Keep the secret: it cannot be shown again.")
+    return exits.OK
+
+
+@token.command("list", short_help="Show the tokens and their rights.")
+@shared_options
+@click.pass_context
+def list_tokens(ctx: click.Context) -> int:
+    """Show the tokens and their rights, without their secrets.
+
+    \b
+    cloudctl token list
+    """
+    tokens, options = call_client(ctx, lambda client: client.tokens())
+    if options.output == "json":
+        output.write_json({"tokens": [each.document for each in tokens]})
+    else:
+        output.write_rows(options.output, _COLUMNS, [_row(each) for each in tokens])
+    return exits.OK
+
+
+def _row(info: TokenInfo) -> tuple[object, ...]:
+    rights = "read" if info.read_only else "read, write"
+    return info.name, rights, " ".join(info.prefixes) or "(all keys)", info.document.get("expires_in") or "never"
+
+
+@token.command(short_help="Revoke a token.")
+@click.argument("name")
+@shared_options
+@click.pass_context
+def revoke(ctx: click.Context, name: str) -> int:
+    """Revoke a token. Its watches and other open requests end. Its keys stay.
+
+    \b
+    cloudctl token revoke shop
+    """
+    if not name:
+        raise click.BadParameter("the name is empty", param_hint="NAME")
+    _nothing, options = call_client(ctx, lambda client: client.revoke_token(name))
+    write_result(options, {"name": name, "revoked": True}, f"{printable(name)}: revoked")
+    return exits.OK

@@ -1,0 +1,195 @@
+"""What the token of an application may do. All functions raise Problem (403), which names the missing right.
+
+Two checks guard the keys, and both refuse what they do not know. Each route declares a ``rights`` function, which sees the request's path
+and query. And ``authorize`` sees each command before it is proposed.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Literal, TypeVar
+
+from msgspec.structs import replace
+
+from minicloud.http.messages import Problem
+from minicloud.kv.commands import (
+    Acquire,
+    Add,
+    Command,
+    Delete,
+    DeletePrefix,
+    Get,
+    GrantLease,
+    Leave,
+    NoLease,
+    Put,
+    PutMany,
+    RenewLease,
+    RevokeLease,
+    Steps,
+    Transaction,
+)
+from minicloud.kv.leases import Lease
+from minicloud.kv.store import Store
+from minicloud.kv.tokens import Token
+from minicloud.web.problems import Unconfirmed, rejected, token_gone
+from minicloud.web.request import KvRequest
+from minicloud.wire.limits import MAX_INT
+
+_Command = TypeVar("_Command", bound=Command)
+
+_READING_VERBS = frozenset(("get", "get-or-empty", "get-tree", "check-index", "check-session", "check-not-exists"))
+
+
+def forbidden(token: Token, right: Literal["read", "write", "lease", "admin"], what: str, why: str) -> Problem:
+    """Return a 403. It also has the token's rights, so that a client can tell where to go instead."""
+    extra = {"right": right, "token_name": token.name, "read_only": token.read_only, "prefixes": token.prefixes}
+    return Problem(403, "forbidden", "Forbidden", f"The token {token.name!r} may not {what}: {why}.", extra=extra)
+
+
+# Keys
+
+
+def reaches(token: Token | None, name: str) -> bool:
+    """Return whether a key, or all keys with a prefix, are within a token's prefixes. None stands for the administrator."""
+    return token is None or not token.prefixes or name.startswith(token.prefixes)
+
+
+def check_read(token: Token, name: str, is_prefix: bool = False) -> None:
+    """Check the right to read a key, or all keys with a prefix."""
+    if token.prefixes and not name.startswith(token.prefixes):
+        raise forbidden(token, "read", f"read {_keys(name, is_prefix)}", _reach(token))
+
+
+def check_write(token: Token, name: str, is_prefix: bool = False) -> None:
+    """Check the right to write a key, or all keys with a prefix."""
+    if token.read_only or (token.prefixes and not name.startswith(token.prefixes)):
+        why = "it is read-only" if token.read_only else _reach(token)
+        raise forbidden(token, "write", f"write {_keys(name, is_prefix)}", why)
+
+
+def _keys(name: str, is_prefix: bool) -> str:
+    if not is_prefix:
+        return f"the key {name!r}"
+    return f"all keys that begin with {name!r}" if name else "all keys"
+
+
+def _reach(token: Token) -> str:
+    return f"it is limited to keys that begin with {' or '.join(map(repr, token.prefixes))}"
+
+
+# Values for ``Declaration.rights``
+
+
+def only_administrator(token: Token, request: KvRequest[Any]) -> None:
+    """No application may use the route. This is the default."""
+    what = f"use {request.method.decode('ascii')} {request.route}"
+    raise forbidden(token, "admin", what, "that needs the administrator's token (auth_token)")
+
+
+def reads_key(token: Token, request: KvRequest[Any]) -> None:
+    """The route reads the key in its path."""
+    check_read(token, request.key)
+
+
+def writes_key(token: Token, request: KvRequest[Any]) -> None:
+    """The route writes the key in its path."""
+    check_write(token, request.key)
+
+
+def reads_all(token: Token, request: KvRequest[Any]) -> None:
+    """The route reads the whole store."""
+    check_read(token, "", is_prefix=True)
+
+
+def writes(token: Token, request: KvRequest[Any]) -> None:
+    """The route changes something. It passes its commands to ``authorize``."""
+    if token.read_only:
+        raise forbidden(token, "write", "write", "it is read-only")
+
+
+def any_token(token: Token, request: KvRequest[Any]) -> None:
+    """The route shows only what the token reaches or owns, and passes its commands to ``authorize``."""
+
+
+# Leases
+
+
+def owns(token: Token | None, lease: Lease) -> bool:
+    """Return whether a lease was granted to this token. None stands for the administrator, who may use all leases."""
+    return token is None or lease.owner == token.create_revision
+
+
+def check_owner(token: Token | None, lease: Lease) -> None:
+    """Check the right to see or use a lease."""
+    if token is not None and not owns(token, lease):
+        raise forbidden(token, "lease", f"use the lease {lease.id}", "it was granted to another token")
+
+
+# Commands
+
+
+def authorize(store: Store, request: KvRequest[Any], command: _Command) -> _Command:
+    """Check a command against the request's token, and return the command to propose.
+
+    Call this before the route's function has done anything: after Unconfirmed, the function is called again.
+    """
+    token = request.token
+    if token is None:
+        return command
+    if store.tokens.find(token.digest) is None:  # a request may propose several commands
+        raise token_gone(token)
+    _check(store, request, token, command)
+    return replace(command, owner=token.create_revision) if type(command) is GrantLease else command  # type: ignore[return-value]
+
+
+def _check(store: Store, request: KvRequest[Any], token: Token, command: Command | Get) -> None:
+    """A condition or a fence tells something about its key, so it needs the right to read that key."""
+    if type(command) is Put:  # nearly always
+        check_write(token, command.key)
+        if command.lease:
+            _check_lease(store, request, token, command.lease)
+    elif isinstance(command, Delete | Add | Acquire | Leave):
+        check_write(token, command.key)
+    elif isinstance(command, Get):
+        check_read(token, command.key)
+    elif isinstance(command, DeletePrefix | PutMany | Transaction | Steps):
+        _check_many(store, request, token, command)
+    elif isinstance(command, GrantLease | RenewLease | RevokeLease):
+        writes(token, request)
+        if not isinstance(command, GrantLease):
+            _check_lease(store, request, token, command.lease)
+    else:
+        only_administrator(token, request)
+    if (fence := getattr(command, "fence", None)) is not None:
+        check_read(token, fence.key)
+
+
+def _check_many(
+    store: Store, request: KvRequest[Any], token: Token, command: DeletePrefix | PutMany | Transaction | Steps
+) -> None:
+    if isinstance(command, DeletePrefix):
+        check_write(token, command.prefix, is_prefix=True)
+    elif isinstance(command, PutMany):
+        writes(token, request)
+        for key, _value, _ttl_ms in command.puts:
+            check_write(token, key)
+    elif isinstance(command, Transaction):
+        for condition in command.conditions:
+            check_read(token, condition.key)
+        for operation in (*command.then, *command.otherwise):  # which branch runs is known only later
+            _check(store, request, token, operation)
+    else:
+        for step in command.steps:
+            check = check_read if step.verb in _READING_VERBS else check_write
+            check(token, step.key, is_prefix=step.verb.endswith("-tree"))
+            if step.verb in ("lock", "unlock"):
+                _check_lease(store, request, token, step.session)
+
+
+def _check_lease(store: Store, request: KvRequest[Any], token: Token, lease_id: int) -> None:
+    """A lease keeps its owner, and its id is never used again. But an id beyond the store's revision may yet become another's lease."""
+    lease = store.leases.get(lease_id)
+    if lease is not None:
+        check_owner(token, lease)
+    elif store.revision < lease_id < MAX_INT:  # Consul's routes use MAX_INT for a session that never exists
+        raise rejected(NoLease(lease_id)) if request.is_confirmed else Unconfirmed.of("lease")

@@ -1,0 +1,196 @@
+"""``/tokens``: the administrator creates, lists and revokes the tokens of applications."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import Annotated, ClassVar
+
+import msgspec
+from attrs import frozen
+from twisted.python.failure import Failure
+
+from minicloud.durations import format_ttl
+from minicloud.http.messages import NO_STORE, Problem, Response, Result, json_response
+from minicloud.kv.commands import CreateToken, Outcome, RevokeToken, TokenDone, prefix_problem
+from minicloud.kv.tokens import Token
+from minicloud.web.access import digest_of, new_secret
+from minicloud.web.options import FLAG, KEY, ClusterOptions, option, percent_decode
+from minicloud.web.problems import CHANGE_PROBLEMS, rejected
+from minicloud.web.request import KvRequest, bad_body, decode_json
+from minicloud.web.routes.items import ttl_ms
+from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routes.transactions import Ttl, text_of
+from minicloud.web.routes.writes import IDEMPOTENCY_KEY, only_once
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
+from minicloud.wire.fields import ID_PATTERN
+from minicloud.wire.limits import MAX_PREFIXES
+
+_NAME = re.compile(r"(?=[A-Za-z0-9])" + ID_PATTERN)
+"""A name that began with a dash would look like an option to cloudctl, and clients remove ``..`` from a path."""
+
+_NO_AUTH_TOKEN = "409 no_auth_token"
+
+
+@frozen
+class TokenOptions(ClusterOptions):
+    """The options of a change of tokens."""
+
+    problems: ClassVar = (_NO_AUTH_TOKEN, *CHANGE_PROBLEMS)
+
+    forward: bool = option(FLAG, "Ignored: these requests are always forwarded to the leader.", False)
+
+
+class TokenBody(msgspec.Struct, forbid_unknown_fields=True):
+    """Body of POST /tokens."""
+
+    name: Annotated[str, msgspec.Meta(extra_json_schema={"pattern": "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$"})]
+    read_only: bool = False
+    prefixes: Annotated[
+        tuple[Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)], ...], msgspec.Meta(max_length=MAX_PREFIXES)
+    ] = ()
+    ttl: Ttl = msgspec.field(default_factory=msgspec.Raw)
+
+
+class TokenDocument(msgspec.Struct):
+    """A token without its secret."""
+
+    name: str
+    read_only: bool
+    prefixes: list[str]
+    """Empty if the token reaches all keys."""
+    create_revision: int
+    expires_in: str | None
+
+
+class NewTokenDocument(TokenDocument):
+    """Body of the response to POST /tokens."""
+
+    token: str
+    """The secret. It cannot be shown again."""
+
+
+class TokensDocument(msgspec.Struct):
+    """Body of the response to GET /tokens."""
+
+    tokens: list[TokenDocument]
+    revision: int
+
+
+class RevokedTokenDocument(msgspec.Struct):
+    """Body of the response to DELETE /tokens/{name}."""
+
+    name: str
+    revision: int
+
+
+def _begin(site: Site, request: KvRequest) -> None:
+    if not site.settings.auth_token:
+        detail = "This cluster has no auth_token, so everybody may do everything. Set auth_token on all nodes first."
+        raise Problem(409, "no_auth_token", "Nothing to guard", detail)
+
+
+@route(
+    "POST",
+    "/tokens",
+    Access.WRITER,
+    options=TokenOptions,
+    body=TokenBody,
+    returns=NewTokenDocument,
+    otherwise=("409 token_exists", "409 too_many"),
+    begin=_begin,
+)
+def create_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
+    """Create a token for an application. Only this response has its secret."""
+    body, secret = decode_json(request, TokenBody), new_secret()
+    if not _NAME.fullmatch(body.name):
+        raise bad_body("name: expected 1 to 64 letters, digits, dots, dashes and underscores; first a letter or digit")
+    for prefix in body.prefixes:
+        # An empty prefix usually comes from an unset variable. It would open all keys.
+        if problem := prefix_problem("a prefix", prefix) if prefix else "a prefix is empty; for all keys, give none":
+            raise bad_body(f"prefixes: {problem}")
+    prefixes, lasts_ms = tuple(dict.fromkeys(body.prefixes)), ttl_ms(text_of("ttl", body.ttl))
+    command = CreateToken(body.name, digest_of(secret.encode("ascii")), body.read_only, prefixes, lasts_ms)
+    # If this process was just paused, the request may be old and could bring back a name that was revoked since.
+    site.node.check_age()
+    proposed = site.node.propose(command, request.options.timeout_s)
+    return proposed.addCallbacks(partial(_created, site, request, command, secret), partial(_to_leader, site, request))
+
+
+def _created(site: Site, request: KvRequest, command: CreateToken, secret: str, outcome: Outcome) -> Response:
+    if not isinstance(outcome, TokenDone):
+        raise rejected(outcome)
+    if not outcome.changed:
+        detail = f"A token is called {command.name!r} already. Choose another name, or revoke that token first."
+        raise Problem(409, "token_exists", "Token exists", detail)
+    expires_in = format_ttl(command.ttl_ms / 1000) if command.ttl_ms else None
+    keys = " and ".join(map(repr, command.prefixes)) or "all keys"
+    rights = f"{'read-only' if command.read_only else 'read and write'}, {keys}, ttl {expires_in or 'none'}"
+    site.log_change(request, f"created the token {command.name!r} ({rights})")
+    prefixes = list(command.prefixes)
+    return json_response(
+        NewTokenDocument(command.name, command.read_only, prefixes, outcome.revision, expires_in, secret)
+    )
+
+
+def _to_leader(site: Site, request: KvRequest[TokenOptions], failure: Failure) -> Result:
+    return site.forwarder.try_leader(failure, request, forward=True, timeout_s=request.options.timeout_s)
+
+
+@route(
+    "GET",
+    "/tokens",
+    Access.WRITER,
+    options=ReadOptions,
+    returns=TokensDocument,
+    otherwise=(_NO_AUTH_TOKEN,),
+    begin=_begin,
+)
+def list_tokens(site: Site, request: KvRequest[ReadOptions]) -> Result:
+    """List the tokens of applications, without their secrets."""
+
+    def respond(header_lines: bytes) -> Response:
+        store = site.node.store
+        tokens = [_document(site, token) for token in sorted(store.tokens, key=lambda token: token.name)]
+        return json_response(TokensDocument(tokens, store.revision), header_lines=NO_STORE + header_lines)
+
+    return read(site.node, request, request.options, respond)
+
+
+def _document(site: Site, token: Token) -> TokenDocument:
+    left_s = site.node.ends_in(token)
+    expires_in = None if left_s is None else format_ttl(left_s)
+    return TokenDocument(token.name, token.read_only, list(token.prefixes), token.create_revision, expires_in)
+
+
+@route(
+    "DELETE",
+    "/tokens/{name}",
+    Access.WRITER,
+    options=TokenOptions,
+    headers=(IDEMPOTENCY_KEY,),
+    returns=RevokedTokenDocument,
+    otherwise=("404 token_not_found",),
+    begin=_begin,
+)
+def revoke_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
+    """Revoke a token. Each node ends its open requests when it applies the revocation."""
+    name = (percent_decode(request.rest) or b"").decode("latin-1")
+    if not _NAME.fullmatch(name):
+        raise _not_found()
+
+    def revoked(outcome: Outcome) -> Response:
+        if not isinstance(outcome, TokenDone):
+            raise rejected(outcome)
+        if not outcome.changed:
+            raise _not_found()
+        site.log_change(request, f"revoked the token {name!r}")
+        return json_response(RevokedTokenDocument(name, outcome.revision))
+
+    proposed = site.node.propose(only_once(request, RevokeToken(name)), request.options.timeout_s)
+    return proposed.addCallbacks(revoked, partial(_to_leader, site, request))
+
+
+def _not_found() -> Problem:
+    return Problem(404, "token_not_found", "Token not found", "No token has this name. It may have expired.")

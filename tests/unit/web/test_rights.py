@@ -1,0 +1,390 @@
+"""What a prefix token and a read-only token may do, on every route. A route without a case here fails the first test."""
+
+import re
+from base64 import b64encode
+from typing import NamedTuple
+
+import pytest
+
+from minicloud.consul import ConsulApi
+from minicloud.http.messages import Problem
+from minicloud.kv.commands import Abandon, Expire, PutMany, RevokeToken
+from minicloud.kv.ranges import KeyRange
+from minicloud.web.request import KvRequest
+from minicloud.web.rights import authorize
+from minicloud.web.routing import Access, RouteTable
+from minicloud.web.session_ids import session_id
+from tests.sim.stage import settle
+from tests.support.documented import ROUTES
+from tests.support.world import RealWorld, new_cluster
+from tests.unit.web.backups import EMPTY
+from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
+
+NDJSON = {"Accept": "application/x-ndjson", "Content-Type": "application/x-ndjson"}
+
+HIDDEN_KEYS = ("ap/unnamed", "app", "app.unnamed", "app0unnamed", "unnamed", "zoo/k", "zoo/unnamed")
+"""They come before, between and after the prefixes. No request has the word ``unnamed``."""
+HIDDEN_VALUE = b"classified"
+LEAKS = (b"unnamed", HIDDEN_VALUE, b64encode(HIDDEN_VALUE)[:12])
+
+WORDS = {"read": b"read", "write": b"write", "lease": b"use the lease"}
+"""How the text of a 403 names each right."""
+
+
+class Case(NamedTuple):
+    """A request. ``@`` stands for a prefix, ``<created>`` and ``<revision>`` for those of the key ``@k``, and ``<lease>`` and
+    ``<session>`` for a lease of the prefix's owner."""
+
+    right: str
+    """What it needs: read or write for ``@``, own (the lease), all (to read all keys), or admin. Any token that may write
+    can get something new, and any token a filtered list."""
+    target: str
+    body: bytes | None = None
+    headers: dict = {}
+
+
+def txn(right, body, query=""):
+    return Case(right, "/txn" + query, body, JSON | {"Idempotency-Key": "<unique>"})
+
+
+def steps(right, verb, key, field='"Flags":0'):
+    body = f'[{{"KV":{{"Verb":"get","Key":"app/k"}}}},{{"KV":{{"Verb":"{verb}","Key":"{key}",{field}}}}}]'
+    return Case(right, "/v1/txn", body.encode())
+
+
+CASES = {
+    "GET /kv/{key}": [
+        Case("read", "/kv/@k"),
+        Case("read", "/kv/@k?format=json&stale"),
+        Case("read", "/kv/@k?min_revision=1"),
+        Case("read", "/kv/@k?wait=1s&after=1"),
+        Case("read", "/kv/@k", headers={"If-None-Match": "*"}),
+        Case("read", "http://127.0.0.1/kv/@k"),
+    ],
+    "GET /kv": [
+        Case("read", "/kv?prefix=@"),
+        Case("read", "/kv?prefix=@&count&stale"),
+        Case("read", "/kv?prefix=@&start=a"),
+        Case("read", "/kv?prefix=@&start=b"),
+        Case("read", "/kv?prefix=@&contains=n&keys_only&values_up_to=100"),
+        Case("read", "/kv?prefix=@&delimiter=n"),
+        Case("read", "/kv?prefix=@&start=a", headers=NDJSON),
+        Case("all", "/kv"),
+        Case("all", "/kv?count"),
+        Case("all", "/kv?prefix=app"),
+        Case("all", "/kv?start=app/"),
+        Case("all", "/kv?contains=app/"),
+        Case("all", "/kv?delimiter=/"),
+        Case("all", "/kv?keys_only", headers=NDJSON),
+    ],
+    "GET /watch": [
+        Case("read", "/watch?prefix=@&initial"),
+        Case("read", "/watch?prefix=@&from=1"),
+        Case("read", "/watch?key=@k&initial&stale"),
+        Case("read", "/watch?prefix=@", headers={"Last-Event-ID": "1"}),
+        Case("all", "/watch"),
+        Case("all", "/watch?prefix=app&initial"),
+    ],
+    "PUT /kv/{key}": [
+        Case("write", "/kv/@k", b"x"),
+        Case("write", "/kv/@k?forward&ttl=1h", b"x", {"If-Match": "*", "Idempotency-Key": "<unique>"}),
+        Case("write", "/kv/app/new?fence=@k:<created>", b"x"),
+        Case("own", "/kv/app/new?lease=<lease>", b"x"),
+    ],
+    "POST /kv/{key}": [Case("write", "/kv/@n?add=1"), Case("write", "/kv/app/n?add=1&fence=@k:<created>")],
+    "DELETE /kv/{key}": [Case("write", "/kv/@k"), Case("write", "/kv/app/n?fence=@k:<created>")],
+    "DELETE /kv": [Case("write", "/kv?prefix=@"), Case("write", "/kv?prefix=app/n&fence=@k:<created>")],
+    "POST /kv": [
+        Case("write", "/kv", b'{"key":"app/new","value":"x"}\n{"key":"@new","value":"x"}', NDJSON),
+        Case("write", "/kv?fence=@k:<created>", b'{"key":"app/new","value":"x"}', NDJSON),
+    ],
+    "POST /txn": [
+        txn("read", b'{"then":[{"get":{"key":"app/k"}},{"get":{"key":"@k"}}]}'),
+        txn("read", b'{"else":[{"get":{"key":"@k"}}]}'),
+        txn("read", b'{"if":[{"key":"@k","exists":true}]}'),
+        txn("read", b'{"if":[{"key":"app/k","exists":true},{"key":"@k","value":"guess"}]}'),
+        txn("read", b"{}", "?fence=@k:<created>"),
+        txn("write", b'{"then":[{"put":{"key":"app/new","value":"x"}},{"put":{"key":"@k","value":"x"}}]}'),
+        txn("own", b'{"else":[{"put":{"key":"app/new","value":"x","lease":<lease>}}]}'),
+        txn("write", b'{"else":[{"delete":{"key":"@k"}}]}'),
+        txn("write", b'{"then":[{"add":{"key":"@n"}}]}'),
+    ],
+    "POST /leases": [Case("new", "/leases?ttl=1h")],
+    "GET /leases": [Case("filtered", "/leases"), Case("filtered", "/leases?limit=1&stale")],
+    "GET /leases/{lease}": [Case("own", "/leases/<lease>")],
+    "PUT /leases/{lease}": [Case("own", "/leases/<lease>")],
+    "DELETE /leases/{lease}": [Case("own", "/leases/<lease>")],
+    "POST /locks/{key}": [Case("write", "/locks/@<unique>?ttl=1h"), Case("write", "/locks/@<unique>?ttl=1h&wait=0")],
+    "DELETE /locks/{key}": [Case("write", "/locks/@k?ticket=a")],
+    "GET /v1/agent/self": [Case("filtered", "/v1/agent/self")],
+    "GET /v1/kv/{key}": [
+        Case("read", "/v1/kv/@k"),
+        Case("read", "/v1/kv/@k?raw&stale"),
+        Case("read", "/v1/kv/@k?index=1"),
+        Case("read", "/v1/kv/@?recurse"),
+        Case("read", "/v1/kv/@?keys&separator=n&index=1"),
+        Case("all", "/v1/kv/?recurse"),
+        Case("all", "/v1/kv/app?keys"),
+    ],
+    "PUT /v1/kv/{key}": [
+        Case("write", "/v1/kv/@k?flags=1", b"x"),
+        Case("write", "/v1/kv/@k?cas=1", b"x"),
+        Case("own", "/v1/kv/app/k?acquire=<session>", b"x"),
+        Case("own", "/v1/kv/app/k?release=<session>", b"x"),
+    ],
+    "DELETE /v1/kv/{key}": [
+        Case("write", "/v1/kv/@k"),
+        Case("write", "/v1/kv/@k?cas=1"),
+        Case("write", "/v1/kv/@?recurse"),
+    ],
+    "PUT /v1/txn": [
+        *(steps("read", verb, "@k") for verb in ("get", "get-or-empty")),
+        steps("read", "get-tree", "@"),
+        steps("read", "check-not-exists", "@none"),
+        steps("read", "check-index", "@k", '"Index":<revision>'),
+        steps("read", "check-session", "@k"),
+        steps("all", "get-tree", "app"),
+        *(steps("write", verb, "@k", '"Index":<revision>') for verb in ("set", "cas", "delete", "delete-cas")),
+        steps("write", "delete-tree", "@"),
+        *(steps("own", verb, "app/held", '"Session":"<session>"') for verb in ("lock", "unlock")),
+    ],
+    "PUT /v1/session/create": [Case("new", "/v1/session/create")],
+    "PUT /v1/session/renew/{id}": [Case("own", "/v1/session/renew/<session>")],
+    "PUT /v1/session/destroy/{id}": [Case("own", "/v1/session/destroy/<session>")],
+    "GET /v1/session/info/{id}": [Case("own", "/v1/session/info/<session>")],
+    "GET /v1/session/list": [Case("filtered", "/v1/session/list"), Case("filtered", "/v1/session/list?index=1")],
+    "GET /v1/session/node/{name}": [Case("filtered", "/v1/session/node/n1")],
+    "GET /raft/backup": [Case("all", "/raft/backup"), Case("all", "/raft/backup?stale")],
+    "POST /raft/restore": [Case("admin", "/raft/restore", EMPTY, NDJSON)],
+    "POST /raft/join": [Case("admin", "/raft/join", b'{"node_id":"new","raft_addr":"10.0.0.7:9011"}', JSON)],
+    "POST /raft/remove": [Case("admin", "/raft/remove", b'{"node_id":"n3"}', JSON)],
+    "POST /raft/transfer": [Case("admin", "/raft/transfer", b"{}", JSON)],
+    "POST /cluster/dismiss": [Case("admin", "/cluster/dismiss", b'{"cluster_id":"retired"}', JSON)],
+    "GET /tokens": [Case("admin", "/tokens")],
+    "POST /tokens": [Case("admin", "/tokens", b'{"name":"new"}', JSON)],
+    "DELETE /tokens/{name}": [Case("admin", "/tokens/reader")],
+}
+
+DECLARED = {
+    f"{declared.method} {declared.template}": declared
+    for route in (*ROUTES.routes, *RouteTable(ConsulApi.app).routes)
+    for _, declared in route.endpoints.values()
+}
+GUARDED = sorted(name for name, declared in DECLARED.items() if declared.access is not Access.OPEN)
+
+
+class Stage:
+    """A cluster with hidden keys, and three tokens."""
+
+    def __init__(self):
+        self.world = world = RealWorld(new_cluster(), auth_token=TOKEN, auth_reads=True)
+        self.app = new_token(world, "app", prefixes=["app/", "other/"])
+        self.reader = new_token(world, "reader", read_only=True)
+        self.writer = new_token(world, "writer")
+        world.apply(PutMany(tuple((key, HIDDEN_VALUE, 0) for key in HIDDEN_KEYS)))
+        self.sent = 0
+        self.leases = {"zoo/": world.ask("POST", "/leases?ttl=1d&name=unnamed", self.writer).json["id"], "app/": 0}
+        world.ask("PUT", "/v1/session/create", self.writer, b'{"Name":"unnamed","Node":"n1"}')
+        self.prepare()
+
+    def prepare(self):
+        """Put back what a case may have removed."""
+        if self.world.value("app/k") is None:
+            self.world.fill(["app/k"])
+        if self.world.node().store.leases.get(self.leases["app/"]) is None:
+            self.leases["app/"] = self.world.ask("POST", "/leases?ttl=1d", self.app).json["id"]
+        settle(self.world.cluster)
+
+    def send(self, route, case, prefix, token, node, method=None):
+        self.sent += 1
+        record = self.world.node().store.get(f"{prefix}k")
+        words = {"@": prefix, "<created>": record.create_revision, "<revision>": record.revision}
+        words["<session>"] = session_id(self.world.node(), self.leases[prefix])
+        words |= {"<unique>": self.sent, "<lease>": self.leases[prefix]}
+
+        def filled(text):
+            for word, value in words.items():
+                text = text.replace(word, str(value))
+            return text
+
+        headers = {name: filled(value) for name, value in case.headers.items()} | token
+        body = case.body and filled(case.body.decode()).encode()
+        return self.world.begin(method or route.split()[0], filled(case.target), headers, body, node)
+
+    @property
+    def state(self):
+        """Every change needs a log entry."""
+        return self.world.node().status().last_log_index
+
+    @property
+    def hidden(self):
+        return [item for item in self.world.node().store.items(KeyRange()) if not item[0].startswith("app/")]
+
+
+@pytest.fixture(scope="module")
+def stage():
+    return Stage()
+
+
+def assert_forbidden(response, right, case):
+    assert response.code == 403, (case, response)
+    if case.target.startswith("/v1/"):
+        assert re.match(rb"Permission denied: The token '\w+' may not " + WORDS[right], response.body), (case, response)
+    else:
+        assert (response.problem, response.json["right"]) == ("forbidden", right), case
+    assert not {"etag", "x-consul-index"} & response.headers.keys()
+
+
+def assert_no_leak(response, case):
+    assert not [leak for leak in LEAKS if leak in response.head + response.body], (case, response)
+
+
+def test_every_route_that_needs_a_token_has_cases():
+    assert sorted(route for route, cases in CASES.items() if cases) == GUARDED
+
+
+@pytest.mark.parametrize("route", GUARDED)
+def test_a_prefix_token_learns_and_changes_nothing_outside_its_prefixes(stage, route, node):
+    stage.prepare()
+    before = stage.state
+    for case in CASES[route]:
+        if case.right in ("new", "filtered"):
+            continue  # it names nothing, so it has no outside
+        response = stage.send(route, case, "zoo/", stage.app, node)
+        right = "read" if "fence=@" in case.target else {"all": "read", "own": "lease"}.get(case.right, case.right)
+        assert_forbidden(response, right, case)
+        assert_no_leak(response, case)
+        if route.startswith("GET"):
+            assert stage.send(route, case, "zoo/", stage.app, node, "HEAD").code == 403, case
+    assert stage.state == before
+
+
+@pytest.mark.parametrize("route", GUARDED)
+def test_a_prefix_token_works_inside_its_prefixes_and_learns_nothing_else_there(stage, route, node):
+    hidden = stage.hidden
+    for case in CASES[route]:
+        if case.right not in ("all", "admin"):
+            stage.prepare()
+            response = stage.send(route, case, "app/", stage.app, node)
+            assert response.code in (200, 204, 304), (case, response)
+            assert_no_leak(response, case)
+    assert stage.hidden == hidden
+
+
+@pytest.mark.parametrize("route", GUARDED)
+def test_a_read_only_token_reads_everything_and_changes_nothing(stage, route, node):
+    stage.prepare()
+    before = stage.state
+    for case in CASES[route]:
+        response = stage.send(route, case, "zoo/", stage.reader, node)
+        if case.right in ("read", "all", "filtered"):
+            assert response.code in (200, 304), (case, response)
+        elif case.right == "own":
+            assert response.code == 403, (case, response)
+        else:
+            assert_forbidden(response, "admin" if case.right == "admin" else "write", case)
+    assert stage.state == before
+
+
+@pytest.mark.parametrize("route", [route for route, cases in CASES.items() if cases[0].right == "admin"])
+def test_a_token_for_all_keys_is_no_administrator(stage, route, node):
+    for case in CASES[route]:
+        assert_forbidden(stage.send(route, case, "zoo/", stage.writer, node), "admin", case)
+
+
+def test_open_routes_show_a_prefix_token_no_keys(stage, node):
+    for route in DECLARED.keys() - GUARDED:
+        method, path = route.split()
+        assert method == "GET", "an open route changes nothing"
+        assert_no_leak(stage.world.begin("GET", path, stage.app, node=node), route)
+
+
+def test_the_leaks_would_be_noticed(stage):
+    body = stage.world.ask("GET", "/kv", stage.reader).body
+    assert LEAKS[0] in body
+    assert LEAKS[1] in body
+
+
+def test_a_forbidden_request_names_the_missing_right(stage):
+    problem = stage.world.ask("DELETE", "/kv?prefix=app", stage.app).json
+    assert problem["detail"] == (
+        "The token 'app' may not write all keys that begin with 'app': "
+        "it is limited to keys that begin with 'app/' or 'other/'."
+    )
+    assert (problem["token_name"], problem["prefixes"], problem["read_only"]) == ("app", ["app/", "other/"], False)
+    detail = stage.world.ask("PUT", "/kv/a", stage.reader, b"x").json["detail"]
+    assert detail == "The token 'reader' may not write the key 'a': it is read-only."
+
+
+@pytest.mark.parametrize("key", ["app/../zoo/k", "app/%2E%2E/zoo/k", "app%2F..%2Fzoo%2Fk"])
+def test_dots_do_not_lead_out_of_a_prefix(stage, key, node):
+    hidden = stage.hidden
+    assert stage.world.ask("PUT", f"/kv/{key}", stage.app, b"x", node=node).json["key"] == "app/../zoo/k"
+    assert stage.hidden == hidden
+
+
+def test_a_cursor_does_not_lead_out_of_a_prefix(stage, node):
+    ask = stage.world.ask
+    for query in ("", "&prefix=zoo/", "&prefix=ap"):
+        cursor = ask("GET", f"/kv?limit=1{query}", BEARER).json["next_cursor"]
+        assert ask("GET", f"/kv?cursor={cursor}{query}", stage.app, node=node).code == 403
+        assert ask("GET", f"/kv?cursor={cursor}&prefix=app/", stage.app, node=node).code == 400
+
+
+def test_each_token_has_its_own_remembered_outcomes(stage, node):
+    def add(token):
+        headers = token | {"Idempotency-Key": f"same on the {node}"}
+        return stage.world.ask("POST", f"/kv/app/{node}?add=1", headers, node=node).json["value"]
+
+    assert [add(token) for token in (BEARER, stage.app, stage.writer) * 2] == [1, 2, 3] * 2
+
+
+def test_a_read_only_transaction_gives_the_same_results_as_any_other(stage, node):
+    body = b'{"if":[{"key":"zoo/k","value":"wrong"}],"else":[{"get":{"key":"zoo/k"}},{"get":{"key":"none"}}]}'
+    logged, read = (stage.world.ask("POST", "/txn", each | JSON, body, node=node) for each in (BEARER, stage.reader))
+    assert read.json == logged.json
+    assert stage.world.ask("POST", "/txn?fence=zoo/k:1", stage.reader | JSON, body, node=node).problem == "fence_lost"
+
+
+def test_a_lease_shows_its_owner_only_the_keys_that_it_reaches(stage, node):
+    ask = stage.world.ask
+    lease = ask("POST", "/leases?ttl=1d", stage.app, node=node).json["id"]
+    for key, token in (("app/leased", stage.app), ("zoo/leased", BEARER)):
+        assert ask("PUT", f"/kv/{key}?lease={lease}", token, b"x", node=node).code == 200
+    assert ask("GET", f"/leases/{lease}", stage.app, node=node).json["keys"] == ["app/leased"]
+    assert ask("GET", f"/leases/{lease}", BEARER, node=node).json["keys"] == ["app/leased", "zoo/leased"]
+    assert lease in [each["id"] for each in ask("GET", "/leases", stage.app, node=node).json["leases"]]
+    assert ask("GET", "/leases", stage.reader, node=node).json["leases"] == []
+    assert ask("DELETE", f"/leases/{lease}", BEARER, node=node).code == 200
+
+
+def test_a_lease_that_is_being_granted_to_another_token_cannot_be_revoked(stage):
+    stage.prepare()
+    world = stage.world
+    lease = world.revision() + 1
+    granting, revoking = world.connect(), world.connect()
+    granting.request("POST", "/leases?ttl=1d", stage.writer)
+    revoking.request("DELETE", f"/leases/{lease}", stage.app)
+    assert granting.response().json["id"] == lease
+    assert revoking.response().problem in ("forbidden", "lease_not_found")
+    settle(world.cluster)
+    assert world.node().store.leases.get(lease)
+    assert world.ask("PUT", f"/leases/{lease + 100}", stage.app).problem == "lease_not_found"
+
+
+def test_consuls_clients_send_a_token_in_a_header_or_in_the_query(stage, node):
+    ask, secret = stage.world.ask, stage.app["Authorization"].split()[1]
+    for query, headers in ((f"?token={secret}", {}), ("", {"X-Consul-Token": secret})):
+        assert ask("PUT", f"/v1/kv/app/k{query}", headers, b"x", node=node).body == b"true"
+        assert ask("GET", f"/v1/kv/zoo/k{query}", headers, node=node).code == 403
+    session = ask("PUT", "/v1/session/create", stage.app, node=node).body.split(b'"')[3]
+    assert session in ask("GET", "/v1/session/list", stage.app, node=node).body
+    assert ask("PUT", "/v1/session/destroy/00000000-0000-0000-0000-000000000000", stage.app, node=node).body == b"true"
+
+
+@pytest.mark.parametrize("command", [Abandon("id"), Expire(), RevokeToken("reader")])
+def test_a_command_without_a_rule_is_for_the_administrator(stage, command):
+    store = stage.world.node().store
+    request = KvRequest(b"POST", b"/new", {}, False, token=store.tokens.get("writer"))
+    with pytest.raises(Problem, check=lambda problem: problem.extra["right"] == "admin"):
+        authorize(store, request, command)

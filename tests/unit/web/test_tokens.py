@@ -1,0 +1,276 @@
+"""The life of an application's token: its creation, its first use on each node, and its end."""
+
+import json
+
+import pytest
+from twisted.logger import formatEvent
+
+from minicloud.kv.commands import Put, RevokeToken
+from minicloud.node import node as node_module
+from minicloud.raft.messages import AppendEntries
+from minicloud.web.limits import MAX_IMPORTED_KEYS
+from tests.sim.stage import Traffic, elect, fall_behind, isolate, rejoin, settle, world_of
+from tests.support.memory_http import dechunk, encode_request
+from tests.support.world import RealWorld
+from tests.unit.web.backups import EMPTY
+from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
+from tests.unit.web.watchers import Watcher
+
+NDJSON = {"Accept": "application/x-ndjson", "Content-Type": "application/x-ndjson"}
+
+
+@pytest.fixture
+def world(make_world):
+    world = make_world(auth_token=TOKEN, auth_reads=True)
+    yield world
+    world.cluster.network.script = None
+
+
+def revoke(world, name="app", node="leader"):
+    assert world.ask("DELETE", f"/tokens/{name}", BEARER, node=node).json["name"] == name
+
+
+def hold_entries(world):
+    """Let the follower get only heartbeats."""
+    return Traffic(world.cluster).hold(AppendEntries, target=world.id_of("follower"))
+
+
+def test_a_token_is_created_listed_and_revoked(world, node):
+    body = {"name": "app", "read_only": True, "prefixes": ["a/", "ключ", "a/"], "ttl": "1h"}
+    response = world.ask("POST", "/tokens", BEARER | JSON, json.dumps(body).encode(), node=node)
+    created = response.json
+    secret = created.pop("token")
+    assert response["Cache-Control"] == "no-store"
+    assert (created["prefixes"], created["read_only"], created["expires_in"]) == (["a/", "ключ"], True, "3600s")
+    (listed,) = world.ask("GET", "/tokens", BEARER, node=node).json["tokens"]
+    assert listed == created | {"expires_in": listed["expires_in"]}
+    assert secret.encode() not in repr(list(world.node().store.tokens)).encode()
+    assert world.ask("POST", "/tokens", BEARER | JSON, b'{"name":"app"}', node=node).problem == "token_exists"
+    revoke(world, node=node)
+    assert world.ask("DELETE", "/tokens/app", BEARER, node=node).problem == "token_not_found"
+    assert world.ask("GET", "/kv/a/", {"Authorization": f"Bearer {secret}"}, node=node).problem == "unauthorized"
+    new_token(world, "app")
+    assert world.ask("GET", "/kv/a/", {"Authorization": f"Bearer {secret}"}, node=node).problem == "unauthorized"
+    revoke(world)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"name": ""},
+        {"name": ".."},
+        {"name": "a b"},
+        {"name": "a\n"},
+        {"name": "a" * 65},
+        {"prefixes": [""]},
+        {"prefixes": "a/"},
+        {"prefixes": ["a\n"]},
+        {"prefixes": ["a" * 1025]},
+        {"prefixes": [str(number) for number in range(33)]},
+        {"prefix": "a/"},
+        {"read_only": "yes"},
+        {"ttl": "soon"},
+        {"ttl": 0},
+    ],
+)
+def test_a_wrong_field_creates_no_token(make_scripted, fields):
+    world = make_scripted(auth_token=TOKEN)
+    body = json.dumps({"name": "app"} | fields).encode()
+    assert world.ask("POST", "/tokens", BEARER | JSON, body).problem == "bad_body"
+    assert not world.leader.calls
+
+
+def test_without_auth_token_there_is_nothing_to_guard(scripted):
+    for method, path, body in (
+        ("POST", "/tokens", b'{"name":"a"}'),
+        ("GET", "/tokens", None),
+        ("DELETE", "/tokens/a", None),
+    ):
+        assert scripted.ask(method, path, JSON, body).problem == "no_auth_token"
+
+
+def test_a_backup_has_no_tokens_and_a_restore_keeps_them(world):
+    app = new_token(world, "findme")
+    assert b"findme" not in world.begin("GET", "/raft/backup", app).body
+    assert world.ask("POST", "/raft/restore", BEARER | NDJSON, EMPTY).code == 200
+    world.put("a", headers=app)
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "headers", "body"),
+    [
+        ("GET", "/kv?stale", {}, None),
+        ("PUT", "/kv/a", {}, b"x" * 200_000),
+        ("PUT", "/kv/a", {"Expect": "100-continue"}, b"x"),
+        ("POST", "/kv", NDJSON, b'{"key":"a","value":"x"}'),
+    ],
+    ids=["read", "large write", "continued write", "import"],
+)
+def test_a_follower_that_has_not_applied_a_new_token_waits_for_it(world, method, target, headers, body):
+    held = hold_entries(world)
+    app = new_token(world, "app")
+    connection = world.connect("follower")
+    connection.request(method, target, app | headers, body)
+    connection.request("GET", "/health")
+    world.pass_time(0.05)
+    assert not connection.responses
+    held.end()
+    assert [connection.response(number).code for number in (1, 2)] == [200, 200]
+    revoke(world)
+
+
+def test_a_client_that_leaves_while_its_token_is_checked_writes_nothing(world):
+    held = hold_entries(world)
+    connection = world.connect("follower")
+    connection.request("PUT", "/kv/a", new_token(world, "app"), b"x")
+    connection.disconnect()
+    held.end()
+    settle(world.cluster)
+    assert not world.network.dialled
+    revoke(world)
+
+
+def test_without_a_leader_a_known_token_reads_stale_and_an_unknown_one_is_not_judged(world):
+    app = new_token(world, "app")
+    settle(world.cluster)
+    world.pass_time(0.1)
+    world.lose_leader()
+    assert world.ask("GET", "/kv?stale", app, node="follower").code == 200
+    assert world.begin("GET", "/kv?stale", {"Authorization": "Bearer mc_0"}, node="follower").problem == "not_caught_up"
+    assert world.ask("GET", "/kv?stale", {"Authorization": "Bearer other"}, node="follower").code == 401
+
+
+def test_a_node_that_has_restarted_trusts_no_token_of_its_snapshot_until_it_has_caught_up():
+    cluster = world_of()
+    elect(cluster)
+    world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
+    app, follower = new_token(world, "app"), world.id_of("follower")
+    while world.node("follower").status().snapshot_index < world.node().store.tokens.get("app").create_revision:
+        world.apply(Put("k", b"v"))
+    revoke(world)
+    settle(cluster)
+    isolate(cluster, follower)
+    cluster.restart(follower)
+    world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
+    assert world.node(follower).store.tokens.get("app")
+    assert world.begin("GET", "/kv?stale", app, node=follower).problem == "not_caught_up"
+    assert world.begin("GET", "/kv?stale", BEARER, node=follower).code == 200
+    rejoin(cluster, follower)
+    settle(cluster)
+    assert world.begin("GET", "/kv?stale", app, node=follower).code == 401
+
+
+def test_a_node_that_is_far_behind_trusts_no_token(world, monkeypatch):
+    monkeypatch.setattr(node_module, "FAR_BEHIND_ENTRIES", 2)
+    app = new_token(world, "app")
+    settle(world.cluster)
+    world.pass_time(0.1)
+    traffic = Traffic(world.cluster)
+    held = traffic.hold(AppendEntries, target=world.id_of("follower"))
+    world.apply(Put("a", b""), Put("b", b""), RevokeToken("app"))
+    world.apply(Put("c", b""))
+    traffic.deliver(held.held[-1])  # It cannot append this, but sees the gap.
+    connection = world.connect("follower")
+    connection.request("GET", "/kv?stale", app)
+    held.end()
+    assert connection.response().code == 401
+
+
+def open_requests(world, token, node):
+    """Begin a watch, a long poll, an upload, an import that has written one batch, and an export whose client does not read."""
+    watcher = Watcher(world, "?prefix=a", node, token)
+    poll, upload, importing, export = (world.connect(node) for _ in range(4))
+    poll.request("GET", "/kv/after?wait=60s", token)
+    upload.send(encode_request("PUT", "/kv/upload", token | {"Content-Length": "2"}, b"x"))
+    lines = b'{"key":"import","value":"x"}\n' * MAX_IMPORTED_KEYS
+    importing.send(encode_request("POST", "/kv", token | NDJSON | {"Content-Length": str(len(lines) + 50)}, lines))
+    world.wait_for(lambda: world.value("import", node), "the first batch is written")
+    export.request("GET", "/kv", token | NDJSON)
+    export.read_once()
+    world.wait_for(export.transport.value, "the export begins")
+    return watcher, poll, upload, importing, export
+
+
+def test_a_revocation_ends_all_open_requests_before_they_see_a_later_write(world, node):
+    app, other = new_token(world, "app"), new_token(world, "other")
+    watcher, poll, upload, importing, export = open_requests(world, app, node)
+    blocked = world.connect(node)
+    blocked.request("GET", f"/v1/kv/after?index={world.revision(node)}", app)
+    kept = Watcher(world, "?prefix=a", node, other)
+    world.apply(RevokeToken("app"), Put("after", b"x"))
+    kept.until(1)
+    assert watcher.events() == []
+    assert dechunk(watcher.received.partition(b"\r\n\r\n")[2])[1], "the stream has ended"
+    assert [each.response(1).problem for each in (poll, upload, importing)] == ["unauthorized"] * 3
+    assert poll.response().json["detail"] == "The token 'app' was revoked, or has expired."
+    assert blocked.response().code == 403
+    assert export.transport.aborted
+    upload.send(b"y")
+    settle(world.cluster)
+    assert world.value("upload") is None
+    revoke(world, "other")
+
+
+def test_a_revocation_ends_a_wait_for_a_lock_and_gives_up_its_place(world, node):
+    app = new_token(world, "app")
+    world.ask("POST", "/locks/a?ttl=1h", BEARER)
+    waiting = world.connect(node)
+    waiting.request("POST", "/locks/a?ttl=1h", app)
+    world.wait_for(lambda: world.node().store.queues.first("a"), "the request has a place")
+    revoke(world)
+    assert waiting.response().problem == "unauthorized"
+    world.wait_for(lambda: not world.node().store.queues.first("a"), "the place is given up")
+
+
+def test_a_lease_works_on_a_follower_that_has_not_applied_it_yet(world):
+    app = new_token(world, "app")
+    settle(world.cluster)
+    held = hold_entries(world)
+    lease = world.ask("POST", "/leases?ttl=1h", app).json["id"]
+    connection = world.connect("follower")
+    connection.request("PUT", f"/kv/a?lease={lease}", app, b"x")
+    world.pass_time(0.05)
+    held.end()
+    assert connection.response().code == 200
+    revoke(world)
+
+
+def test_an_expired_token_loses_its_watch(world, node):
+    app = new_token(world, "app", ttl=0.5)
+    watcher = Watcher(world, node=node, headers=app)
+    world.pass_time(0.3)
+    assert not watcher.connection.closing
+    world.pass_time(0.5)
+    assert watcher.connection.closing
+    assert world.ask("GET", "/kv", app, node=node).code == 401
+
+
+def test_a_revocation_that_arrives_in_a_snapshot_ends_a_long_poll():
+    cluster = world_of()
+    elect(cluster)
+    world = RealWorld(cluster, auth_token=TOKEN, auth_reads=True)
+    app, traffic = new_token(world, "app"), Traffic(cluster)
+    poll = world.connect("follower")
+    poll.request("GET", "/kv/k?wait=60s", app)
+    world.wait_for(lambda: world.node("follower").watchers, "the poll waits")
+    held = traffic.hold(AppendEntries, target=world.id_of("follower"))
+    revoke(world)
+    fall_behind(cluster, traffic, world.id_of("follower"))
+    held.end()
+    assert poll.response().problem == "unauthorized"
+
+
+def test_changes_to_tokens_prefixes_and_members_are_logged_with_the_name(world, logged, node):
+    app = new_token(world, "app", node, prefixes=["{a}/"])
+    world.ask("DELETE", "/kv?prefix={a}/b", app | {"X-Request-ID": "r1"}, node=node)
+    revoke(world, node=node)
+    world.ask("POST", "/raft/remove", BEARER | JSON, json.dumps({"node_id": world.id_of("other")}).encode(), node=node)
+    lines = [formatEvent(event) for event in logged if "who" in event]
+    assert [line.partition(", in request ")[0] for line in lines] == [
+        "the administrator (auth_token) created the token 'app' (read and write, '{a}/', ttl none)",
+        "the token 'app' deleted the keys that begin with '{a}/b'",
+        "the administrator (auth_token) revoked the token 'app'",
+        f"the administrator (auth_token) removed the member {world.id_of('other')}",
+    ]
+    assert lines[1].endswith(" r1")
+    assert app["Authorization"].split()[1] not in repr(logged)
