@@ -62,9 +62,13 @@ def answer(value: Any, pretty: bool, header_lines: bytes = NO_STORE) -> Response
 
 def read_lines(node: Node, index: int, stale: bool) -> bytes:
     """Return the header lines of a read. An index of 0 would make clients spin."""
+    return b"X-Consul-Index: %d\r\n%b" % (index or 1, leader_lines(node, stale))
+
+
+def leader_lines(node: Node, stale: bool) -> bytes:
+    """Return the header lines that say how current a read is."""
     known, contact_ms = (node.leader is not None, node.last_contact_ms or 0) if stale else (True, 0)
-    return b"X-Consul-Index: %d\r\nX-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n%b" % (
-        index or 1,
+    return b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n%b" % (
         b"true" if known else b"false",
         contact_ms,
         NO_STORE,

@@ -10,7 +10,7 @@ from typing import Any, NoReturn, cast, get_args
 import msgspec
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.documents import Entry, encode, entry, json_text, session_problem
+from minicloud.consul.documents import Entry, encode, entry, json_text, leader_lines, session_problem
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
 from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result
@@ -193,7 +193,7 @@ def _response(
         document["ConsistencyLevel"] = ""
     return LazyResponse(
         409 if errors else 200,
-        header_lines=NO_STORE,
+        header_lines=NO_STORE if stale is None else leader_lines(node, stale),
         build=lambda: json_text({"Results": results() if results else None, **document}, request.options.pretty),
     )
 

@@ -27,6 +27,12 @@ def test_reads_need_no_entry(consul):
     assert (done["KnownLeader"], consul.world.revision()) == (True, before)
 
 
+def test_only_a_transaction_that_reads_says_how_current_it_is(consul):
+    read, written = (consul.ask("PUT", "txn", [operation(verb, "a")]) for verb in ("get-or-empty", "set"))
+    assert (read["X-Consul-Knownleader"], read["X-Consul-Lastcontact"]) == ("true", "0")
+    assert "x-consul-knownleader" not in written.headers
+
+
 def test_each_failure_is_named_and_nothing_is_written(consul):
     index = consul.world.put("a")
     failing = {
