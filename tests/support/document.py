@@ -16,6 +16,7 @@ GUIDES = (
     "docs/http.md",
     "docs/cloudctl.md",
     "docs/python.md",
+    "docs/consul.md",
     "docs/dashboard.md",
     "docs/guarantees.md",
     "docs/configuration.md",

@@ -42,11 +42,23 @@ ELSEWHERE = {
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
     "cron-job": "tests/shipped/guides/test_python_programs.py",
     "work-queue": "tests/shipped/guides/test_python_programs.py",
+    "consul-variables": "tests/tools/store.py",
+    "consul-kv": "tests/tools/test_consul_command.py",
+    "consul-lock": "tests/tools/test_consul_command.py",
+    "consul-semaphore": "tests/tools/test_consul_command.py",
+    "consul-watch": "tests/tools/test_consul_command.py",
+    "consul-move": "tests/tools/test_consul_command.py",
+    "opentofu": "tests/tools/test_opentofu.py",
+    "traefik": "tests/tools/test_traefik.py",
+    "traefik-route": "tests/tools/test_traefik.py",
+    "vault": "tests/tools/test_vault.py",
+    "patroni": "tests/tools/test_patroni.py",
+    "py-consul": "tests/tools/test_py_consul.py",
     "check": ".ci/run",
     "containers": ".ci/run",
     "slow": ".ci/run",
 }
-"""Marks of commands that need root, a network, a container engine or much time, or never end, and the file that runs them."""
+"""Marks of commands that need root, a network, a container engine, other tools or much time, or never end, and the file that runs them."""
 
 RUN = ("sh", "python", "yaml")
 """Languages of blocks that a reader runs or saves, rather than only reads."""

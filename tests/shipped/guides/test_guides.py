@@ -32,7 +32,9 @@ HTTP, CLI, CLIENT, CONFIGS, METRICS = (
     f"docs/{page}.md" for page in ("http", "cloudctl", "python", "configuration", "monitoring")
 )
 EXAMPLES = [example for guide in document.GUIDES for example in document.examples(guide)]
-CONFIG_FILES = [example for example in EXAMPLES if example.block.language == "yaml"]
+CONFIG_FILES = [
+    example for example in EXAMPLES if example.block.language == "yaml" and example.block.mark not in ELSEWHERE
+]
 SECRETS = {"AUTH_TOKEN": "a-token", "MINICLOUD_CLUSTER_SECRET": "a-secret"}
 
 

@@ -1,0 +1,66 @@
+"""Traefik follows the routes in minicloud."""
+
+import contextlib
+import http.client
+import threading
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import yaml
+
+from tests.support.cluster import TIMEOUT_S, wait_for
+from tests.support.ports import free_ports
+from tests.tools.programs import Running, needs, run, shell
+from tests.tools.store import Store, snippet
+
+pytestmark = needs("traefik", "consul")
+
+
+@contextlib.contextmanager
+def application(text: bytes) -> Iterator[str]:
+    """Run a web server that always responds with this text, and return its address."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(text)
+
+    with ThreadingHTTPServer(("127.0.0.1", *free_ports(1)), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield f"127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def test_a_route_is_added_changed_and_deleted_while_traefik_runs(store: Store, tmp_path: Path) -> None:
+    (port,) = free_ports(1)
+    rest = {
+        "global": {"checkNewVersion": False, "sendAnonymousUsage": False},
+        "entryPoints": {"web": {"address": f"127.0.0.1:{port}"}},
+    }
+    (tmp_path / "traefik.yml").write_text(snippet("traefik", store.port) + yaml.safe_dump(rest), encoding="utf-8")
+
+    def shop() -> bytes:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)) as connection:
+            try:
+                connection.request("GET", "/", headers={"Host": "shop.example.com"})
+                return connection.getresponse().read()
+            except ConnectionError:
+                return b""
+
+    with (
+        application(b"old shop") as old,
+        application(b"new shop") as new,
+        Running(["traefik", "--configfile=traefik.yml"], tmp_path / "traefik.log", {}),
+    ):
+        wait_for(lambda: shop().startswith(b"404"), "Traefik runs without the route")
+        run(shell(snippet("traefik-route", store.port).replace("127.0.0.1:8080", old)), tmp_path, store.variables)
+        wait_for(lambda: shop() == b"old shop", "the route is added")
+        store.ask("PUT", "kv/traefik/http/services/shop/loadbalancer/servers/0/url", f"http://{new}".encode())
+        wait_for(lambda: shop() == b"new shop", "the route is changed")
+        # The newest key stays, so only the index of the prefix shows this change.
+        store.ask("DELETE", "kv/traefik/http/routers/shop/?recurse")
+        wait_for(lambda: shop().startswith(b"404"), "the route is deleted")
