@@ -1,9 +1,11 @@
-"""A busy leader delays the news of a commit, but not for a follower on which clients wait."""
+"""A busy leader answers its clients together. It delays the news of a commit, but not for a follower on which clients wait."""
 
 from __future__ import annotations
 
 import pytest
+from twisted.internet.defer import gatherResults
 
+from minicloud.kv.commands import Put
 from minicloud.kv.history import WatchedKeys
 from minicloud.raft import replication
 from minicloud.raft.messages import Heartbeat
@@ -40,3 +42,20 @@ def test_a_read_with_a_minimum_revision_waits_for_no_tick(world):
     response = ask(follower, lambda: follower.node.wait_applied(revision, 1.0))
     world.until(lambda: response.is_there, 0.2, "the read ends")
     assert response.error is None
+
+
+def test_the_clients_of_one_round_are_called_back_together(world):
+    leader, rounds, outcomes = process_of(world, "n1"), [], []
+
+    def together(respond):
+        before = len(outcomes)
+        respond()
+        rounds.append(len(outcomes) - before)
+
+    leader.node.respond_together(together)
+    ask(
+        leader,
+        lambda: gatherResults([leader.node.propose(Put(key, b""), 1.0).addBoth(outcomes.append) for key in "abc"]),
+    )
+    world.until(lambda: len(outcomes) == 3, 0.2, "the writes end")
+    assert rounds == [3]
