@@ -2,6 +2,7 @@
 
 import json
 import zipfile
+from functools import partial
 
 import pytest
 
@@ -11,7 +12,7 @@ from tests.support.cluster import nodes_in
 from tests.support.processes import CLOUDCTL, run
 
 # ``kept/format-4`` is a folder in log format 4, with the keys that its node listed. Its snapshot and its log each have a restore
-# of another cluster's backup, and checkpoints of the TTLs.
+# of another cluster's backup, and checkpoints of the TTLs. In ``kept/format-5``, each has leases, sessions, a queue, flags and a token.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 
@@ -32,14 +33,18 @@ def assert_has_keys(node, release, *fields):
         assert left_s == pytest.approx(kept_s, rel=0.01), item["key"]
 
 
-@pytest.mark.parametrize("release", [*RELEASES, "format-4"])
+def unpack(release, nodes):
+    nodes.data("node1").mkdir(mode=0o700, parents=True)
+    with zipfile.ZipFile(KEPT / release / "data.zip") as archive:
+        archive.extractall(nodes.data("node1"))
+
+
+@pytest.mark.parametrize("release", [*RELEASES, "format-4", pytest.param("format-5", marks=pytest.mark.thorough)])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
-        nodes.data("node1").mkdir(mode=0o700, parents=True)
-        with zipfile.ZipFile(KEPT / release / "data.zip") as archive:
-            archive.extractall(nodes.data("node1"))
+        unpack(release, nodes)
         node = nodes.add("node1", bootstrap=True).start().wait_ready()
-        assert_has_keys(node, release, "revision", "create_revision", "version")
+        assert_has_keys(node, release, "revision", "create_revision", "version", "lease", "flags", "lock")
         if release != "0.1":
             for place in ("snapshot", "log"):
                 assert node.ask("POST", f"/kv/{place}/counter?add=5", Idempotency_Key=place).json()["value"] == 5
@@ -48,8 +53,31 @@ def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
         node.start().wait_ready()
         assert node.get("new") == b"1"
         node.succeed("DELETE", "/kv/new")
-        assert_has_keys(node, release, "revision", "create_revision", "version")
+        assert_has_keys(node, release, "revision", "create_revision", "version", "lease", "flags", "lock")
         nodes.check_logs()
+
+
+def test_leases_queues_and_tokens_go_on_working(tmp_path):
+    tokens = json.loads((KEPT / "format-5" / "tokens.json").read_text(encoding="ascii"))
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-5", nodes)
+        node = nodes.add("node1", bootstrap=True, auth_token="the-token-of-the-administrator").start().wait_ready()
+        admin = partial(node.ask, Authorization="Bearer the-token-of-the-administrator")
+        for place, token in tokens.items():
+            app = partial(node.ask, Authorization=f"Bearer {token}")
+            assert [app("PUT", f"/kv/{key}").status for key in (f"{place}/new", "outside")] == [200, 403]
+            session = admin("PUT", "/v1/session/create").json()["ID"]
+            taken = [
+                admin("PUT", f"/v1/kv/{place}/{key}?acquire={session}").json() for key in ("held", "delayed", "new")
+            ]
+            assert taken == [False, False, True]
+            lease = node.json(f"/kv/{place}/leased?format=json")["lease"]
+            assert admin("DELETE", f"/leases/{lease}").json()["key_count"] == 1
+            resume = f"/locks/{place}/queued?ttl=1h&mode=resume&wait=0&ticket="
+            queued = [admin("POST", resume + ticket).json()["queued"] for ticket in ("first", "left", "second")]
+            assert queued == [True, False, True]
+            assert admin("DELETE", f"/locks/{place}/queued?ticket=holder").json()["deleted"]
+        assert list(tokens) == ["snapshot", "log"]
 
 
 @pytest.mark.thorough
