@@ -1,3 +1,4 @@
+import pytest
 from twisted.logger import eventAsText, globalLogPublisher
 
 from minicloud.node.errors import NotLeader, ProposalUnresolved, StoreFull
@@ -105,6 +106,7 @@ def test_a_renewal_is_served_at_the_connection_limit(make_client):
     assert consul.put(f"session/renew/{session}", node="leader")[0]["ID"] == session
 
 
+@pytest.mark.thorough
 def test_without_a_leader_a_write_waits_and_then_gets_the_status_that_clients_retry(consul):
     consul.world.lose_leader()
     assert document(consul.get("status/leader")) == ""

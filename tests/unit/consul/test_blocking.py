@@ -58,6 +58,7 @@ def test_an_index_of_another_cluster_returns_at_once(consul):
     assert index_of(consul.get(f"kv/a?stale&index={2**64 - 1}")) == consul.world.revision()
 
 
+@pytest.mark.thorough
 def test_a_node_that_is_cut_off_ends_its_waits_and_shows_no_older_index(consul):
     world = consul.world
     index = world.put("lock")

@@ -68,6 +68,7 @@ def test_listings(consul):
     assert [consul.get(f"kv/none?{flag}").code for flag in ("keys", "recurse")] == [404, 404]
 
 
+@pytest.mark.thorough
 def test_a_long_list_is_streamed_at_one_revision_and_waits_for_its_turn(consul, monkeypatch):
     folders = [f"p/{number:04}/" for number in range(MAX_PAGE_ITEMS + 1)]
     keys = [folder + name for folder in folders for name in "ab"]
