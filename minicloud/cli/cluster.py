@@ -110,6 +110,37 @@ def status(ctx: click.Context, watch: bool, interval_s: float, check: bool) -> i
     return exits.UNAVAILABLE if check and not status_report.is_healthy(found) else exits.OK
 
 
+@cli.command(short_help="Collect an archive for a bug report.")
+@click.argument("file", type=click.Path())
+@shared_options
+@click.pass_context
+def debug(ctx: click.Context, file: str) -> int:
+    """Write the status, members, settings, metrics and recent log lines of all nodes to the new zip file FILE, or - for stdout.
+
+    It has no secret, key or value. It needs no quorum, and ends within --timeout: the archive says what is missing, and why.
+    If no node responds, the exit status is 5.
+
+    \b
+    cloudctl debug report.zip
+    """
+    from minicloud.cli import debug_archive
+    from minicloud.cli.files import open_output
+
+    if file == "-" and output.is_terminal():
+        raise click.UsageError("a zip file cannot be shown on a terminal: give a file instead of -")
+    with open_output(file, overwrite=False) as stream:
+        nodes, options = call_client(ctx, lambda client: client.debug())
+        stream.write(debug_archive.build(nodes))
+    missing = debug_archive.missing(nodes)
+    for line in missing:
+        output.write_message(line)
+    responded = sum(bool(node.files) for node in nodes)
+    if file != "-":
+        document = {"file": file, "nodes": len(nodes), "responded": responded, "complete": not missing}
+        write_result(options, document, f"{printable(file)}: {responded} of {len(nodes)} nodes responded")
+    return exits.OK if responded else exits.UNAVAILABLE
+
+
 def _change(
     ctx: click.Context, call: Callable[[TwistedClient], Awaitable[None]], text: str, document: dict[str, Any]
 ) -> int:

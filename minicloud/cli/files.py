@@ -60,10 +60,11 @@ def unreadable(file: str, error: OSError) -> click.UsageError:
 
 
 @contextmanager
-def open_output(file: str) -> Iterator[BinaryIO]:
+def open_output(file: str, *, overwrite: bool = True) -> Iterator[BinaryIO]:
     """Open a file, or stdout for ``-``. The file appears under its name only when it is complete and on disk.
 
     Values may be secret, so only the owner can read the file. Pipes and devices are written directly. Symbolic links are followed.
+    Without ``overwrite``, a file that exists raises click.UsageError.
     """
     if file == "-":
         yield sys.stdout.buffer
@@ -78,6 +79,8 @@ def open_output(file: str) -> Iterator[BinaryIO]:
             yield stream
         return
     file = os.path.realpath(file)
+    if not overwrite and os.path.exists(file):
+        raise _exists(file)
     try:
         # Two backups may run at once, so each needs its own temporary file.
         part = f"{file}.{os.urandom(4).hex()}.part"
@@ -89,12 +92,28 @@ def open_output(file: str) -> Iterator[BinaryIO]:
             yield stream
             stream.flush()
             os.fsync(stream.fileno())
-        os.replace(part, file)
+        (os.replace if overwrite else _rename_to_new)(part, file)
     except BaseException:
         with suppress(OSError):
             os.unlink(part)
         raise
     _sync_folder(os.path.dirname(file))
+
+
+def _exists(file: str) -> click.UsageError:
+    return click.UsageError(f"{file!r} exists: delete it, or give another name")
+
+
+def _rename_to_new(part: str, file: str) -> None:
+    """Rename a file, unless the name is taken by now. Raises click.UsageError and OSError."""
+    try:
+        os.link(part, file)
+    except OSError:  # The name is taken, or the file system has no hard links.
+        if os.path.exists(file):
+            raise _exists(file) from None
+        os.rename(part, file)
+    else:
+        os.unlink(part)
 
 
 def _create_private(path: str) -> int:

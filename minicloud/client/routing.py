@@ -207,7 +207,7 @@ class Router:
 
     async def send_once(self, server: str, request: ClientRequest, timeout_s: float) -> NodeResponse | FailedAttempt:
         """Send a read to this server only."""
-        return await self._send(server, request, self._transport.now() + timeout_s, SILENCE_S)
+        return await self._send(server, request, self._transport.now() + timeout_s, request.silence_s or SILENCE_S)
 
     def _order(self, request: ClientRequest) -> tuple[str, ...]:
         """Return the servers in the order in which to try them. Writes go to the leader first, if it is known."""

@@ -18,6 +18,7 @@ from minicloud.backups import NDJSON_TYPE, BackupReader, BadBackup
 from minicloud.client import responses
 from minicloud.client.arguments import Duration
 from minicloud.client.cluster import ClusterQuery
+from minicloud.client.debug import NodeFiles, collect_files
 from minicloud.client.errors import ClientError, FailedAttempt, LeaseLost, Unavailable
 from minicloud.client.exchange import Exchange
 from minicloud.client.keys import Keys, fence_text
@@ -264,6 +265,10 @@ class TwistedClient(Keys):
     async def dismiss(self, cluster_id: str) -> None:
         """Make the cluster ignore another cluster for good. That ends a suspension for it. Raises NotFound if no node has met it."""
         await ClusterQuery(self._router, self._transport, self._timeout_s).dismiss(cluster_id)
+
+    async def debug(self) -> list[NodeFiles]:
+        """Return what each server and each member tells for a bug report. A node that fails is no error: its entry says why."""
+        return await collect_files(self._router, self._transport, self._timeout_s)
 
     async def close(self) -> None:
         """Close the idle connections."""

@@ -48,4 +48,4 @@ class ThrottledLog:
             if previous and previous.suppressed
             else ""
         )
-        self.log.warn("{text}", text=text + again)
+        self.log.warn("{text}", text=text + again, cause=cause, peer=about)

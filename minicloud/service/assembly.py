@@ -26,6 +26,7 @@ from minicloud.peer.identity import LocalPeer
 from minicloud.peer.links import PeerLinks
 from minicloud.peer.proofs import member_proof
 from minicloud.service.credentials import Credentials
+from minicloud.service.debug_report import debug_document
 from minicloud.service.errors import StartError
 from minicloud.service.joining import Dependencies, MemberClient, rebuild
 from minicloud.service.leader_reach import LeaderReach
@@ -173,6 +174,7 @@ class Assembly:
                 resources=partial(self._resources, ResourceMeter(self._settings.data_dir, self._reactor.seconds)),
                 sender=self._sender,
                 dialect=ConsulApi,
+                debug=partial(debug_document, self._settings),
             )
         except (OSError, ValueError) as error:
             raise StartError(f"the dashboard's files cannot be read: {error}") from None

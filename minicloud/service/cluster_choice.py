@@ -40,6 +40,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import frozen
 
+from minicloud.client.servers import origin_of
 from minicloud.storage.identity import is_recovered_from
 
 
@@ -315,7 +316,7 @@ def _too_few(own: OwnState, met: Sequence[str]) -> str:
 
 def _silent(silent: MemberReport) -> str:
     return (
-        f"This node has no data and creates no cluster yet: {silent.server} may be in one, but does not respond "
+        f"This node has no data and creates no cluster yet: {origin_of(silent.server)} may be in one, but does not respond "
         f"({silent.silence}). Start it, or remove it from join_url if it is gone for good."
     )
 
@@ -333,7 +334,8 @@ def _two_clusters(own: OwnState, finding: str) -> str:
 
 
 def _name(other: MemberReport) -> str:
-    return f"node {other.node_id}" + (f" ({other.server})" if other.server else "")
+    """Everybody may read the status, so leave out the path of a URL: a proxy may expect a secret there."""
+    return f"node {other.node_id}" + (f" ({origin_of(other.server)})" if other.server else "")
 
 
 def _wrong_folder(own: OwnState, other: MemberReport) -> str:

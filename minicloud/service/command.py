@@ -11,13 +11,14 @@ from typing import Any, NoReturn
 
 from attrs import evolve
 from twisted.application.service import IService
-from twisted.logger import Logger
+from twisted.logger import Logger, globalLogPublisher
 from twisted.python import usage
 from twisted.python.logfile import LogFile
 
 from minicloud.clock import make_monotonic
 from minicloud.config import ConfigError, Settings, load_settings
 from minicloud.http.host_names import look_up_in_daemon_threads
+from minicloud.service.debug_report import recent_log
 from minicloud.service.event_loop import shorten_turns
 from minicloud.service.logs import LineObserver, TextSink, never_blocking
 from minicloud.service.node_service import NodeService
@@ -87,6 +88,7 @@ def makeService(options: Options) -> IService:
         give_up(str(error))
     redacted = [*settings.tokens, *settings.secrets]
     observer = take_over_logging(options.parent, settings, reactor, redacted)
+    globalLogPublisher.addObserver(recent_log)
     tell = say
     if _becomes_daemon(options.parent):
         tell = log_and_say

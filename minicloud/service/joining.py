@@ -21,7 +21,7 @@ from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.client.requests import ClientRequest
-from minicloud.client.servers import member_server
+from minicloud.client.servers import member_server, origin_of
 from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.sender import NoResponse, NotSent, found_no_server
@@ -191,7 +191,7 @@ class MemberClient:
         """Log the result of a request, unless it is the same as the last one."""
         if self._logged.get(base) != result:
             self._logged[base] = result
-            _log.info("{base} {result}", base=base, result=result)
+            _log.info("{base} {result}", base=base, result=result, server=origin_of(base))
 
 
 def _detail(body: bytes) -> str:

@@ -84,7 +84,7 @@ class LineObserver:
     def __call__(self, event: LogEvent) -> None:
         """Write one event and flush it at once, because the process may end at any moment."""
         level = event.get("log_level", LogLevel.info)
-        if level < _lowest_level(event):
+        if level < lowest_level(event):
             return
         line = self._as_json(event, level.name) if self.as_json else self._as_text(event, level.name)
         for secret in sorted(self.secrets, key=len, reverse=True):  # one may be a part of another
@@ -101,39 +101,45 @@ class LineObserver:
         return (self._as_json(event, "warn") if self.as_json else self._as_text(event, "warn")) + "\n"
 
     def _as_text(self, event: LogEvent, level: str) -> str:
-        parts = [_timestamp(event), level.upper(), self.node_id, f"{_module(event)}:", _message(event)]
+        parts = [timestamp(event), level.upper(), self.node_id, f"{module_of(event)}:", _message(event)]
         failure = event.get("log_failure")
         if isinstance(failure, Failure) and not _is_expected(failure):
-            parts.append(f"(at {' < '.join(_places(failure))})")
+            parts.append(f"(at {' < '.join(places(failure))})")
         return printable(" ".join(parts))
 
     def _as_json(self, event: LogEvent, level: str) -> str:
         record: dict[str, Any] = {
-            "time": _timestamp(event),
+            "time": timestamp(event),
             "level": level,
             "node_id": self.node_id,
-            "logger": _module(event),
+            "logger": module_of(event),
             "message": _message(event),
         }
         failure = event.get("log_failure")
         if isinstance(failure, Failure):
             record["error"] = failure.type.__name__ if failure.type is not None else "unknown"
             if not _is_expected(failure):
-                record["traceback"] = _places(failure)
+                record["traceback"] = places(failure)
         return json.dumps(_plain_fields(event) | record)
 
 
-def _lowest_level(event: LogEvent) -> Any:
-    namespace = str(event.get("log_namespace", ""))
-    return LogLevel.info if namespace.partition(".")[0] == _OWN_NAMESPACE else LogLevel.warn
+def is_own(event: LogEvent) -> bool:
+    """Return whether minicloud has logged the event, and not a library."""
+    return str(event.get("log_namespace", "")).partition(".")[0] == _OWN_NAMESPACE
 
 
-def _timestamp(event: LogEvent) -> str:
+def lowest_level(event: LogEvent) -> Any:
+    """Return the level from which events of this source are logged."""
+    return LogLevel.info if is_own(event) else LogLevel.warn
+
+
+def timestamp(event: LogEvent) -> str:
+    """Return the time of the event, in UTC."""
     moment = datetime.fromtimestamp(event.get("log_time", 0.0), tz=UTC)
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _module(event: LogEvent) -> str:
+def module_of(event: LogEvent) -> str:
     """Return the module that logged the event: its namespace without the name of a class."""
     namespace = str(event.get("log_namespace", "unknown"))
     module, _, last = namespace.rpartition(".")
@@ -153,7 +159,7 @@ def _is_expected(failure: Failure) -> bool:
     return isinstance(failure.value, EXPECTED_ERRORS)
 
 
-def _places(failure: Failure) -> list[str]:
+def places(failure: Failure) -> list[str]:
     """Return the frames of a traceback as ``file:line in function``, the innermost first."""
     innermost_first = reversed(failure.frames[-MAX_FRAMES:])
     return [f"{file}:{line} in {function}" for function, file, line, *_ in innermost_first]

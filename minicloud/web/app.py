@@ -31,7 +31,7 @@ from minicloud.web.routes import (
     watch,
     writes,
 )
-from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings, both, no_metrics
+from minicloud.web.settings import DebugDocument, MetricsPage, Operations, Resources, WebSettings, both, no_metrics
 from minicloud.web.site import Site
 from minicloud.web.static_files import Pages, read_folder
 
@@ -69,6 +69,7 @@ def make_server(
     request_id_prefix: str | None = None,
     wall_clock: Callable[[], float] = time.time,
     dialect: Callable[[Site], Dialect] | None = None,
+    debug: Callable[[], DebugDocument] = DebugDocument,
 ) -> Server:
     """Return the HTTP server of a node.
 
@@ -82,6 +83,7 @@ def make_server(
     - ``request_id_prefix`` is the prefix of generated request ids; by default it is random.
     - ``wall_clock`` returns the time shown in the Date header and in events. It is not used for durations.
     - ``dialect`` makes a second API for the same port.
+    - ``debug`` returns the document of ``/debug``.
 
     Raises OSError or ValueError if the static folder cannot be read.
     """
@@ -103,6 +105,7 @@ def make_server(
         sender=sender,
         wall_clock=wall_clock,
     )
+    site.debug = debug
     site.dialect = None if dialect is None else dialect(site)
     server = Server(
         site,

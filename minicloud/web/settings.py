@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable, Iterable
-from typing import ParamSpec
+from typing import Any, ParamSpec
 
+import msgspec
 from attrs import Factory, define, field, frozen
 
 from minicloud.http.limits import DEFAULT_CONNECTIONS
@@ -107,6 +108,16 @@ class Resources:
     disk_total_bytes: int | None = None
     certificate_expires_in_seconds: int | None = None
     """Time until the first certificate in use expires; negative if it has. None without TLS."""
+
+
+class DebugDocument(msgspec.Struct):
+    """Body of GET /debug."""
+
+    system: str = ""
+    """The operating system, and the version of Python."""
+    settings: dict[str, Any] = {}
+    log: list[str] = []
+    """The recent lines, the oldest first."""
 
 
 _Arguments = ParamSpec("_Arguments")

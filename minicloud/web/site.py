@@ -30,7 +30,7 @@ from minicloud.web.problems import Unconfirmed, explain, removed, token_gone
 from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
 from minicloud.web.rights import only_administrator
 from minicloud.web.routing import RouteTable, app, unknown_path
-from minicloud.web.settings import MetricsPage, Operations, Resources, WebSettings
+from minicloud.web.settings import DebugDocument, MetricsPage, Operations, Resources, WebSettings
 from minicloud.web.static_files import Pages
 from minicloud.web.status import LeaderTolerance, RaftStatusDocument, raft_status_document
 
@@ -116,6 +116,7 @@ class Site:
         self._routes = RouteTable(self._klein)
         self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
         self.dialect: Dialect | None = None
+        self.debug: Callable[[], DebugDocument] = DebugDocument
 
     def stop(self) -> None:
         """End the long polls and the waits for locks, because they would delay the shutdown. The server ends the streams."""
@@ -240,7 +241,8 @@ class Site:
         else:
             who = "the administrator (auth_token)" if self.settings.auth_token else "a client without a token"
         request_id = request.request_id.decode("ascii")
-        _log.info("{who} {change}, in request {request_id}", who=who, change=change, request_id=request_id)
+        route = f"{request.method.decode('ascii')} {request.route}"  # All that a bug report shows of this line.
+        _log.info("{who} {change}, in request {request_id}", who=who, change=change, request_id=request_id, route=route)
 
     def explain(self, error: BaseException) -> Problem | None:
         """Return the problem for an exception, or None if the exception is unexpected."""

@@ -8,6 +8,7 @@ from minicloud.http.messages import NO_STORE, RETRY_SOON, TEXT_TYPE, Problem, Re
 from minicloud.node.status import NodeStatus, failure_tolerance
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route
+from minicloud.web.settings import DebugDocument
 from minicloud.web.site import Site
 from minicloud.web.status import (
     MemberDocument,
@@ -133,6 +134,12 @@ def cluster_status(site: Site, request: KvRequest) -> Response:
             suspended_for=list(status.suspended_for),
         )
     )
+
+
+@route("GET", "/debug", Access.WRITER, returns=DebugDocument, is_vital=True)
+def debug(site: Site, request: KvRequest) -> Response:
+    """Return this node's settings and recent log lines for a bug report, without secrets, keys and values."""
+    return json_response(site.debug())
 
 
 def _checks(status: NodeStatus) -> dict[str, bool]:

@@ -42,6 +42,14 @@ def test_a_node_creates_no_cluster_while_another_node_does_not_respond() -> None
     assert "remove it from join_url" in decision.reason
 
 
+def test_a_reason_leaves_out_the_path_of_a_url() -> None:
+    waiting = decide(EMPTY, [evolve(SILENT, server="http://b:1/hidden")])
+    suspended = decide_member(OURS, [evolve(MEMBER, server="http://b:1/hidden", has_quorum=True)])
+    for decision in (waiting, suspended):
+        assert "http://b:1" in decision.reason
+        assert "hidden" not in decision.reason
+
+
 def test_a_node_without_bootstrap_creates_no_cluster() -> None:
     for report in (ABSENT, SILENT, BLANK, MEMBER):
         assert choice(evolve(EMPTY, bootstrap=False), report) is Action.TAKE_PART

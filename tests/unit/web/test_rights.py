@@ -160,6 +160,7 @@ CASES = {
     "POST /raft/remove": [Case("admin", "/raft/remove", b'{"node_id":"n3"}', JSON)],
     "POST /raft/transfer": [Case("admin", "/raft/transfer", b"{}", JSON)],
     "POST /cluster/dismiss": [Case("admin", "/cluster/dismiss", b'{"cluster_id":"retired"}', JSON)],
+    "GET /debug": [Case("admin", "/debug")],
     "GET /tokens": [Case("admin", "/tokens")],
     "POST /tokens": [Case("admin", "/tokens", b'{"name":"new"}', JSON)],
     "DELETE /tokens/{name}": [Case("admin", "/tokens/reader")],

@@ -1,0 +1,57 @@
+"""Builds the zip file of ``cloudctl debug``."""
+
+from __future__ import annotations
+
+import io
+import platform
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+from zipfile import ZIP_DEFLATED, ZipFile
+
+from minicloud import __version__
+from minicloud.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client.debug import NodeFiles
+
+
+def build(nodes: Sequence[NodeFiles]) -> bytes:
+    """Return the archive: ``summary.txt``, and a folder for each node that has responded."""
+    lines = [
+        f"Collected at {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ} by cloudctl {__version__}, "
+        f"on {platform.system()} with Python {platform.python_version()}.",
+        "",
+    ]
+    content = io.BytesIO()
+    with ZipFile(content, "w", ZIP_DEFLATED) as archive:
+        for number, node in enumerate(nodes, start=1):
+            # An id may be ".." or "nul", and two nodes may have the same.
+            folder = f"{number}-{re.sub(r'[^A-Za-z0-9_-]', '_', node.node_id[:64])}"
+            for name, text in node.files.items():
+                archive.writestr(f"{folder}/{name}", text.encode("utf-8", "backslashreplace"))
+            status = node.status or {}
+            state = f"{status.get('state', 'state unknown')}, version {status.get('version', 'unknown')}"
+            lines.append(printable(f"{_name(node)}: " + (f"{state}, in {folder}/" if node.files else "no files")))
+        lines += ["", *(missing(nodes) or ["Nothing is missing."])]
+        archive.writestr("summary.txt", "".join(f"{line}\n" for line in lines))
+    return content.getvalue()
+
+
+def missing(nodes: Sequence[NodeFiles]) -> list[str]:
+    """Return lines that say what is missing, and why."""
+    lines = []
+    for node in nodes:
+        by_reason = defaultdict(list)
+        for name, reason in node.missing.items():
+            by_reason[reason].append(name)
+        for reason, names in by_reason.items():
+            what = ", ".join(names) if node.files or len(by_reason) > 1 else "everything"
+            lines.append(printable(f"Missing from {_name(node)}: {what}: {reason.rstrip('.')}."))
+    return lines
+
+
+def _name(node: NodeFiles) -> str:
+    return " at ".join(filter(None, (node.node_id, node.server)))

@@ -1,0 +1,143 @@
+"""What a node tells about itself for a bug report: its settings and its recent log, without secrets, keys and values.
+
+Nothing here searches text for secrets. A setting or a field of a log event is shown only if a list below names it, so a new one is
+withheld until somebody adds it.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+from collections import deque
+from heapq import merge
+from itertools import count
+from string import Formatter
+from typing import Any
+
+from attrs import asdict
+from twisted.logger import ILogObserver, LogEvent, LogLevel
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from minicloud.client.servers import origin_of
+from minicloud.config import Settings
+from minicloud.service.logs import is_own, lowest_level, module_of, places, timestamp
+from minicloud.text import printable
+from minicloud.web.settings import DebugDocument
+
+MAX_LINES = 1000
+"""How many lines of the level info are kept, and how many of the higher levels. So routine lines do not push out a warning."""
+
+MAX_LINE_CHARACTERS = 4000
+"""A longer line is cut."""
+
+WITHHELD = "[withheld]"
+
+SHOWN_SETTINGS = """
+    node_id listen_addr advertise_addr raft_addr raft_listen_addr data_dir bootstrap bootstrap_expect bootstrap_from auth_reads
+    allow_open_writes allowed_hosts follower_writes max_value_bytes max_store_bytes election_timeout_ms heartbeat_ms
+    snapshot_entries snapshot_trailing_entries log_format tls.cert tls.key tls.ca tls.peer_cert tls.peer_key tls.peer_ca
+"""
+"""Of any other setting, the report tells only whether it is set. Those in ``tls`` are paths of files that exist."""
+
+SHOWN_FIELDS = {
+    "minicloud.http.server": "count route",
+    "minicloud.node.driver": "leader term problem",
+    "minicloud.node.expiry": "count",
+    "minicloud.node.membership": "peer newest old new http",
+    "minicloud.node.node": "cluster_id peer node address",
+    "minicloud.node.presence": "problem",
+    "minicloud.node.snapshot_transfer": "index peer sender",
+    "minicloud.node.snapshots": "index size seconds",
+    "minicloud.peer.links": "peer direction cause",
+    "minicloud.service.assembly": "memory safe",
+    "minicloud.service.command": "named shipped risk",
+    "minicloud.service.credentials": "name expires date",
+    "minicloud.service.joining": "kept advice node raft http server",
+    "minicloud.service.leader_reach": "problem",
+    "minicloud.service.node_service": "node_id http raft config folder url",
+    "minicloud.service.participation": "seconds count cluster_id id warning problem",
+    "minicloud.service.ports": "addr host ip",
+    "minicloud.service.process": "signal path reason",
+    "minicloud.web.events.polling": "name failures",
+    "minicloud.web.forwarding": "leader http_addr",
+    "minicloud.web.routes.backup": "warning",
+    "minicloud.web.site": "route",
+}
+"""The fields of log events that are shown, by the module that logs them.
+
+Never list a field that can quote a request, the store, a file's content, a stranger or an exception. A request id is the client's text,
+too. The fields ``problem`` and ``warning`` here are what ``/raft/status`` shows to everybody, or fixed texts.
+"""
+
+
+@implementer(ILogObserver)
+class RecentLog:
+    """Keeps the newest lines of the log. What must not be shown is left out before a line is kept."""
+
+    def __init__(self) -> None:
+        self._numbers = count()
+        self._routine: deque[tuple[int, str]] = deque(maxlen=MAX_LINES)
+        self._warnings: deque[tuple[int, str]] = deque(maxlen=MAX_LINES)
+
+    def __call__(self, event: LogEvent) -> None:
+        """Keep an event. Any thread may call this."""
+        level = event.get("log_level", LogLevel.info)
+        if level < lowest_level(event):
+            return
+        parts = [timestamp(event), level.name.upper(), f"{module_of(event)}:", _message(event)]
+        failure = event.get("log_failure")
+        if isinstance(failure, Failure):
+            parts.append(f"({_kind_of(failure.value)} at {' < '.join(places(failure)) or 'an unknown place'})")
+        kept = self._routine if level is LogLevel.info else self._warnings
+        kept.append((next(self._numbers), printable(" ".join(parts))[:MAX_LINE_CHARACTERS]))
+
+    def lines(self) -> list[str]:
+        """Return the lines, the oldest first."""
+        return [line for _, line in merge(self._routine.copy(), self._warnings.copy())]
+
+
+recent_log = RecentLog()
+"""A process has one log, and so one of these."""
+
+
+def debug_document(settings: Settings) -> DebugDocument:
+    """Return the document of ``GET /debug``."""
+    system = f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}"
+    values = asdict(settings, recurse=False)
+    values |= {f"tls.{name}": value for name, value in asdict(values.pop("tls")).items()}
+    shown = {name: _setting(name, value) for name, value in values.items()}
+    return DebugDocument(system, shown, recent_log.lines())
+
+
+def _setting(name: str, value: Any) -> object:
+    if name == "join_url":
+        return [origin_of(url) or WITHHELD for url in value]  # A proxy may expect a secret in the path.
+    if name not in SHOWN_SETTINGS.split():
+        return WITHHELD if value else None
+    return value if isinstance(value, int | tuple | None) else str(value)
+
+
+def _message(event: LogEvent) -> str:
+    """Return the format with the fields that may be shown. Our formats are literals; a library may have put anything into its own."""
+    if not is_own(event):
+        return WITHHELD
+    allowed = SHOWN_FIELDS.get(module_of(event), "").split()
+    parts, used = [], set()
+    for literal, name, spec, _ in Formatter().parse(event.get("log_format") or ""):
+        parts.append(literal)
+        if name is not None:
+            used.add(name)
+            value = event.get(name)
+            if isinstance(value, BaseException):
+                parts.append(_kind_of(value))
+            else:
+                parts.append(format(value, spec or "") if name in allowed else f"[{name} withheld]")
+    parts += [f" {name}={event[name]}" for name in allowed if name not in used and event.get(name)]
+    return "".join(parts)
+
+
+def _kind_of(error: BaseException | None) -> str:
+    """Return the class of an error, and what its number means. Its message may quote anything."""
+    number = error.errno if isinstance(error, OSError) else None
+    return type(error).__name__ + (f": {os.strerror(number)}" if isinstance(number, int) and 0 < number < 2**16 else "")
