@@ -66,6 +66,11 @@ export function setStaleReads(isStale) {
  */
 let firstCount = null;
 
+/** Makes the next `countKeys` the first again, for a new watch. */
+export function forgetFirstCount() {
+  firstCount = null;
+}
+
 /** Returns a page of a listing: `items` without values, `prefixes` (if there is a `delimiter`), `revision` and `next_cursor`. */
 export async function listKeys({ prefix, delimiter, contains, cursor, limit }, signal) {
   const query = new URLSearchParams({ prefix, limit, keys_only: "true", values_up_to: SHORT_VALUE_BYTES });
@@ -78,7 +83,8 @@ export async function listKeys({ prefix, delimiter, contains, cursor, limit }, s
 /** Returns {count, revision}: how many keys begin with a prefix. */
 export async function countKeys(prefix, signal) {
   const response = read("kv", new URLSearchParams({ prefix, count: "true" }), signal);
-  firstCount ??= response.catch(() => (firstCount = null));
+  const own = response.catch(() => firstCount === own && forgetFirstCount());
+  firstCount ??= own;
   return response;
 }
 

@@ -120,7 +120,7 @@ async function search({ folder, refreshes }, list) {
   const found = { entries: [], revision: Infinity, refreshes, cursor: null, searched: { keys: 0, isAll: false } };
   let cursor = "";
   for (let request = 0; request < MAX_SEARCH_REQUESTS && cursor !== null && found.entries.length < MAX_FOUND; request += 1) {
-    const response = await list({ prefix: "", contains: folder.contains, cursor, limit: MAX_FOUND - found.entries.length });
+    const response = await list({ prefix: folder.prefix, contains: folder.contains, cursor, limit: MAX_FOUND - found.entries.length });
     found.entries.push(...entriesOf(response));
     found.revision = Math.min(found.revision, response.revision);
     found.searched.keys += response.searched;

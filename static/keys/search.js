@@ -5,8 +5,9 @@ import { $, onClick, setText, showMessage } from "../dom.js";
 import { readFailure } from "./messages.js";
 import { spelledOut } from "./names.js";
 import { showSide } from "./panel.js";
+import { moveScopeTo, narrowAfter, scope, startScope } from "./scope.js";
 import { browse, focusTree, refresh, treeState } from "./tree.js";
-import { watchFrom } from "./watch.js";
+import { resetWatch, watchFrom } from "./watch.js";
 import { age, count } from "../text.js";
 
 /** A search starts after this pause in typing. */
@@ -25,15 +26,20 @@ let typingTimer = 0;
 let isFollowing = false;
 
 export function startSearch() {
+  startScope(() => {
+    prefix = null;
+    resetWatch();
+    search();
+  });
   $("search").addEventListener("input", () => {
     clearTimeout(typingTimer);
-    typingTimer = setTimeout(search, TYPING_PAUSE_MS);
+    typingTimer = setTimeout(searchTyped, TYPING_PAUSE_MS);
   });
   $("search-form").addEventListener("submit", (event) => {
     event.preventDefault();
-    search();
+    searchTyped();
   });
-  $("anywhere").addEventListener("change", search);
+  $("anywhere").addEventListener("change", searchTyped);
   document.addEventListener("keydown", onSlash);
   $("search").addEventListener("keydown", (event) => {
     if (event.key !== "ArrowDown") return;
@@ -56,11 +62,16 @@ function onSlash(event) {
   search();
 }
 
+function searchTyped() {
+  if (!$("anywhere").checked) moveScopeTo($("search").value);
+  search();
+}
+
 /** Searches for the text in the field, unless its result is shown already. */
 export function search() {
   clearTimeout(typingTimer);
   const text = $("search").value;
-  const next = $("anywhere").checked ? ["", text] : [text, ""];
+  const next = $("anywhere").checked ? [scope(), text] : [scope().startsWith(text) ? scope() : text, ""];
   if (next[0] === prefix && next[1] === contains) return;
   [prefix, contains] = next;
   total = null;
@@ -100,6 +111,7 @@ async function recount() {
 }
 
 export function showTreeError(error) {
+  if (narrowAfter(error)) return;
   showError(readFailure(error, "tree", refreshAll));
 }
 

@@ -114,7 +114,7 @@ function revealNext() {
 export function activePrefix() {
   const name = active?.name ?? selectedKey ?? "";
   if (root.delimiter === "") return root.prefix || name.slice(0, name.lastIndexOf("/") + 1);
-  let prefix = "";
+  let prefix = root.prefix;
   for (const { page } of everyPage(root)) {
     if (name.startsWith(page.folder.prefix) && page.folder.prefix.length > prefix.length) prefix = page.folder.prefix;
   }

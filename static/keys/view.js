@@ -9,6 +9,7 @@ import { linkedKey, linkTo } from "./link.js";
 import { showAtValue, startMessages } from "./messages.js";
 import { isLocked, showSide, startPanel } from "./panel.js";
 import { openKey, read, readIfOutdated, stopReading } from "./reading.js";
+import { moveScopeTo } from "./scope.js";
 import { search, showAge, showResult, showTreeError, startSearch } from "./search.js";
 import { activePrefix, focusTree, reveal, startTree } from "./tree.js";
 import { currentItem, showCurrent, showNoKey, startValue } from "./value.js";
@@ -66,6 +67,7 @@ function followLink() {
   if (key === "") return linkTo(openKey());
   if (key === null) return showAtValue("bad", "This link is invalid: its percent-encoding is broken. Select a key in the list.");
   if (key === openKey()) return;
+  moveScopeTo(key);
   choose(key);
   reveal(key);
 }

@@ -1,7 +1,8 @@
 // Streams all key changes from /watch while the Keys view is visible.
 
-import { ErrorResponse, isRequestError, request } from "../api.js";
+import { ErrorResponse, forgetFirstCount, isRequestError, request } from "../api.js";
 import { linkedKey } from "./link.js";
+import { scope } from "./scope.js";
 
 /** A stream is closed after this much silence. A node with a leader sends a heartbeat every two seconds. */
 const SILENCE_MS = 10_000;
@@ -38,6 +39,13 @@ export function watchFrom(revision) {
   update();
 }
 
+/** Closes the stream, because other keys are shown. The next call of `watchFrom` opens a new one. */
+export function resetWatch() {
+  position = undefined;
+  forgetFirstCount();
+  update();
+}
+
 function update() {
   const isWanted = position !== undefined && !document.hidden && linkedKey() !== undefined;
   if (isWanted === (stream !== null)) return;
@@ -70,7 +78,8 @@ async function readStream(own) {
     timer = setTimeout(() => own.abort(), SILENCE_MS);
   };
   endIfSilent();
-  const response = await request("watch", { headers: position === null ? {} : { "Last-Event-ID": position }, signal: own.signal });
+  const path = scope() ? `watch?${new URLSearchParams({ prefix: scope() })}` : "watch";
+  const response = await request(path, { headers: position === null ? {} : { "Last-Event-ID": position }, signal: own.signal });
   if (hasFailed) handlers.onGap();
   hasFailed = false;
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();

@@ -82,6 +82,9 @@ class StandInNode:
         """No time passes here."""
         return record.ttl_ms / 1000
 
+    def ends_in(self, timed):
+        return timed.ttl_ms / 1000 or None
+
     @property
     def history(self):
         return self.cluster.watches.history

@@ -1,0 +1,55 @@
+// The prefix that the Keys view shows if the token does not reach all keys. The node names the token's prefixes in its 403.
+
+import { ErrorResponse } from "../api.js";
+import { $, element, onClick, setText } from "../dom.js";
+import { linkedKey } from "./link.js";
+import { spelledOut } from "./names.js";
+
+/** The prefixes of the token; empty if it reaches all keys, or until the node has refused a request. */
+let prefixes = [];
+let current = "";
+let onChange = null;
+
+/** Calls `callback()` whenever `scope()` has changed. */
+export function startScope(callback) {
+  onChange = callback;
+  $("keys-prefix").addEventListener("change", () => choose(prefixes[$("keys-prefix").selectedIndex]));
+  // Another token may reach more. Deferred, so that the listeners in token.js store it first.
+  const reset = () => queueMicrotask(() => prefixes.length > 0 && use([], ""));
+  $("token-form").addEventListener("submit", reset);
+  onClick("token-forget", reset);
+}
+
+/** Returns the prefix of all keys that the view lists and watches. */
+export function scope() {
+  return current;
+}
+
+/** Narrows the view if the error names other prefixes than those in use. Returns whether it did. */
+export function narrowAfter(error) {
+  if (!(error instanceof ErrorResponse) || error.code !== "forbidden") return false;
+  const { prefixes: named, token_name: name, read_only: isReadOnly } = error.document;
+  if (!named?.length || JSON.stringify(named) === JSON.stringify(prefixes)) return false;
+  setText("keys-scope-text", `The token “${name}” may ${isReadOnly ? "read" : "read and write"} only keys that begin with`);
+  use(named, named.find((prefix) => linkedKey()?.startsWith(prefix)) ?? named[0]);
+  return true;
+}
+
+/** Switches to the prefix of the token with which `text` begins, if that is another. */
+export function moveScopeTo(text) {
+  const prefix = text.startsWith(current) ? undefined : prefixes.find((each) => text.startsWith(each));
+  if (prefix !== undefined) choose(prefix);
+}
+
+function use(named, prefix) {
+  prefixes = named;
+  $("keys-prefix").replaceChildren(...prefixes.map((each) => element("option", "", spelledOut(each))));
+  $("keys-scope").hidden = prefixes.length === 0;
+  choose(prefix);
+}
+
+function choose(prefix) {
+  current = prefix;
+  $("keys-prefix").selectedIndex = prefixes.indexOf(prefix);
+  onChange();
+}

@@ -1,0 +1,86 @@
+"""``cloudctl token`` and the client's methods for tokens, with the real routes of scripted nodes."""
+
+import json
+
+import pytest
+
+from minicloud.client import Conflict, NotFound, Unauthorized
+from minicloud.node.errors import ProposalUnresolved
+from minicloud.web.app import make_server
+from minicloud.web.settings import WebSettings
+from tests.support.scripted_servers import Network
+from tests.support.stand_in import StandInCluster
+from tests.unit.cli.in_process import SERVER, Cloudctl
+
+ADMIN = "of-the-administrator"
+
+
+def serve(network: Network, auth_token: str) -> StandInCluster:
+    cluster = StandInCluster()
+    for member in cluster.members:
+        settings = WebSettings(member.http_addr, auth_token=auth_token, auth_reads=bool(auth_token))
+        node, sender = cluster.nodes[member.node_id], network.sender(network.clock)
+        network.servers[member.http_addr] = make_server(node, settings, network.clock, sender=sender)
+    return cluster
+
+
+@pytest.fixture
+def cluster(network: Network, monkeypatch: pytest.MonkeyPatch, _no_environment: None) -> StandInCluster:
+    monkeypatch.setenv("AUTH_TOKEN", ADMIN)
+    return serve(network, ADMIN)
+
+
+def test_the_output_of_create_is_a_token_file(cluster: StandInCluster, cloudctl: Cloudctl, tmp_path) -> None:
+    created = cloudctl("token", "create", "shop", "--prefix", "a/", "--prefix", "b/", "--ttl", "1h")
+    assert (created.status, created.err) == (0, "shop: created. Keep the secret: it cannot be shown again.\n")
+    (tmp_path / "token").write_bytes(created.out)
+    own = ("--token-file", str(tmp_path / "token"))
+    assert cloudctl("put", "b/1", "x", *own).status == 0
+    for refused in (cloudctl("put", "c/1", "x", *own), cloudctl("list", *own), cloudctl("token", *own, "list")):
+        assert (refused.status, refused.out) == (1, b"")
+        assert refused.err.startswith("cloudctl: The token 'shop' may not ")
+    assert cloudctl("token", "revoke", "shop").out.strip() == b"shop: revoked"
+    assert "was revoked" in cloudctl("get", "b/1", *own).err
+
+
+def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
+    cloudctl("token", "create", "shop", "--prefix", "a/", "--prefix", "b/", "--ttl", "1h")
+    created = json.loads(cloudctl("token", "create", "audit", "--read-only", "-o", "json").out)
+    assert cloudctl("token", "list").out.decode().splitlines() == [
+        "name\trights\tprefixes\texpires in",
+        "audit\tread\t(all keys)\tnever",
+        "shop\tread, write\ta/ b/\t3600s",
+    ]
+    assert created.pop("token").startswith("mc_")
+    assert json.loads(cloudctl("-o", "json", "token", "list").out)["tokens"][0] == created
+
+
+def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
+    assert [cloudctl("token", "create", "a").status for _ in range(2)] == [0, 4]
+    assert cloudctl("token", "revoke", "b").status == cloudctl("token", "revoke", "../kv/a").status == 3
+    assert cloudctl("token", "create", "b", "--prefix", "").status == cloudctl("token").status == 2
+    assert cloudctl("token", "create", "a b").status == 1
+    cluster.nodes["node1"].script.append(ProposalUnresolved())
+    unknown = cloudctl("token", "create", "c")
+    assert (unknown.status, unknown.out) == (6, b"")
+    assert "revoke it, and create it again" in unknown.err
+
+
+def test_without_auth_token_there_is_nothing_to_guard(network: Network, cloudctl: Cloudctl) -> None:
+    serve(network, "")
+    assert "Set auth_token on all nodes first" in cloudctl("token", "create", "a").err
+
+
+def test_the_client_manages_tokens(network: Network, cluster: StandInCluster) -> None:
+    admin = network.client(SERVER, token=ADMIN)
+    created = network.result(admin.create_token("shop", prefixes="shop/", ttl=60))
+    assert (created.prefixes, created.read_only, created.expires_in_s) == (("shop/",), False, 60)
+    assert created.secret not in repr(created)
+    assert [(each.name, each.secret) for each in network.result(admin.tokens())] == [("shop", "")]
+    with pytest.raises(Conflict):
+        network.result(admin.create_token("shop"))
+    with pytest.raises(Unauthorized, check=lambda error: error.problem.document["right"] == "write"):
+        network.result(network.client(SERVER, token=created.secret).put("s", b""))
+    network.result(admin.revoke_token("shop"))
+    with pytest.raises(NotFound):
+        network.result(admin.revoke_token("shop"))
