@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from attrs import frozen
+from msgspec.structs import replace
 
 from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Record, Stage, Steps, Transaction, extras_of
 from minicloud.kv.contents import byte_size
@@ -69,6 +70,8 @@ class Trial:
         leases = [*_leases_of(write), *(extras_of(record).lease for record in existing.values())]
         copy.leases = self._store.leases.without_keys(leases)
         size = store_bytes(copy)
+        if isinstance(write, Acquire):
+            write = replace(write, mode="try")  # The copy has no queues, so a ``resume`` would never take the lock.
         outcome = copy.apply(index, write)
         after = {key: copy.get(key) for key in before}
         return Effect(before, after, store_bytes(copy) - size, result_bytes_of(outcome))

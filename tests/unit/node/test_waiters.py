@@ -148,3 +148,17 @@ def test_a_full_store_takes_locks_but_no_more_data():
         response = ask(leader_of(world), lambda data=data: leader_of(world).node.propose(data, 5.0))
         world.until(lambda response=response: response.is_there, 1.0)
         assert isinstance(response.error, StoreFull)
+
+
+def test_the_queue_of_a_lock_is_no_way_into_a_full_store():
+    world = world_of(1, store_limits=(("n1", 20_000),))
+    elect(world)
+    wait(world, "holder")
+    leader = leader_of(world)
+    bulky = ask(leader, lambda: leader.node.acquire(Acquire("k", b"v" * 100_000, 9000, "bulky", "queue"), 200.0, 5.0))
+    small = wait(world, "small")
+    run(world, Delete("k"))
+    world.until(lambda: bulky.is_there, 1.0)
+    assert isinstance(bulky.error, StoreFull)
+    world.until(lambda: small.is_there, 2 * GRACE_S, "the next waiter gets the lock")
+    assert isinstance(small.result, Acquired)
