@@ -7,11 +7,13 @@ for its block (0.3 µs at a million keys) and one dict lookup.
 - **Writes seldom sort.** The keys of a block are sorted only when a range of them is read, or when the block is split.
 - **A frozen copy is a list of blocks.** The blocks are copy-on-write: after a freeze, the first write to a block copies it.
 - **The garbage collector skips the blocks.** Up to Python 3.13, it does not track a dict that holds only strings and
-  ``gc=False`` records. Scanning a million records would take 50 ms.
+  ``gc=False`` records. Later versions must be told, see ``_untrack``. Scanning a million records would take 50 ms.
 """
 
 from __future__ import annotations
 
+import ctypes
+import gc
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Generic, TypeAlias, TypeVar
@@ -26,6 +28,12 @@ MAX_BLOCK_KEYS = 681
 Block: TypeAlias = dict[str, Record]
 
 R = TypeVar("R")
+
+
+def _untrack(block: dict[str, R]) -> None:
+    """Hide a block from the garbage collector. That is safe, because strings and records are never part of a cycle."""
+    if gc.is_tracked(block):
+        ctypes.pythonapi.PyObject_GC_UnTrack(ctypes.py_object(block))
 
 
 class OrderedRecords(Generic[R]):
@@ -130,6 +138,7 @@ class OrderedRecords(Generic[R]):
     def _copy(self, position: int) -> dict[str, R]:
         self._copied_at[position] = self._freezes
         block = self._blocks[position] = self._blocks[position].copy()
+        _untrack(block)
         return block
 
     def _order(self, position: int) -> tuple[str, ...]:
@@ -166,6 +175,8 @@ class OrderedRecords(Generic[R]):
 
     def _replace(self, start: int, end: int, blocks: list[dict[str, R]]) -> None:
         self._sought = None
+        for block in blocks:
+            _untrack(block)
         self._blocks[start:end] = blocks
         self._orders[start:end] = [None] * len(blocks)
         self._copied_at[start:end] = [self._freezes] * len(blocks)
