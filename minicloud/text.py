@@ -1,4 +1,4 @@
-"""Makes text safe for one line of a log or a terminal."""
+"""Makes text for one line of a log or a terminal."""
 
 from __future__ import annotations
 
@@ -15,3 +15,11 @@ def printable(text: str) -> str:
 def one_line(error: object) -> str:
     """Return the message of an error on one line, or its type if it has no message."""
     return " ".join(str(error).split()) or type(error).__name__
+
+
+def size(count: int) -> str:
+    """Return a number of bytes in the largest unit that fits."""
+    for power, unit in ((40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")):
+        if count >= 2**power:
+            return f"{count / 2**power:.1f} {unit}"
+    return f"{count} B"

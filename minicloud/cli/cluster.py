@@ -85,12 +85,13 @@ def _member_style(member: ClusterMember) -> str:
     help="Pause between the repetitions.  [default: 1s]",
 )
 @click.option("--check", is_flag=True, help="Exit with status 5 unless all members are up and follow the same leader.")
+@click.option("--json", "as_json", is_flag=True, help="The same as -o json.")
 @shared_options
 @click.pass_context
-def status(ctx: click.Context, watch: bool, interval_s: float, check: bool) -> int:
+def status(ctx: click.Context, watch: bool, interval_s: float, check: bool, as_json: bool) -> int:
     """Show the status that each member reports. If a member does not respond, show the reason.
 
-    If the nodes are in different clusters, the exit status is 5.
+    A verdict on the cluster and the next step follow. If the nodes are in different clusters, the exit status is 5.
 
     \b
     cloudctl status --watch
@@ -100,14 +101,16 @@ def status(ctx: click.Context, watch: bool, interval_s: float, check: bool) -> i
 
     if watch and check:
         raise click.UsageError("give either --watch or --check, not both")
+    if as_json:
+        ctx.ensure_object(dict)["output"] = "json"
     if watch:
         return status_report.watch(collect(ctx), interval_s)
     found, options = call_client(ctx, lambda client: client.status())
     status_report.write(options.output, found)
     if fork := status_report.fork(found):
         output.write_message(f"cloudctl: {fork}")
-        return exits.UNAVAILABLE
-    return exits.UNAVAILABLE if check and not status_report.is_healthy(found) else exits.OK
+    status_report.write_verdict(options.output, found)
+    return exits.UNAVAILABLE if fork or (check and not status_report.is_healthy(found)) else exits.OK
 
 
 @cli.command(short_help="Collect an archive for a bug report.")

@@ -141,14 +141,6 @@ def milliseconds(value: object) -> str:
     return f"{value} ms" if isinstance(value, int) else UNKNOWN
 
 
-def size(count: int) -> str:
-    """Return a number of bytes in the largest unit that fits."""
-    for power, unit in ((40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")):
-        if count >= 2**power:
-            return f"{count / 2**power:.1f} {unit}"
-    return f"{count} B"
-
-
 def duration(seconds: object) -> str:
     """Return a duration as a cell, in its two largest units."""
     if not isinstance(seconds, int | float) or isinstance(seconds, bool) or not 0 <= seconds < 1e12:

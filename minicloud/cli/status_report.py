@@ -7,9 +7,12 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Protocol
 
+from attrs import asdict, evolve
+
 from minicloud.cli import exits, output
 from minicloud.cli.options import SharedOptions
-from minicloud.text import printable
+from minicloud.text import printable, size
+from minicloud.verdict import STORE_WARNING_PERCENT, Observed, Verdict, judge
 
 if TYPE_CHECKING:
     from minicloud.cli.screen import LiveTable
@@ -19,9 +22,6 @@ if TYPE_CHECKING:
 _COLUMNS = ("node", "state", "term", "commit", "applied", "leader", "last contact", "uptime", "http", "note")
 _OPTIONAL_COLUMNS = ("applied", "uptime", "term", "last contact", "commit", "http")
 """Columns that a narrow terminal drops, in this order."""
-
-_NEARLY_FULL = 80
-"""From this percentage of ``max_store_bytes`` on, the status gives advice. The alert MinicloudStoreNearlyFull uses the same number."""
 
 
 def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
@@ -34,6 +34,35 @@ def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
             output.write_message(line)
 
 
+def write_verdict(chosen: str | None, reports: Sequence[NodeReport]) -> None:
+    """Write the verdict and the next step as a message. In JSON, they are part of the reports."""
+    if chosen != "json":
+        output.write_message(_verdict_lines(reports))
+
+
+def _verdict(reports: Sequence[NodeReport]) -> Verdict:
+    return judge([_observed(report) for report in reports])
+
+
+def _observed(report: NodeReport) -> Observed:
+    seen = Observed(report.node_id, "", report.status, report.status is not None, cluster_id=report.cluster_id)
+    if (member := report.member) is None:
+        return seen
+    return evolve(seen, suffrage=member.suffrage, healthy=member.healthy, lag_entries=member.lag_entries)
+
+
+def _verdict_lines(reports: Sequence[NodeReport]) -> str:
+    verdict = _verdict(reports)
+    lines = [f"Verdict: {_sentences(verdict)}", *(f"Also: {_sentences(each)}" for each in verdict.also)]
+    if verdict.next_step:
+        lines.append(f"Next: {verdict.next_step} See {verdict.guide}")
+    return "\n".join(map(printable, lines))
+
+
+def _sentences(verdict: Verdict) -> str:
+    return ". ".join(filter(None, (verdict.title, verdict.survives, verdict.text)))
+
+
 def _store_line(reports: Sequence[NodeReport]) -> str:
     """Return how full the store is, preferably as the leader sees it. Return an empty string if no member says."""
     statuses = [report.status for report in reports if report.status is not None]
@@ -42,10 +71,12 @@ def _store_line(reports: Sequence[NodeReport]) -> str:
         if not isinstance(used, int):
             continue
         if not isinstance(limit, int) or limit <= 0:
-            return f"Store: {output.size(used)}, no limit."
+            return f"Store: {size(used)}, no limit."
         percent = 100 * used // limit
         advice = " Writes that do not fit are rejected: delete keys, or raise max_store_bytes."
-        return f"Store: {output.size(used)} of {output.size(limit)} ({percent} %).{advice if percent >= _NEARLY_FULL else ''}"
+        return (
+            f"Store: {size(used)} of {size(limit)} ({percent} %).{advice if percent >= STORE_WARNING_PERCENT else ''}"
+        )
     return ""
 
 
@@ -129,7 +160,7 @@ class _LiveView(AbstractContextManager["_LiveView"]):
     def show(self, reports: Sequence[NodeReport]) -> None:
         self._last = reports
         footer = f"{_store_line(reports)} Updated every {self._interval_s:g} s. Ctrl+C stops."
-        self._draw(reports, footer.lstrip())
+        self._draw(reports, f"{footer.lstrip()}\n{_verdict_lines(reports)}")
 
     def fail(self, error: ClientError) -> None:
         self._draw(self._last, f"Out of date: {_message(error)}", output.BAD)
@@ -154,6 +185,7 @@ class _LogView:
             output.write_line("")
         self._first = False
         write(self._chosen, reports)
+        write_verdict(self._chosen, reports)
 
     def fail(self, error: ClientError) -> None:
         output.write_message(f"cloudctl: {_message(error)}")
@@ -176,7 +208,8 @@ def _document(reports: Sequence[NodeReport]) -> dict[str, Any]:
                 "status": report.status,
             }
             for report in reports
-        ]
+        ],
+        "verdict": asdict(_verdict(reports)),
     }
 
 

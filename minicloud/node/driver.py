@@ -61,6 +61,9 @@ ROOM_CHECK_S = 1.0
 REFUSAL_S = 15.0
 """How long the status shows that another machine with a member's id was refused. While it runs, it tries at least every 10 s."""
 
+FAILED_LINK_S = 6.0
+"""How long the status shows why a link has failed. While the cause lasts, the handshake fails about every 2 s."""
+
 MAX_FIRST_READ = 2**62
 """Limit on the random id of the first ReadIndex request. Later ids count up from there and must fit into 63 bits."""
 
@@ -144,6 +147,8 @@ class Driver:
         """Lets ``_update_links`` skip its work if nothing has changed since its last call."""
         self._moved: dict[str, tuple[str, str]] = {}
         """Old and new Raft address of each peer whose new address is not yet in the configuration."""
+        self._failed_links: dict[str, tuple[str, float]] = {}
+        """Why and when the last handshake with each peer has failed, unless a link has opened since."""
         self._refused_s: dict[str, float] = {}
         """When another machine with a member's id was last refused."""
         self._room_check: IDelayedCall | None = None
@@ -431,6 +436,23 @@ class Driver:
         return tuple(
             sorted(name for name, at_s in self._refused_s.items() if self._reactor.seconds() < at_s + REFUSAL_S)
         )
+
+    def record_failed_link(self, node_id: str, cause: str) -> None:
+        """See PeerEvents.dialling_failed."""
+        self._failed_links[node_id] = cause, self._reactor.seconds()
+
+    def forget_failed_link(self, node_id: str) -> None:
+        """Undo :meth:`record_failed_link`, because a link has opened."""
+        self._failed_links.pop(node_id, None)
+
+    @property
+    def failed_links(self) -> dict[str, str]:
+        """See NodeStatus.failed_links."""
+        return {
+            name: cause
+            for name, (cause, at_s) in self._failed_links.items()
+            if self._reactor.seconds() < at_s + FAILED_LINK_S and self.raft.log.configuration.get(name) is not None
+        }
 
     def peer_found(self, node_id: str) -> None:
         """Undo :meth:`peer_moved`, because the member runs at its listed address."""

@@ -475,6 +475,7 @@ class Node:
     def link_up(self, node_id: str, instance_id: str, peer_format: int) -> None:
         """See PeerEvents."""
         self._expiry.time.link_up(node_id)
+        self._driver.forget_failed_link(node_id)
         has_new_data = self._membership.record_instance(node_id, instance_id, peer_format)
         if self._driver.is_running:
             self._driver.gate.tell(self._driver.raft.link_up, node_id, has_new_data)
@@ -541,6 +542,10 @@ class Node:
         """See PeerEvents. If the peer's cluster was recovered from ours (``cloudctl recover``), ours is obsolete."""
         if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
             self.on_claimed(node_id, cluster_id, Claim())
+
+    def dialling_failed(self, node_id: str, cause: str) -> None:
+        """See PeerEvents."""
+        self._driver.record_failed_link(node_id, cause)
 
     def wrong_instance(self, node_id: str, instance_id: str) -> None:
         """See PeerEvents."""

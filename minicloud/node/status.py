@@ -52,6 +52,8 @@ class NodeStatus:
     """The newest configuration that is known to be committed. At first, it has no members."""
     problem: str = ""
     """Why this node rejects requests, and what the operator can do. Empty if it accepts them."""
+    problem_code: str = ""
+    """The kind of ``problem``: ``copy``, ``two_clusters``, ``waiting``, ``disk_full`` or ``displaced``."""
     is_founding: bool = False
     """Whether this node is looking for an existing cluster, and will create one if there is none."""
     store_bytes: int = 0
@@ -64,6 +66,8 @@ class NodeStatus:
     """Size of the entries that ``log_entries`` counts."""
     refused_ids: tuple[str, ...] = ()
     """Ids of running members that another machine has just tried to use: a copy, or a machine that has lost the id."""
+    failed_links: Mapping[str, str] = field(factory=dict)
+    """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
     leader_problem: str = ""
     """Why writes that this node forwards or redirects cannot reach the leader; empty if they can."""
     bootstrap_expect: int = 0
@@ -155,7 +159,7 @@ def status_of(
     """Return the node's status. For ``unreachable``, see Node.unreachable_leader."""
     raft, applied_index = driver.raft, driver.store.applied_index
     identity, catch_up_index = driver.storage.identity, raft.catch_up_index
-    displacement = driver.displacement if raft.is_removal_claimed else ""
+    problem_code, problem = _problem(driver, rivals)
     return NodeStatus(
         node_id=node_id,
         state=state_of(driver, node_id),
@@ -175,17 +179,32 @@ def status_of(
         configuration=raft.log.configuration,
         configuration_index=raft.log.configuration_index,
         committed_configuration=raft.committed_configuration[1],
-        problem=driver.exclusion or driver.suspension or driver.disk_problem or displacement,
+        problem=problem,
+        problem_code=problem_code,
         is_founding=is_founding,
         store_bytes=store_bytes(driver.store),
         max_store_bytes=driver.quota.limit()[0] or None,
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
         refused_ids=driver.refused_ids,
+        failed_links=driver.failed_links,
         leader_problem=unreachable[1] if unreachable is not None and unreachable[0] == driver.leader() else "",
         bootstrap_expect=bootstrap_expect,
         suspended_for=tuple(rivals.known.suspended_for),
         rival_warnings=rivals.warnings,
     )
+
+
+def _problem(driver: Driver, rivals: Rivals) -> tuple[str, str]:
+    """Return the code and the text of the node's problem, or two empty strings."""
+    if driver.exclusion:
+        return "copy", driver.exclusion
+    if driver.suspension:
+        return "two_clusters" if rivals.known.suspended_for else "waiting", driver.suspension
+    if driver.disk_problem:
+        return "disk_full", driver.disk_problem
+    if driver.displacement and driver.raft.is_removal_claimed:
+        return "displaced", driver.displacement
+    return "", ""
 
 
 def members_of(driver: Driver, node_id: str) -> list[MemberStatus]:

@@ -78,6 +78,9 @@ class PeerEvents(Protocol):
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
         """Record that a member's address leads to a node of another cluster. This is called at each attempt to dial it."""
 
+    def dialling_failed(self, node_id: str, cause: str) -> None:
+        """Record why the handshake with a member that we dialled has failed: a value of Cause. Called at each attempt."""
+
     def wrong_instance(self, node_id: str, instance_id: str) -> None:
         """Record that a member's data folder is not the one named in the configuration."""
 

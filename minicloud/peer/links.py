@@ -344,6 +344,11 @@ class PeerLinks:
         dialler = self._diallers.get(link.dialled_id)
         if dialler is not None and rejection is not None and rejection.code == Cause.WRONG_NODE.value:
             dialler.has_met_another |= link.dialled_addr == dialler.address.raft_addr
+        if dialler is not None:  # anyone can dial us and claim an id, so only our own attempts count
+            is_told_secret = rejection is not None and rejection.code == Cause.WRONG_SECRET.value
+            self._events.dialling_failed(
+                link.dialled_id, (Cause.WRONG_SECRET if is_told_secret else failed.cause).value
+            )
         if failed.remote is None:
             return
         if failed.cause is Cause.BAD_LINE:

@@ -63,6 +63,12 @@ class RaftStatusDocument(msgspec.Struct):
     """A warning about each other cluster that this node has met and does not give way to, by its id."""
     refused_ids: list[str]
     """Ids of running members that another machine has just tried to use."""
+    problem_code: str | None
+    """The kind of ``problem``: ``copy``, ``displaced``, ``two_clusters``, ``waiting``, ``disk_full`` or ``leader_unreachable``."""
+    failed_links: dict[str, str]
+    """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
+    lag_entries: dict[str, int]
+    """The log entries that each member has yet to receive, where that is known. Only a leader knows."""
 
 
 class ServerDocument(msgspec.Struct, kw_only=True):
@@ -88,6 +94,7 @@ def raft_status_document(node: Node, uptime_s: float, resources: Resources) -> R
     """Return the document of ``GET /raft/status``."""
     status = node.status()
     leader = status.leader
+    problem_code = status.problem_code if status.problem else status.leader_problem and "leader_unreachable"
     return RaftStatusDocument(
         node_id=status.node_id,
         state=status.state,
@@ -112,6 +119,9 @@ def raft_status_document(node: Node, uptime_s: float, resources: Resources) -> R
         cluster_id=status.cluster_id,
         other_clusters=dict(status.rival_warnings),
         refused_ids=list(status.refused_ids),
+        problem_code=problem_code or None,
+        failed_links=dict(status.failed_links),
+        lag_entries={each.member.node_id: each.lag_entries for each in node.members() if each.lag_entries is not None},
     )
 
 

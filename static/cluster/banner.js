@@ -2,19 +2,27 @@
 
 import { addressesOf, dashboardOf, sorted } from "./addresses.js";
 import { $, element, setText } from "../dom.js";
-import { isUp, quorumSummary, reachability, staleSummary } from "./health.js";
+import { isUp, reachability } from "./health.js";
 import { count, shortSize } from "../text.js";
+
+/** The page may stay open while its node goes back to a version without verdicts. */
+const OLD_NODE = { level: "unknown", title: "State unknown", text: "The node runs an older version now. Reload the page." };
 
 /** `leaderlessSince` is a time of day, or empty. `isStale`: the serving node has stopped responding. */
 export function showBanner(cluster, leaderlessSince, isStale) {
   const { status } = cluster;
-  const { level, title, text, missing } = isStale ? staleSummary(status) : quorumSummary(status, cluster);
+  const verdict = isStale ? staleVerdict(status) : cluster.verdict ?? OLD_NODE;
   const since = !isStale && !status.leader_id && leaderlessSince !== "" ? ` Without a leader since ${leaderlessSince}.` : "";
-  $("banner").dataset.level = level;
-  setText("banner-title", title);
-  setText("banner-text", text + since);
+  $("banner").dataset.level = verdict.level;
+  setText("banner-title", titleOf(verdict));
+  setText("banner-text", verdict.text + since);
+  const down = cluster.members.filter((member) => verdict.down?.includes(member.node_id));
+  const missing = verdict.code === "no_quorum" ? down.filter((member) => member.suffrage === "Voter") : [];
+  // The list of missing voters spells out the next step.
+  setText("banner-next", verdict.next_step && missing.length === 0 ? `Next: ${verdict.next_step} See ${verdict.guide}` : "");
+  showItems("banner-also", (verdict.also ?? []).map((other) => `Also: ${titleOf(other)}. ${other.text}`));
   showMissing(missing);
-  showVoters(cluster, isStale);
+  showVoters(cluster, down, isStale);
   setText("fact-leader", isStale ? "unknown" : status.leader_id || "none");
   setText("fact-term", count(status.term));
   setText("fact-commit", count(status.commit_index));
@@ -23,24 +31,37 @@ export function showBanner(cluster, leaderlessSince, isStale) {
   setText("fact-pending", count(cluster.pending_proposals));
 }
 
+/** The verdict while the serving node does not respond. The cluster may be fine, or gone. */
+function staleVerdict({ node_id: nodeId }) {
+  return { level: "unknown", title: "State unknown", text: `This page has lost contact with ${nodeId}.` };
+}
+
+function titleOf({ title, survives }) {
+  return survives ? `${title} · ${survives}` : title;
+}
+
 function showMissing(missing) {
   const names = missing.map((member) => `${member.node_id} (${addressesOf(member)})`);
   $("missing").hidden = names.length === 0;
   setText("backup-command", `cloudctl -s ${new URL(".", document.baseURI).href.slice(0, -1)} backup survivor.ndjson --stale`);
-  const list = $("missing-nodes");
-  if (list.dataset.shown === names.join("\n")) return; // Keeps the user's text selection.
-  list.dataset.shown = names.join("\n");
-  list.replaceChildren(...names.map((name) => element("li", "", name)));
+  showItems("missing-nodes", names);
+}
+
+function showItems(id, texts) {
+  const list = $(id);
+  if (list.dataset.shown === texts.join("\n")) return; // Keeps the user's text selection.
+  list.dataset.shown = texts.join("\n");
+  list.replaceChildren(...texts.map((text) => element("li", "", text)));
 }
 
 /** Shows a dot for each voter: full if it is up, crossed out if it is down, empty if unknown. */
-function showVoters({ status, members }, isStale) {
+function showVoters({ status, members }, down, isStale) {
   const voters = members.filter((member) => member.suffrage === "Voter");
   const dots = $("voters");
   while (dots.children.length > voters.length) dots.lastElementChild.remove();
   while (dots.children.length < voters.length) dots.append(element("li"));
   voters.forEach((voter, index) => {
-    dots.children[index].dataset.level = isStale ? "unknown" : reachability(voter, status.node_id).level;
+    dots.children[index].dataset.level = isStale ? "unknown" : down.includes(voter) ? "bad" : reachability(voter, status.node_id).level;
   });
 }
 

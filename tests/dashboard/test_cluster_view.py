@@ -141,7 +141,8 @@ async def test_a_follower_shows_what_it_does_not_know(browser: Browser, nodes: F
     assert (first["role"], first["reach"]) == ("Leader", "Reachable")
     assert (second["role"], second["reach"]) == ("Follower", "Serves this page")
     assert (third["reach"], third["Lag"], third["Last contact"]) == ("node2 cannot tell", "unknown", DASH)
-    assert "node2 does not know the state of all voters" in await page.text("banner-text")
+    await page.until("document.getElementById('banner-text').textContent === 'There is no status of node3.'")
+    assert await page.text("banner-title") == "Partly unknown"
     assert await page.text("fact-leader") == "node1"
 
 
@@ -162,9 +163,9 @@ async def test_a_follower_shows_the_lag_and_the_last_contact_of_each_node(browse
 @pytest_twisted.ensureDeferred
 async def test_the_page_follows_changes_of_the_cluster(browser: Browser, nodes: FakeNodes) -> None:
     page = await open_live(browser, nodes)
-    assert await page.text("banner-title") == "Healthy · Survives 1 failure"
+    await page.until_text("banner-title", "Healthy · Survives 1 failure")
     leader, nodes.cluster.leader = nodes.cluster.leader, None
-    await page.until("document.getElementById('banner-title').textContent === 'Electing a leader…'")
+    await page.until("document.getElementById('banner-title').textContent === 'Electing a leader'")
     since = r"/ Without a leader since (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d\.$/"
     await page.until(f"{since}.test(document.getElementById('banner-text').textContent)")
     assert await page.text("fact-leader") == "none"
@@ -315,11 +316,13 @@ async def test_a_page_whose_node_died_calls_nothing_healthy(browser: Browser, no
 
 @pytest_twisted.ensureDeferred
 async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: FakeNodes) -> None:
-    change_status(nodes, "node1", store_bytes=89 * 2**20, max_store_bytes=100 * 2**20)
+    change_status(nodes, "node1", store_bytes=79 * 2**20, max_store_bytes=100 * 2**20)
     page = await open_live(browser, nodes)
-    assert await page.text("banner-text") == "3 of 3 voters are up."
+    await page.until_text("banner-title", "Healthy")
+    assert (await page.text("banner-text"), await page.text("banner-next")) == ("3 of 3 voters are up.", "")
     change_status(nodes, "node1", store_bytes=91 * 2**20)
     await page.until_text("banner-text", "The store uses 91.0 MiB of 100.0 MiB")
+    assert (await page.text("banner-next")).startswith("Next: Delete keys, or raise max_store_bytes.")
     assert await page.evaluate("document.getElementById('banner').dataset.level") == "warn"
 
 
@@ -327,13 +330,15 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
 async def test_the_banner_tells_the_problems_of_the_serving_node_apart(browser: Browser, nodes: FakeNodes) -> None:
     change_status(nodes, "node1", rival_warnings={"c": "There is another cluster."}, refused_ids=("node2",))
     page = await open_live(browser, nodes)
-    assert "There is another cluster. Another machine tries to use the id node2" in await page.text("banner-text")
+    assert await page.text("banner-text") == "There is another cluster."
+    assert "Another machine tries to use the id node2" in await page.text("banner-also")
+    change_status(nodes, "node1", rival_warnings={}, refused_ids=())
     for changes, title in (
-        ({"leader_problem": "No route."}, "Cannot forward writes"),
+        ({"leader_problem": "No <b>route</b>."}, "Cannot forward writes"),
         ({"problem": f"Delete /{'long' * 60}."}, "Suspended"),
         ({"problem": "Another machine has this id.", "state": "Removed"}, "Not a member"),
     ):
         change_status(nodes, "node1", **changes)
         await page.until_text("banner-title", title)
-        assert await page.text("banner-text") == next(iter(changes.values()))
+        assert await page.text("banner-text") == f"node1 says: {next(iter(changes.values()))}"
         assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")

@@ -6,10 +6,12 @@ import sys
 
 import pytest
 
+from minicloud import __version__
 from minicloud.client import Client, ClientError, LockTaken
 from tests.releases.served import cluster_of
 from tests.releases.sources import RELEASES
-from tests.support.cluster import NAMES
+from tests.support.cluster import NAMES, wait_for
+from tests.support.verdicts import expect_verdict, status
 from tests.support.writers import assert_nothing_lost, load_on
 
 pytestmark = pytest.mark.thorough
@@ -54,6 +56,17 @@ def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
         assert_nothing_lost(cluster, load.finish().written)
         cluster.members["node1"].succeed("PUT", "/kv/needs-a-later-format?ttl=1h&forward")
         assert_no_node_was_rebuilt(cluster)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_verdict_on_old_nodes_is_unknown_and_then_mixed_versions(release, source_of, tmp_path):
+    with cluster_of(tmp_path, PYTHONPATH=str(source_of(release))) as cluster:
+        nodes = cluster.up
+        wait_for(lambda: "Verdict: Partly unknown. The version of node" in status(nodes).stderr, "it is unknown")
+        nodes[2].kill()
+        nodes[2].start()
+        found = expect_verdict("mixed_versions", f"{__version__} on node3", nodes, dashboards=nodes[2:])
+        assert f"{release}.0 on node" in found["text"]
 
 
 def test_a_node_can_go_back_until_the_last_one_is_upgraded(source_of, tmp_path):

@@ -6,11 +6,12 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 import msgspec
-from attrs import evolve
+from attrs import asdict, evolve
 
 from minicloud.node.node import Node
 from minicloud.node.status import MemberStatus, failure_tolerance
 from minicloud.raft.configuration import Configuration
+from minicloud.verdict import Observed, judge
 from minicloud.web.events.changes import Outages
 from minicloud.web.events.polling import Gatherer, MemberPoller, PolledStatus, PollResult
 from minicloud.web.status import RaftStatusDocument, member_document
@@ -51,6 +52,9 @@ class Overview:
         own_status = msgspec.convert(own, PolledStatus, from_attributes=True)
         results[status.node_id] = PollResult(responds=True, response_age_ms=0, status=own_status)
         known = [evolve(each, healthy=_is_up(each, results[each.member.node_id])) for each in members]
+        observed = [_observed(each, results[each.member.node_id]) for each in members]
+        if status.configuration.get(status.node_id) is None:
+            observed.append(Observed(status.node_id, "", msgspec.structs.asdict(own), responds=True))
         return {
             "status": own,
             "members": [
@@ -64,6 +68,7 @@ class Overview:
             "key_bytes": self._node.store.bytes_used,
             "pending_proposals": status.pending_proposals,
             "leader_problem": status.leader_problem or None,
+            "verdict": asdict(judge(observed)),
             "at": round(self._wall_clock(), 3),
         }
 
@@ -100,6 +105,14 @@ def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
         "answers": polled.responds,
         "answered_ms": polled.response_age_ms,
     }
+
+
+def _observed(status: MemberStatus, polled: PollResult) -> Observed:
+    member = status.member
+    document = msgspec.structs.asdict(polled.status) if polled.responds and polled.status is not None else None
+    return Observed(
+        member.node_id, member.suffrage.value, document, polled.responds, status.healthy, status.lag_entries
+    )
 
 
 def _is_up(status: MemberStatus, polled: PollResult) -> bool | None:

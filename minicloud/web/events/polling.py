@@ -105,6 +105,17 @@ class PolledStatus(msgspec.Struct):
     data_dir_bytes: int | None = None
     disk_free_bytes: int | None = None
     disk_total_bytes: int | None = None
+    # The verdict needs these, too.
+    last_contact_ms: int | None = None
+    certificate_expires_in_seconds: int | None = None
+    store_bytes: int | None = None
+    max_store_bytes: int | None = None
+    cluster_id: str | None = None
+    other_clusters: dict[str, str] | None = None
+    refused_ids: list[str] | None = None
+    problem_code: str | None = None
+    failed_links: dict[str, str] | None = None
+    lag_entries: dict[str, int] | None = None
 
 
 class _StatusSender(msgspec.Struct):

@@ -75,7 +75,7 @@ def test_status_says_how_full_the_store_is(
     status = STATUS | {"store_bytes": used, "max_store_bytes": limit}
     network.serve(SERVER, members(member("node1", SERVER)), document(status))
     done = cloudctl("status", "--check")
-    assert (done.status, done.err) == (0, f"{line}\n")
+    assert (done.status, done.err.splitlines()[0]) == (0, line)
 
 
 def test_status_shows_every_member_even_if_unreachable(network: Network, cloudctl: Cloudctl) -> None:
@@ -87,6 +87,21 @@ def test_status_shows_every_member_even_if_unreachable(network: Network, cloudct
         "node1  Leader       3     40      39       node1   0 ms          1h 2m   127.0.0.1:9001",
         "node2  unreachable  -     -       -        -       -             -       127.0.0.1:9002  connection refused",
     ]
+
+
+def test_status_ends_with_the_verdict_and_the_next_step(network: Network, cloudctl: Cloudctl) -> None:
+    status = STATUS | {"failed_links": {}, "problem": "Wait\x1b[2J.", "certificate_expires_in_seconds": 3 * 86400}
+    network.serve(SERVER, *[members(member("node1", SERVER)), document(status)] * 2)
+    done = cloudctl("status")
+    verdict, also, step = done.err.splitlines()
+    assert verdict == "Verdict: Suspended. node1 says: Wait\\x1b[2J."
+    assert also == "Also: A certificate expires. A certificate of node1 expires in 3 days."
+    assert step.startswith("Next: ")
+    assert step.endswith(" See docs/operations.md#troubleshooting")
+    assert (done.status, len(done.out.splitlines())) == (0, 2)
+    done = cloudctl("status", "--json")
+    found = json.loads(done.out)["verdict"]
+    assert (found["code"], found["also"][0]["code"], done.err) == ("suspended", "certificate_expires", "")
 
 
 def test_status_detects_an_address_of_another_node(network: Network, cloudctl: Cloudctl) -> None:
@@ -204,7 +219,9 @@ def test_status_fails_if_the_servers_are_in_different_clusters(network: Network,
     network.serve(OTHER, document(STATUS | {"node_id": name, "cluster_id": "two"}))
     done = cloudctl("-s", f"{SERVER},{OTHER}", "status")
     assert done.status == 5
-    assert done.err == f"cloudctl: The nodes are in different clusters: node1 in one; {name} in two.\n"
+    assert done.err.startswith(
+        f"cloudctl: The nodes are in different clusters: node1 in one; {name} in two.\nVerdict: Two clusters."
+    )
     assert done.out.decode().splitlines()[2].endswith("in cluster two")
 
 

@@ -74,6 +74,9 @@ class Notes:
     def in_other_cluster(self, node_id, cluster_id):
         self.note("in other cluster", node_id, cluster_id)
 
+    def dialling_failed(self, node_id, cause):
+        pass
+
     def wrong_instance(self, node_id, instance_id):
         self.note("wrong instance", node_id, instance_id)
 

@@ -86,6 +86,9 @@ def test_raft_status_of_the_leader(world):
         "cluster_id",
         "other_clusters",
         "refused_ids",
+        "problem_code",
+        "failed_links",
+        "lag_entries",
     ], "update the example in docs/http.md, too"
     assert (status["node_id"], status["state"], status["is_leader"]) == (leader.node_id, "Leader", True)
     assert (status["leader"], status["leader_id"]) == (leader.raft_addr, leader.node_id)

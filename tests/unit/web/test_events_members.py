@@ -29,6 +29,16 @@ REPORTED = {
     "version",
     "problem",
     *RESOURCES,
+    "last_contact_ms",
+    "certificate_expires_in_seconds",
+    "store_bytes",
+    "max_store_bytes",
+    "cluster_id",
+    "other_clusters",
+    "refused_ids",
+    "problem_code",
+    "failed_links",
+    "lag_entries",
 }
 
 
@@ -93,6 +103,7 @@ def test_the_event_has_the_documents_of_other_routes(stage):
         "key_bytes",
         "pending_proposals",
         "leader_problem",
+        "verdict",
         "at",
     ]
     assert list(document["status"]) == list(status)

@@ -1,0 +1,167 @@
+"""The verdict on a cluster, from made-up documents. tests/cluster/test_verdicts.py breaks real clusters."""
+
+import re
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from minicloud.verdict import GUIDES, Observed, judge
+from tests.support.processes import TOP
+
+GIB, DAY_S = 2**30, 86400
+
+OLD = {"term": 2, "leader_id": "n1", "last_contact_ms": 10, "uptime_seconds": 99.0, "version": "0.2.0"}
+CURRENT = OLD | {"version": "0.3.0", "cluster_id": "c", "failed_links": {}, "commit_index": 9000, "applied_index": 9000}
+LEADERLESS = {"state": "Candidate", "leader_id": None}
+
+
+def node(name: str, base: dict[str, Any] = CURRENT, **changes: Any) -> Observed:
+    """Return a voter as its leader n1 sees it."""
+    status = base | {"node_id": name, "state": "Leader" if name == "n1" else "Follower"} | changes
+    return Observed(name, "Voter", status, responds=True, healthy=True)
+
+
+def silent(name: str, healthy: bool | None = False) -> Observed:
+    return Observed(name, "Voter", None, responds=False, healthy=healthy)
+
+
+def codes(*nodes: Observed) -> list[str]:
+    verdict = judge(nodes)
+    return [each.code for each in (verdict, *verdict.also)]
+
+
+@pytest.mark.parametrize(
+    ("voters", "down", "code", "survives"),
+    [
+        (1, 0, "healthy", "Survives no failure"),
+        (2, 0, "at_risk", "Survives no failure"),
+        (2, 1, "no_quorum", ""),
+        (3, 0, "healthy", "Survives 1 failure"),
+        (3, 1, "at_risk", "Survives no further failure"),
+        (3, 2, "no_quorum", ""),
+        (4, 2, "no_quorum", ""),
+        (5, 0, "healthy", "Survives 2 failures"),
+        (5, 1, "degraded", "Survives 1 further failure"),
+        (5, 2, "at_risk", "Survives no further failure"),
+    ],
+)
+def test_the_verdict_counts_the_voters(voters: int, down: int, code: str, survives: str) -> None:
+    names = [f"n{number}" for number in range(1, voters + 1)]
+    up, gone = names[: voters - down], names[voters - down :]
+    verdict = judge([*map(node, up), *map(silent, gone)])
+    assert (verdict.code, verdict.survives, verdict.also) == (code, survives, ())
+    assert verdict.down == tuple(gone)
+    assert all(name in verdict.next_step for name in gone)
+
+
+def test_a_learner_that_is_down_costs_no_tolerance_but_is_not_healthy() -> None:
+    verdict = judge([node("n1"), node("n2"), node("n3"), evolve(silent("n4"), suffrage="Learner")])
+    assert (verdict.code, verdict.survives) == ("degraded", "Survives 1 failure")
+
+
+def test_causes_come_before_effects_and_outages_before_warnings() -> None:
+    first = node(
+        "n1",
+        failed_links={"n4": "wrong_secret", "n5": "wrong_instance"},
+        store_bytes=80,
+        max_store_bytes=100,
+        lag_entries={"n2": 5001},
+        certificate_expires_in_seconds=29 * DAY_S,
+    )
+    others = node("n2", disk_free_bytes=GIB, disk_total_bytes=20 * GIB), node("n3", version="0.4.0", cluster_id="d")
+    assert codes(first, *others, silent("n4"), silent("n5")) == [
+        "two_clusters",
+        "wrong_secret",
+        "wrong_data_folder",
+        "disk_full",
+        "at_risk",
+        "store_full",
+        "lagging",
+        "certificate_expires",
+        "mixed_versions",
+    ]
+    warned = node("n1", other_clusters={"d": "There is another cluster."}, refused_ids=["n2"])
+    assert codes(warned, silent("n2"), silent("n3")) == ["no_quorum", "two_clusters", "wrong_data_folder"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "code", "level"),
+    [
+        ({"store_bytes": 79, "max_store_bytes": 100}, "healthy", "ok"),
+        ({"disk_free_bytes": 50 * GIB, "disk_total_bytes": 1000 * GIB}, "healthy", "ok"),
+        (
+            {"disk_free_bytes": 50 * GIB, "disk_total_bytes": 1000 * GIB, "data_dir_bytes": 30 * GIB},
+            "disk_full",
+            "warn",
+        ),
+        ({"disk_free_bytes": GIB // 2, "disk_total_bytes": GIB}, "healthy", "ok"),
+        ({"disk_free_bytes": 0, "disk_total_bytes": GIB}, "disk_full", "warn"),
+        ({"applied_index": 4000}, "healthy", "ok"),
+        ({"applied_index": 3999}, "lagging", "warn"),
+        ({"certificate_expires_in_seconds": 30 * DAY_S}, "healthy", "ok"),
+        ({"certificate_expires_in_seconds": 0}, "certificate_expires", "bad"),
+        ({"problem": "Full.", "problem_code": "disk_full"}, "disk_full", "bad"),
+        ({"problem": "A copy.", "problem_code": "copy"}, "wrong_data_folder", "bad"),
+        ({"problem": "Two.", "problem_code": "two_clusters"}, "two_clusters", "bad"),
+        ({"problem": "No route.", "problem_code": "leader_unreachable"}, "cannot_forward", "warn"),
+        ({"problem": "Something new.", "problem_code": "of_a_later_version"}, "suspended", "bad"),
+        ({"state": "Removed"}, "not_a_member", "bad"),
+    ],
+)
+def test_a_single_node_is_judged_by_its_status(changes: dict[str, Any], code: str, level: str) -> None:
+    verdict = judge([node("n1", **changes)])
+    assert (verdict.code, verdict.level) == (code, level)
+
+
+def test_the_odd_one_out_is_blamed_for_a_wrong_secret() -> None:
+    odd = node("n2", failed_links={"n1": "wrong_secret", "n3": "wrong_secret"}, **LEADERLESS)
+    for first in (node("n1"), node("n1", **LEADERLESS)):
+        assert judge([first, odd, node("n3")]).text == "n2 has no secret in common with n1, n3."
+
+
+def test_a_member_that_is_up_is_not_blamed_for_its_folder() -> None:
+    assert codes(node("n1"), node("n2", failed_links={"n3": "wrong_instance"}), node("n3")) == ["healthy"]
+
+
+def test_silence_is_never_healthy() -> None:
+    assert codes(node("n1"), node("n2"), silent("n3", healthy=True)) == ["unknown"]
+    assert codes(node("n1"), node("n2"), Observed("n3", "Voter", None, responds=None)) == ["unknown"]
+    assert codes(node("n1"), node("n2"), node("n3", node_id="n2")) == ["unknown"]
+    assert codes(node("n1", OLD), node("n2", OLD), node("n3", OLD)) == ["unknown"]
+    assert codes(node("n1"), node("n2"), node("n3", OLD)) == ["mixed_versions", "unknown"]
+    assert codes() == ["no_cluster"]
+
+
+def test_a_follower_counts_like_the_leader_unless_it_is_http_that_fails() -> None:
+    assert codes(node("n1"), node("n2"), silent("n3", healthy=None)) == ["at_risk"]
+    cut_off = evolve(node("n3", last_contact_ms=60_000, **LEADERLESS), healthy=None)
+    assert codes(node("n1"), node("n2"), cut_off) == ["at_risk"]
+    assert codes(silent("n1", healthy=True), node("n2"), silent("n3", healthy=None)) == ["unknown"]
+    assert codes(silent("n1"), node("n2"), silent("n3", healthy=None)) == ["no_quorum"]
+
+
+def test_an_election_that_does_not_end_is_a_lost_quorum() -> None:
+    for contact_ms, title in ((300, "Electing a leader"), (60_000, "Quorum lost")):
+        two = [node(name, last_contact_ms=contact_ms, **LEADERLESS) for name in ("n1", "n2")]
+        assert judge([*two, silent("n3", healthy=None)]).title == title
+    unasked = [Observed(name, "Voter", None, responds=None) for name in ("n2", "n3")]
+    assert judge([node("n1", **LEADERLESS), *unasked]).title == "No leader"
+
+
+@pytest.mark.parametrize(
+    "value", [None, True, -1, 10**400, float("nan"), "x", [[]], {"n1": []}], ids=lambda value: type(value).__name__
+)
+def test_a_field_of_any_type_gives_a_verdict(value: object) -> None:
+    source = (TOP / "minicloud" / "verdict.py").read_text(encoding="utf-8")
+    fields = set(re.findall(r'\.(?:text|number|entries|get)\("(\w+)"', source))
+    assert {"store_bytes", "failed_links"} < fields
+    for changes in (dict.fromkeys(fields - {"node_id"}, value), *({name: value} for name in fields)):
+        assert judge([node("n1", **changes), node("n2", **changes), node("n3")]).code in GUIDES
+
+
+def test_the_runbook_leads_from_each_verdict_to_its_section() -> None:
+    rows = (TOP / "docs" / "operations.md").read_text(encoding="utf-8").splitlines()
+    for code, guide in GUIDES.items():
+        (row,) = [row for row in rows if row.startswith(f"| `{code}` |")]
+        assert not guide or f"({guide.removeprefix('docs/').removeprefix('operations.md')})" in row
