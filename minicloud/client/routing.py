@@ -122,6 +122,9 @@ class _Call:
         # responded to the retry with that attempt's result. A failed ``delete_prefix`` may still have deleted some keys.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         is_outcome = is_outcome or (response.status == 404 and problem(response).code == "lease_not_found")
+        if self.request.is_idempotent and response.status >= 400:
+            # No earlier attempt can have taken effect in a cluster that is too old for locks and leases.
+            is_outcome = is_outcome or problem(response).code in ("unknown_path", "upgrade_needed")
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)
         if response.status in (400, 404, 405) and _is_too_new(found := problem(response)):

@@ -15,6 +15,7 @@ from minicloud.client.locks import LockState
 from minicloud.node.errors import UpgradeNeeded
 from minicloud.web.routing import RouteTable, unknown_path
 from tests.sim.stage import rejoin
+from tests.support.scripted_servers import PUT_DONE, Network, document, problem, silence
 from tests.support.world import TURN_S, RealWorld, new_cluster
 
 TTL_S = 3.0
@@ -334,3 +335,12 @@ def test_a_lease_tells_within_its_ttl_that_it_is_lost(world: LockWorld, cause: s
     with pytest.raises(LeaseLost):
         world.result(holding)
     assert lost_at[0] - started_at <= TTL_S + 0.01
+
+
+def test_a_lock_is_tried_on_older_nodes_although_the_first_server_is_frozen() -> None:
+    network = Network()
+    network.serve("a:1", always=silence)
+    network.serve("b:1", problem(404, "unknown_path"), document(PUT_DONE))
+    lock = network.client("a:1", "b:1").lock("k", timeout_s=0)
+    network.result(lock.acquire())
+    assert lock.fence == "k:12"
