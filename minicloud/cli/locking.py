@@ -51,23 +51,49 @@ def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, progra
     if not program:
         raise click.UsageError("give the command to run after --, as in: cloudctl lock deploy -- ./deploy.sh")
     from minicloud.cli import session
-    from minicloud.client import LockTaken
+    from minicloud.client import LockTaken, OutcomeUnknown, Unavailable
 
     async def hold(running: Session) -> int:
         client = running.new_client()
         held = client.lock(name, ttl, timeout_s=0.0)
         try:
-            await held.acquire()
-        except LockTaken as error:
-            if wait_s == 0:
+            await _acquire(running, held)
+        except (LockTaken, Unavailable, OutcomeUnknown) as error:
+            if wait_s == 0 or (isinstance(error, Unavailable) and not error.timed_out):
                 raise
-            if not error.is_permanent:  # Otherwise, the client logs a warning.
+            if not isinstance(error, LockTaken):
+                output.write_message(f"Waiting for {printable(name)}: the cluster does not respond.")
+            elif not error.is_permanent:  # Otherwise, the client logs a warning.
                 output.write_message(f"Waiting for {printable(name)}: another client holds it.")
             held = client.lock(name, ttl, timeout_s=wait_s)
-            await held.acquire()
+            await _acquire(running, held)
         return await _run(running, held, program)
 
     return session.run(collect(ctx), hold)
+
+
+async def _acquire(running: Session, lock: LockState) -> None:
+    """Take the lock. If cloudctl is interrupted meanwhile, leave the queue, and release the lock if it has just come."""
+    from twisted.internet.defer import Deferred
+
+    acquiring = Deferred.fromCoroutine(lock.acquire())
+    ended: Deferred[None] = Deferred()
+
+    def end(_reason: object = None) -> None:
+        if not ended.called:
+            ended.callback(None)
+
+    def give_up() -> Deferred[None]:
+        if not ended.called:
+            acquiring.cancel()
+        return ended
+
+    running.reactor.addSystemEventTrigger("before", "shutdown", give_up)
+    running.interrupted_twice.addCallback(end)
+    try:
+        await acquiring
+    finally:
+        end()
 
 
 async def _run(running: Session, lock: LockState, program: list[str]) -> int:

@@ -6,7 +6,7 @@ from contextlib import nullcontext, redirect_stdout
 from typing import Any
 
 import pytest
-from twisted.internet.defer import ensureDeferred, maybeDeferred
+from twisted.internet.defer import CancelledError, ensureDeferred, maybeDeferred
 
 from minicloud.cli import command, session
 from minicloud.cli.options import SharedOptions
@@ -57,6 +57,7 @@ def cloudctl(network: Network, monkeypatch: pytest.MonkeyPatch, capfdbinary: Any
         while passed_s < interrupt_after_s and not deferred.called:
             network.advance(STEP_S)
             passed_s += STEP_S
+        deferred.addErrback(lambda failure: failure.trap(CancelledError))
         raise session.Interrupted
 
     monkeypatch.setattr(session, "run", run)
