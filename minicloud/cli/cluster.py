@@ -126,13 +126,14 @@ def debug(ctx: click.Context, file: str) -> int:
     \b
     cloudctl debug report.zip
     """
-    from minicloud.cli import debug_archive
     from minicloud.cli.files import open_output
 
     if file == "-" and output.is_terminal():
         raise click.UsageError("a zip file cannot be shown on a terminal: give a file instead of -")
     with open_output(file, overwrite=False) as stream:
         nodes, options = call_client(ctx, lambda client: client.debug())
+        from minicloud.cli import debug_archive  # after the client, which loads Twisted in the fastest way
+
         stream.write(debug_archive.build(nodes))
     missing = debug_archive.missing(nodes)
     for line in missing:

@@ -8,14 +8,12 @@ import re
 from collections import defaultdict
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 from zipfile import ZIP_DEFLATED, ZipFile
 
 from minicloud import __version__
+from minicloud.cli.status_report import verdict_lines
+from minicloud.client.debug import NodeFiles, status_reports
 from minicloud.text import printable
-
-if TYPE_CHECKING:
-    from minicloud.client.debug import NodeFiles
 
 
 def build(nodes: Sequence[NodeFiles]) -> bytes:
@@ -36,6 +34,8 @@ def build(nodes: Sequence[NodeFiles]) -> bytes:
             state = f"{status.get('state', 'state unknown')}, version {status.get('version', 'unknown')}"
             lines.append(printable(f"{_name(node)}: " + (f"{state}, in {folder}/" if node.files else "no files")))
         lines += ["", *(missing(nodes) or ["Nothing is missing."])]
+        if reports := status_reports(nodes):
+            lines += ["", verdict_lines(reports)]
         archive.writestr("summary.txt", "".join(f"{line}\n" for line in lines))
     return content.getvalue()
 

@@ -37,7 +37,7 @@ def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
 def write_verdict(chosen: str | None, reports: Sequence[NodeReport]) -> None:
     """Write the verdict and the next step as a message. In JSON, they are part of the reports."""
     if chosen != "json":
-        output.write_message(_verdict_lines(reports))
+        output.write_message(verdict_lines(reports))
 
 
 def _verdict(reports: Sequence[NodeReport]) -> Verdict:
@@ -51,7 +51,8 @@ def _observed(report: NodeReport) -> Observed:
     return evolve(seen, suffrage=member.suffrage, healthy=member.healthy, lag_entries=member.lag_entries)
 
 
-def _verdict_lines(reports: Sequence[NodeReport]) -> str:
+def verdict_lines(reports: Sequence[NodeReport]) -> str:
+    """Return the verdict and the next step as text."""
     verdict = _verdict(reports)
     lines = [f"Verdict: {_sentences(verdict)}", *(f"Also: {_sentences(each)}" for each in verdict.also)]
     if verdict.next_step:
@@ -160,7 +161,7 @@ class _LiveView(AbstractContextManager["_LiveView"]):
     def show(self, reports: Sequence[NodeReport]) -> None:
         self._last = reports
         footer = f"{_store_line(reports)} Updated every {self._interval_s:g} s. Ctrl+C stops."
-        self._draw(reports, f"{footer.lstrip()}\n{_verdict_lines(reports)}")
+        self._draw(reports, f"{footer.lstrip()}\n{verdict_lines(reports)}")
 
     def fail(self, error: ClientError) -> None:
         self._draw(self._last, f"Out of date: {_message(error)}", output.BAD)

@@ -7,7 +7,7 @@ quote the request, with its token.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -16,7 +16,7 @@ from attrs import define, field
 from minicloud.client import responses
 from minicloud.client.errors import ClientError, FailedAttempt
 from minicloud.client.requests import ClientRequest
-from minicloud.client.results import ClusterMember
+from minicloud.client.results import ClusterMember, NodeReport
 from minicloud.client.routing import Router
 from minicloud.client.servers import member_server
 from minicloud.client.transport import NodeResponse, Transport
@@ -50,6 +50,7 @@ class NodeFiles:
     missing: dict[str, str] = field(factory=dict)
     """Why a file is missing, by its name."""
     status: dict[str, Any] | None = None
+    cluster_id: str = ""
     members: tuple[ClusterMember, ...] = ()
     """The members that it lists."""
 
@@ -73,6 +74,20 @@ async def collect_files(router: Router, transport: Transport, timeout_s: float) 
         if node.server:
             _give_up(node, "no server that was given lists this member; add it to --server")
     return nodes
+
+
+def status_reports(nodes: Sequence[NodeFiles]) -> list[NodeReport]:
+    """Return the nodes as ``status`` reports them. The members are those that a leader lists, or else the first node that lists any."""
+    listing = [node for node in nodes if node.members]
+    leaders = [node for node in listing if (node.status or {}).get("is_leader")]
+    members = {member.node_id: member for node in (leaders or listing)[:1] for member in node.members}
+    reports = []
+    # Of several nodes with the same id, the member is one that responds without a problem.
+    for node in sorted(nodes, key=lambda node: (node.status is None, bool((node.status or {}).get("problem")))):
+        member, reason = members.pop(node.node_id, None), node.missing.get("status.json", "")
+        if member is not None or node.status is not None:
+            reports.append(NodeReport(node.node_id, node.server, node.status, reason, member, node.cluster_id))
+    return reports
 
 
 def _add_members(nodes: list[NodeFiles]) -> list[NodeFiles]:
@@ -126,6 +141,8 @@ def _keep(router: Router, node: NodeFiles, path: str, response: NodeResponse) ->
         node.files |= zip(_ROUTES[path], _texts(path, response), strict=True)
         if path == "/raft/status":
             node.status = dict(responses.json_object(response))
+        elif path == "/cluster/status":
+            node.cluster_id = str(responses.json_object(response).get("cluster_id") or "")
         elif path == "/cluster/members":
             found = responses.members(response)
             router.remember_members(node.server, found)

@@ -98,6 +98,7 @@ def test_nothing_that_was_planted_is_in_the_archive(tmp_path: Path) -> None:
         wait_for(lambda: all("keeps what it" in node.log for node in cluster.up), "the nodes reject the file")
 
         files = collect(cluster, "whole.zip", RELOADED, application, sha256(application.encode()).hexdigest())
+        assert "Verdict: Healthy" in files["summary.txt"]
         assert "Nothing is missing." in files["summary.txt"]
         for number, name in enumerate(cluster.members, start=1):
             folder = f"{number}-{name}"
@@ -114,7 +115,9 @@ def test_nothing_that_was_planted_is_in_the_archive(tmp_path: Path) -> None:
 
         cluster.freeze("node1")
         cluster.kill("node2")
+        wait_for(lambda: cluster.members["node3"].status()["leader_id"] is None, "node3 knows no leader")
         files = collect(cluster, "broken.zip", RELOADED)
         assert "node node3 serves HTTP" in files["3-node3/log.txt"]
+        assert "Verdict: Quorum lost" in files["summary.txt"]
         assert "Missing from node1" in files["summary.txt"]
         assert "Missing from node2" in files["summary.txt"]
