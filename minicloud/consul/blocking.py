@@ -42,7 +42,6 @@ class Reads:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._node = site.node
-        self._has_caught_up = False
         self._timer: IDelayedCall | None = None
         self._need_leader: set[Deferred[bool]] = set()
         self._for_sessions: set[Deferred[bool]] = set()
@@ -55,16 +54,10 @@ class Reads:
         """Two revisions between which the keys did not change. On a busy node, the history is shorter than one wait."""
 
     def read(self, request: KvRequest, stale: bool, respond: Respond) -> Result:
-        """Respond as soon as the store is consistent enough."""
-        if stale and self._may_be_stale():
+        """Respond as soon as the store is consistent enough. Until a restarted node has caught up, it has shown newer data before."""
+        if stale and self._node.has_caught_up:
             return respond(0)
         return self._node.begin_read(DEFAULT_TIMEOUT_S, partial(request.resume, _finish, respond))
-
-    def _may_be_stale(self) -> bool:
-        """Until a restarted node has caught up, its store is older than what it has shown before."""
-        node = self._node
-        self._has_caught_up = self._has_caught_up or node.status().caught_up
-        return self._has_caught_up or (node.leader is None and node.last_contact_ms is not None)
 
     def wait(self, request: KvRequest[ReadQuery], keys: WatchedKeys | None, respond: Respond) -> Result:
         """Respond when the keys have changed, or when the time is up. None stands for the sessions."""
@@ -76,7 +69,7 @@ class Reads:
         has_changed = None
         while has_changed is None:
             # A node that is behind the client must catch up, or the index would go back.
-            if not (query.stale and self._may_be_stale()) or query.index > node.store.revision:
+            if not (query.stale and node.has_caught_up) or query.index > node.store.revision:
                 await _confirmed(node)
             if query.index > node.store.revision:
                 has_changed = True  # the index comes from another cluster

@@ -271,6 +271,11 @@ class Node:
         raft, far = driver.raft, driver.store.applied_index + FAR_BEHIND_ENTRIES
         return not self._has_caught_up or raft.leader_commit_index > far or raft.commit_index > far
 
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether this node has caught up since it started. Until then, its store may be older than before the restart."""
+        return self._has_caught_up
+
     def expires_in(self, key: str, record: Record) -> float | None:
         """Return a key's remaining ttl in seconds, as this node measures it. Return None if the key is permanent."""
         own_s, extras = self._expiry.left_s(self.store, key, record), extras_of(record)

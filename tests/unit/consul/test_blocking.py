@@ -1,5 +1,4 @@
 import pytest
-from attrs import evolve
 
 from minicloud.consul.parsing import duration_ns, read_query
 from minicloud.kv.history import Position
@@ -72,10 +71,16 @@ def test_a_node_that_is_cut_off_ends_its_waits_and_shows_no_older_index(consul):
     assert consul.get("kv/lock?stale")["X-Consul-Knownleader"] == "false"
 
 
-def test_a_stale_read_asks_the_leader_until_the_node_has_caught_up(consul, monkeypatch):
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_a_stale_read_asks_the_leader_until_the_node_has_replayed_its_log(consul, monkeypatch, has_leader):
+    """After a restart of all nodes, the status says ``caught_up`` too early: the leader does not know yet what is committed."""
     node = consul.world.node("follower")
-    monkeypatch.setattr(node, "status", lambda status=node.status: evolve(status(), caught_up=False))
-    assert not has_response(consul.send("GET", "kv/a?stale"))
+    consul.world.wait_for(lambda: node.has_caught_up, "the follower has caught up")
+    monkeypatch.setattr(node, "_has_caught_up", False)
+    if not has_leader:
+        monkeypatch.setattr(type(node), "leader", None)
+    assert node.status().caught_up
+    assert not has_response(consul.send("GET", "kv/a?stale", node=node.node_id))
     monkeypatch.undo()
     assert has_response(consul.send("GET", "kv/a?stale"))
 
