@@ -89,7 +89,7 @@ def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     if stale is None:
         return write(api, request, command, respond)
     authorize(api.node.store, request, command)
-    return api.reads.read(request, stale, lambda _: respond(api, request, _look_up(api.node, command)))
+    return api.reads.read(request, stale, lambda _: respond(api, request, _look_up(api.node, request, command)))
 
 
 def _operations(request: KvRequest) -> list[_KeyOperation | None]:
@@ -138,11 +138,12 @@ def _problem(operation: _KeyOperation | None) -> str | None:
     )
 
 
-def _look_up(node: Node, command: Steps) -> StepsDone:
+def _look_up(node: Node, request: KvRequest, command: Steps) -> StepsDone:
     def never(*arguments: object) -> NoReturn:
         raise AssertionError("these steps only read")
 
     store = node.store
+    authorize(store, request, command)  # the node may have applied a revocation while it caught up
     return StepTaker(store.get, store.items, store.leases, never, never).take(store.revision, command)
 
 

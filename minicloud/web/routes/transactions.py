@@ -165,7 +165,13 @@ def transact(site: Site, request: KvRequest[WriteOptions]) -> Result:
     # A read-only token must not even add a log entry, or an outcome to remember.
     authorize(site.node.store, request, command)
     options = ReadOptions(timeout_s=request.options.timeout_s)
-    return read(site.node, request, options, lambda _: _respond(site, command, site.node.store.look_up(command)))
+    return read(site.node, request, options, partial(_look_up, site, request, command))
+
+
+def _look_up(site: Site, request: KvRequest[WriteOptions], command: Transaction, header_lines: bytes) -> Response:
+    store = site.node.store
+    authorize(store, request, command)  # the node may have applied a revocation while it caught up
+    return _respond(site, command, store.look_up(command))
 
 
 def _convert(

@@ -211,6 +211,28 @@ def test_a_revocation_ends_all_open_requests_before_they_see_a_later_write(world
     revoke(world, "other")
 
 
+@pytest.mark.parametrize(
+    ("method", "target", "body", "status"),
+    [
+        ("POST", "/txn", {"then": [{"get": {"key": "after"}}]}, 401),
+        ("PUT", "/v1/txn", [{"KV": {"Verb": "get", "Key": "after"}}], 403),
+    ],
+    ids=["native", "consul"],
+)
+def test_a_transaction_that_only_reads_sees_no_write_after_its_revocation(world, method, target, body, status):
+    app = new_token(world, "app", read_only=True)
+    settle(world.cluster)
+    world.pass_time(0.1)
+    held = hold_entries(world)
+    world.apply(RevokeToken("app"), Put("after", b"x"))
+    connection = world.connect("follower")
+    connection.request(method, target, app | JSON, json.dumps(body).encode())
+    world.pass_time(0.05)
+    assert not connection.responses
+    held.end()
+    assert connection.response().code == status
+
+
 def test_a_revocation_ends_a_wait_for_a_lock_and_gives_up_its_place(world, node):
     app = new_token(world, "app")
     world.ask("POST", "/locks/a?ttl=1h", BEARER)
