@@ -117,7 +117,22 @@ def test_a_file_without_a_token_is_rejected(cloudctl: Cloudctl, tmp_path: Path, 
     assert "must contain a token" in done.err
 
 
-@pytest.mark.parametrize("token", ["\udcff", "\u4e2d", "two\nlines", "two words", "x" * 5000])
+@pytest.mark.parametrize(
+    ("value", "token"), [("[new, old]", "new"), ("[007,old]", "007"), ("['a,b', old]", "a,b"), ("[one]", "[one]")]
+)
+def test_of_a_nodes_list_of_tokens_the_first_is_sent(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, value: str, token: str
+) -> None:
+    network.serve(A, always=found(b"v", 1))
+    file = tmp_path / "env"
+    file.write_text(f'AUTH_TOKEN="{value}"\n')
+    cloudctl("get", "k", "--token-file", str(file))
+    monkeypatch.setenv("AUTH_TOKEN", value)
+    cloudctl("get", "k")
+    assert [seen.headers["authorization"] for seen in network.seen] == [f"Bearer {token}"] * 2
+
+
+@pytest.mark.parametrize("token", ["\udcff", "\u4e2d", "[[a], b]", "['a, b]", "two\nlines", "two words", "x" * 5000])
 def test_an_invalid_token_in_the_environment_is_rejected(
     network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, token: str
 ) -> None:
