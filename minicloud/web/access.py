@@ -8,7 +8,7 @@ import secrets
 from hashlib import sha256
 
 from minicloud.http.messages import Headers, Problem, Request, bad_request
-from minicloud.kv.tokens import Token
+from minicloud.kv.tokens import MAX_TOKENS, Token
 from minicloud.node.node import Node
 from minicloud.web.problems import Unconfirmed, unauthorized
 from minicloud.web.routing import Access
@@ -65,6 +65,8 @@ class AccessControl:
 
     def __init__(self, settings: WebSettings, node: Node) -> None:
         self._node = node
+        self._digests: dict[bytes, bytes] = {}
+        """The hash of the secret in each ``Authorization`` that has been accepted. Hashing each time would slow a GET."""
         self._secrets = settings.secrets
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()
@@ -120,12 +122,18 @@ class AccessControl:
             return None
         if access is Access.CLOSED:
             raise Problem(403, "closed", "Closed", "This route is closed, because it declares no access level.")
-        scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
+        authorization = headers.get(b"authorization", b"")
+        if self._digests and (digest := self._digests.get(authorization)) is not None:
+            found = self._node.store.tokens.find(digest)
+            if found is not None and not self._node.is_behind:
+                return found  # nearly always, for an application
+        scheme, _, token = authorization.partition(b" ")
         token = token.strip(b" ")
         if scheme.lower() != b"bearer" or not token:
             raise unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")
-        if self._secrets.has_token(token):
-            return None
+        return None if self._secrets.has_token(token) else self._find(authorization, token, is_confirmed)
+
+    def _find(self, authorization: bytes, token: bytes, is_confirmed: bool) -> Token:
         found = self._node.store.tokens.find(digest_of(token))
         if found is None and not token.startswith(_SECRET_MARK):
             raise unauthorized("The token is wrong.")
@@ -134,6 +142,9 @@ class AccessControl:
             raise Unconfirmed.of("token")
         if found is None:
             raise unauthorized("The token is wrong, was revoked, or has expired.")
+        if len(self._digests) >= MAX_TOKENS:
+            self._digests.clear()
+        self._digests[authorization] = found.digest
         return found
 
 

@@ -96,6 +96,7 @@ def test_a_backup_has_no_tokens_and_a_restore_keeps_them(world):
     world.put("a", headers=app)
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
     ("method", "target", "headers", "body"),
     [
@@ -140,6 +141,7 @@ def test_without_a_leader_a_known_token_reads_stale_and_an_unknown_one_is_not_ju
     assert world.ask("GET", "/kv?stale", {"Authorization": "Bearer other"}, node="follower").code == 401
 
 
+@pytest.mark.thorough
 def test_a_node_that_has_restarted_trusts_no_token_of_its_snapshot_until_it_has_caught_up():
     cluster = world_of()
     elect(cluster)
@@ -267,6 +269,7 @@ def test_an_expired_token_loses_its_watch(world, node):
     assert world.ask("GET", "/kv", app, node=node).code == 401
 
 
+@pytest.mark.thorough
 def test_a_revocation_that_arrives_in_a_snapshot_ends_a_long_poll():
     cluster = world_of()
     elect(cluster)
