@@ -25,8 +25,9 @@ INITDB = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/i
 
 pytestmark = [*needs("patroni"), pytest.mark.skipif(INITDB is None, reason="not installed: PostgreSQL")]
 
-TIMES = {"ttl": 20, "loop_wait": 2, "retry_timeout": 9}
-"""Patroni's shortest TTL, and the longest time that it then lets a primary try to reach the store."""
+TIMES = {"ttl": 20, "loop_wait": 6, "retry_timeout": 7}
+"""Patroni's shortest TTL. A primary that is cut off gives up 13 s after its last renewal, but its session has a TTL of 10 s.
+So there would be two primaries unless a session lives for twice its TTL."""
 
 STEP_LIMIT_S = 120
 LOOK_INTERVAL_S = 0.2
@@ -80,11 +81,12 @@ def server(name: str, node_port: int) -> Iterator[Server]:
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as made, Relay(node_port) as network:
         folder, user = Path(made), unprivileged()
         os.chown(folder, user.get("user", -1), user.get("group", -1))
-        api_port, port = free_ports(2)
+        api_port, closed_port, port = free_ports(3)
         rest = {
             "scope": "shop",
             "name": name,
-            "restapi": dict.fromkeys(("listen", "connect_address"), f"127.0.0.1:{api_port}"),
+            # Patroni asks the old primary before it promotes. Without that, as in a split network, only the lock protects.
+            "restapi": {"listen": f"127.0.0.1:{api_port}", "connect_address": f"127.0.0.1:{closed_port}"},
             "bootstrap": {"dcs": TIMES, "initdb": ["no-sync", {"auth": "trust"}]},
             "postgresql": {
                 **dict.fromkeys(("listen", "connect_address"), f"127.0.0.1:{port}"),
