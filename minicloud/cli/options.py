@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
@@ -13,7 +12,7 @@ from attrs import frozen
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds
-from minicloud.inputs.secret_lines import secrets_in
+from minicloud.inputs.secret_lines import first_of, secrets_in
 from minicloud.inputs.text import BadInput, to_utf8
 from minicloud.limits import MAX_SECRETS, is_token
 
@@ -149,7 +148,7 @@ def collect(ctx: click.Context) -> SharedOptions:
 
 
 def _token_from_environment() -> str:
-    token = _first_of(os.environ.get("AUTH_TOKEN", "").strip())
+    token = first_of(os.environ.get("AUTH_TOKEN", "").strip())
     if token and not is_token(token):
         raise _invalid_token("the environment variable AUTH_TOKEN")
     return token
@@ -170,23 +169,10 @@ def _read_token(path: str) -> str:
 
 def _token_in(text: str) -> str:
     """Return the first token of a file such as a node's ``auth_token_file``; empty if it is no such file. Raises BadInput."""
-    tokens = [_first_of(each) for each in secrets_in(text, "auth_token")]
+    tokens = [first_of(each) for each in secrets_in(text, "auth_token")]
     if not tokens and text.lstrip().startswith("#"):
         return text.strip()  # one word is a token, not a comment
     return tokens[0] if 0 < len(tokens) <= MAX_SECRETS and all(map(is_token, tokens)) else ""
-
-
-def _first_of(value: str) -> str:
-    """Return the first token of a list, which a node's variable holds during a rotation. Return any other value as it is."""
-    if not (value.startswith("[") and value.endswith("]") and "," in value):
-        return value
-    from minicloud.inputs import yaml_text  # loading YAML would slow each start
-
-    with suppress(BadInput):
-        match yaml_text.parse(value)[0]:
-            case [str(first), *_] if first:
-                return str(first)
-    return value
 
 
 def _invalid_token(source: str) -> click.UsageError:

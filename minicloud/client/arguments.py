@@ -10,6 +10,7 @@ from typing import Any, Protocol, TypeAlias
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.errors import LeaseLost
 from minicloud.durations import format_ttl, parse_seconds
+from minicloud.inputs.secret_lines import first_of
 from minicloud.limits import MAX_TOKEN_BYTES, is_token
 
 Duration: TypeAlias = float | timedelta | str
@@ -89,5 +90,5 @@ def from_environment() -> dict[str, Any]:
     """Return the arguments ``servers`` and ``token`` from the variables that cloudctl reads."""
     return {
         "servers": os.environ.get("MINICLOUD_SERVER") or DEFAULT_SERVER,
-        "token": os.environ.get("AUTH_TOKEN", "").strip(),
+        "token": first_of(os.environ.get("AUTH_TOKEN", "").strip()),
     }

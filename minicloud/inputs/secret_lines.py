@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
 from minicloud.inputs.env_text import assignments
+from minicloud.inputs.text import BadInput
 
 _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?(?:(?:MINICLOUD_)?AUTH_TOKEN|MINICLOUD_CLUSTER_SECRET)[ \t]*=")
 
@@ -24,3 +26,16 @@ def secrets_in(text: str, setting: str) -> list[str]:
         values = {name: value for _, name, value in assignments("\n".join(assigned))}
         return [values[name] for name in VARIABLES[setting] if values.get(name)][:1]
     return [line for line in lines if line and not line.startswith("#")]
+
+
+def first_of(value: str) -> str:
+    """Return the first token of a list, which a node's variable holds during a rotation. Return any other value as it is."""
+    if not (value.startswith("[") and value.endswith("]") and "," in value):
+        return value
+    from minicloud.inputs import yaml_text  # loading YAML would slow each start
+
+    with suppress(BadInput):
+        match yaml_text.parse(value)[0]:
+            case [str(first), *_] if first:
+                return str(first)
+    return value

@@ -286,8 +286,9 @@ def test_members_and_their_status_are_shown(kv: Any) -> None:
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
+@pytest.mark.parametrize("variable", ["secret\n", "[secret, old]"])
 def test_a_client_from_the_environment_has_the_servers_and_token_of_cloudctl(
-    kind: Any, monkeypatch: pytest.MonkeyPatch
+    kind: Any, variable: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def echo(request: httpx.Request) -> httpx.Response:
         return httpx.Response(
@@ -295,7 +296,7 @@ def test_a_client_from_the_environment_has_the_servers_and_token_of_cloudctl(
         )
 
     monkeypatch.setenv("MINICLOUD_SERVER", "a:9001,b:9001")
-    monkeypatch.setenv("AUTH_TOKEN", "secret\n")
+    monkeypatch.setenv("AUTH_TOKEN", variable)
     found = kind.from_env(transport=httpx.MockTransport(echo)).get("k")
     assert (found if kind is Client else asyncio.run(found)).value == b"a Bearer secret"
 
