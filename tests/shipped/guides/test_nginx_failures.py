@@ -129,7 +129,7 @@ def test_without_any_node_every_request_gets_502(proxy: Proxy, nodes: list[Scrip
 def test_only_a_request_that_asks_for_it_waits_long_for_a_frozen_node(proxy: Proxy, nodes: list[ScriptedNode]) -> None:
     frozen = nodes[0]
     frozen.is_awake.clear()
-    with ThreadPoolExecutor(15) as pool:
+    with ThreadPoolExecutor(18) as pool:
 
         def ask_each_node(method: str, path: str) -> list:
             """Send three requests. nginx passes one to each node."""
@@ -139,12 +139,12 @@ def test_only_a_request_that_asks_for_it_waits_long_for_a_frozen_node(proxy: Pro
             return asked
 
         patient = ask_each_node("GET", "/kv/k?wait=1m") + ask_each_node("PUT", "/kv/k?timeout=1m")
-        patient += ask_each_node("POST", "/locks/k?ttl=10s")
+        patient += ask_each_node("POST", "/locks/k?ttl=10s") + ask_each_node("GET", "/v1/kv/k?index=7")
         reads, writes = ask_each_node("GET", "/kv/k?timeout=9500ms"), ask_each_node("PUT", "/kv/k")
         assert [each.result()[0] for each in reads] == [200] * 3
         assert sorted(each.result()[0] for each in writes) == [200, 200, 502]
-        assert sum(not each.done() for each in patient) == 3
+        assert sum(not each.done() for each in patient) == 4
         assert [proxy.ask("PUT", "/kv/later")[0] for _each_node in nodes] == [200] * 3, "nginx avoids the frozen node"
         frozen.is_awake.set()
-        assert [each.result()[0] for each in patient] == [200] * 9
+        assert [each.result()[0] for each in patient] == [200] * 12
     assert received(nodes).count(("PUT", "/kv/k", b"")) == 3
