@@ -241,6 +241,8 @@ def _bring_back(down: Sequence[Observed]) -> str:
 def _unknown(members: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterator[Verdict]:
     if silent := _names(node for node in members if not node.text("state") and up[node.node_id] is not False):
         step = "Check that each advertise_addr can be reached, or name all nodes in cloudctl's --server."
+        if all(node.responds is None for node in members if node.status is None and up[node.node_id] is not False):
+            step = ""  # A page that has just opened is still waiting for the first responses.
         yield Verdict("unknown", "unknown", "Partly unknown", f"There is no status of {silent}.", step)
     if old := _names(node for node in members if node.text("state") and not _is_current(node)):
         text = f"The version of {old} does not report secrets, space and certificates."

@@ -133,6 +133,12 @@ def test_silence_is_never_healthy() -> None:
     assert codes() == ["no_cluster"]
 
 
+def test_there_is_nothing_to_do_about_a_member_that_was_not_asked_yet() -> None:
+    unasked = Observed("n3", "Voter", None, responds=None, healthy=True)
+    assert judge([node("n1"), node("n2"), unasked]).next_step == ""
+    assert "advertise_addr" in judge([node("n1"), node("n2"), silent("n3", healthy=True)]).next_step
+
+
 def test_a_follower_counts_like_the_leader_unless_it_is_http_that_fails() -> None:
     assert codes(node("n1"), node("n2"), silent("n3", healthy=None)) == ["at_risk"]
     cut_off = evolve(node("n3", last_contact_ms=60_000, **LEADERLESS), healthy=None)
