@@ -10,6 +10,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from random import Random
+from urllib.parse import urlsplit
 
 import msgspec
 from attrs import asdict, evolve, frozen
@@ -117,7 +118,9 @@ class MemberClient:
         except (NotSent, NoResponse) as error:
             return MemberReport(base, silence=str(error), is_absent=found_no_server(error))
         if response.status != 200:
-            return MemberReport(base, silence=f"status {response.status}{_detail(response.body)}")
+            # This text gets into the status. A proxy may expect a secret in the path, and an error may quote the path.
+            detail = "" if urlsplit(base).path else _detail(response.body)
+            return MemberReport(base, silence=f"status {response.status}{detail}")
         try:
             status = msgspec.json.decode(response.body, type=_Status)
         except (ValueError, RecursionError):

@@ -148,6 +148,19 @@ def test_an_invalid_status_counts_as_no_response(invalid: object) -> None:
     assert "may be in one, but does not respond" in startup.node.status().problem
 
 
+@pytest.mark.parametrize(("path", "shown"), [("", "(status 404: No /cluster/status)"), ("/s3cret", "(status 404)")])
+def test_the_status_does_not_quote_the_path_of_a_join_url(path: str, shown: str) -> None:
+    startup = bootstrapping(join_url=(A + path,))
+
+    async def send(*_) -> ClientResponse:
+        return ClientResponse(A, 404, Headers(), json.dumps({"detail": f"No {path}/cluster/status"}).encode())
+
+    startup.others.send = send
+    problem = startup.start().node.status().problem
+    assert shown in problem
+    assert "s3cret" not in problem
+
+
 def test_a_member_that_rejects_one_token_is_asked_with_the_next() -> None:
     startup = Startup()
     startup.dependencies.members.tokens = ["new", "old"]
