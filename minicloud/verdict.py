@@ -187,7 +187,10 @@ def _quorum(members: Sequence[Observed], leader: Observed | None, up: Mapping[st
             f"{count}, but {needed} {'is' if needed == 1 else 'are'} needed. Keys can only be read with ?stale. "
             "No acknowledged write is lost."
         )
-        step = f"{_bring_back(down)} If a majority is gone for good, use cloudctl recover."
+        step = (
+            f"{_bring_back(down)} If they run, check the network: they may have a quorum of their own. "
+            "Use cloudctl recover only if a majority is gone for good: it can lose writes."
+        )
         yield Verdict("no_quorum", "bad", "Quorum lost", text, step)
     elif leader is None:
         yield _without_leader(voters, count, sure >= needed)
@@ -291,11 +294,12 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
         text = f"The data folder of {', '.join(wrong)} is not the one that joined the cluster."
         step = "Set data_dir to the original folder. If that is lost, start the node with an empty folder and with join_url."
         yield Verdict(code, "bad", title, text, step)
-    elif copies := _with_problem(nodes, "copy", "displaced"):
-        step = (
-            "If the node also runs on another machine, stop this one. Otherwise, set its join_url: it rebuilds itself."
-        )
+    elif copies := _with_problem(nodes, "copy"):
+        step = "If the node also runs on another machine, stop the one that says this. Otherwise, set its join_url: it rebuilds itself."
         yield Verdict(code, "bad", title, _quote(copies), step)
+    elif displaced := _with_problem(nodes, "displaced"):
+        step = "Stop the machine that says this. To use it again, give it another node_id and an empty data folder."
+        yield Verdict(code, "bad", title, _quote(displaced), step)
     elif ids := sorted({str(each) for node in nodes for each in _list((node.status or {}).get("refused_ids"))}):
         text = f"Another machine tries to use the id {', '.join(ids)}, and is refused."
         yield Verdict(code, "warn", title, text, "Stop it, or give it another node_id and an empty data folder.")
@@ -375,9 +379,10 @@ def _expiry(left_s: int) -> str:
 def _versions(members: Sequence[Observed]) -> Iterator[Verdict]:
     versions = _grouped(members, [node.text("version") for node in members])
     if len(versions) > 1:
-        text = "; ".join(f"{version} on {names}" for version, names in versions.items())
-        step = "Finish the upgrade, one node at a time. New features wait for the last one."
-        yield Verdict("mixed_versions", "warn", "Mixed versions", f"The members run {text}.", step)
+        listed = "; ".join(f"{version} on {names}" for version, names in versions.items())
+        text = f"The members run {listed}. New features wait for the last one."
+        step = "Take a backup: the last node's upgrade cannot be undone. Then finish the upgrade, one node at a time."
+        yield Verdict("mixed_versions", "warn", "Mixed versions", text, step)
 
 
 # Reading the documents

@@ -124,6 +124,18 @@ def test_a_member_that_is_up_is_not_blamed_for_its_folder() -> None:
     assert codes(node("n1"), node("n2", failed_links={"n3": "wrong_instance"}), node("n3")) == ["healthy"]
 
 
+def test_a_step_that_cannot_be_undone_comes_with_a_warning() -> None:
+    cut_off = judge([node("n1", **LEADERLESS), silent("n2", None), silent("n3", None)])
+    assert "quorum of their own" in cut_off.next_step
+    assert cut_off.next_step.endswith("it can lose writes.")
+    assert judge([node("n1"), node("n2"), node("n3", OLD)]).next_step.startswith("Take a backup")
+
+
+def test_a_displaced_node_is_not_promised_a_rebuild() -> None:
+    assert "rebuilds itself" in judge([node("n1", problem="A copy.", problem_code="copy")]).next_step
+    assert "another node_id" in judge([node("n1", problem="Taken.", problem_code="displaced")]).next_step
+
+
 def test_silence_is_never_healthy() -> None:
     assert codes(node("n1"), node("n2"), silent("n3", healthy=True)) == ["unknown"]
     assert codes(node("n1"), node("n2"), Observed("n3", "Voter", None, responds=None)) == ["unknown"]
