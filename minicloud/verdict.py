@@ -180,7 +180,7 @@ def _quorum(members: Sequence[Observed], leader: Observed | None, up: Mapping[st
     needed, sure = len(voters) // 2 + 1, sum(up[node.node_id] is True for node in voters)
     count = f"{sure} of {len(voters)} voters {'is' if sure == 1 else 'are'} up"
     if not voters:
-        step = "Start the nodes in its join_url. If they run, its log says why it is not added: 401 means a wrong auth_token."
+        step = "Start the nodes in its join_url. If they run, read its log and the leader's: they say why it is not added."
         yield Verdict("no_cluster", "unknown", "No cluster yet", "The node waits to be added to a cluster.", step)
     elif len(voters) - lost < needed:
         text = (
@@ -285,6 +285,9 @@ def _secrets(nodes: Sequence[Observed], leader: Observed | None) -> Iterator[Ver
     if blamed:
         step = f"Give {', '.join(blamed)} the cluster_secret of the others, or their auth_token if they have no cluster_secret."
         yield Verdict("wrong_secret", "bad", "Wrong secret", " ".join(texts), step)
+    if refused := _with_problem(nodes, "wrong_token"):
+        step = f"Give {_names(refused)} the auth_token of the cluster, and its cluster_secret if it has one."
+        yield Verdict("wrong_secret", "bad", "Wrong secret", _quote(refused), step)
 
 
 def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterator[Verdict]:
@@ -307,7 +310,7 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
 
 def _problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     """Yield the problems that no other finding covers, including those of older and newer versions."""
-    covered = ("two_clusters", "copy", "displaced", "disk_full", "leader_unreachable")
+    covered = ("two_clusters", "copy", "displaced", "wrong_token", "disk_full", "leader_unreachable")
     others = [node for node in nodes if node.text("problem_code") not in covered]
     if removed := [node for node in others if node.text("state") == "Removed"]:
         text = _quote(removed) if removed[0].text("problem") else f"The cluster has removed {_names(removed)}."

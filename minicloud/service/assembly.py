@@ -139,7 +139,11 @@ class Assembly:
 
     def _resources(self, meter: ResourceMeter) -> Resources:
         left_s = min(self._credentials.seconds_left().values(), default=None)
-        return evolve(meter.read(), certificate_expires_in_seconds=None if left_s is None else round(left_s))
+        return evolve(
+            meter.read(),
+            certificate_expires_in_seconds=None if left_s is None else round(left_s),
+            is_token_refused=self._dependencies.members.is_token_refused,
+        )
 
     def _make_node(self, on_failed: Callable[[Exception], None]) -> Node:
         settings = self._settings

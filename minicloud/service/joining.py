@@ -103,6 +103,8 @@ class MemberClient:
         self._preferred: tuple[str, ...] = ()
         self._http_addr = http_addr
         self.tokens = tokens
+        self.is_token_refused = False
+        """Whether the last attempt to join has failed, and a member has responded to it with 401."""
         self._exchange = exchange
         self._logged: dict[str, str] = {}
         """The last result that was logged for each URL."""
@@ -153,14 +155,18 @@ class MemberClient:
 
         minicloud 0.2 rejects the field ``only``. With ``may_drop_limit``, such a member is asked again without it.
         """
+        statuses = []
         for base in dict.fromkeys((*self._preferred, *self._bases)):
             status, rejection = await self._ask_to_join(base, join)
             if status == 400 and join.only and may_drop_limit:
                 status, rejection = await self._ask_to_join(base, evolve(join, only=""))
             if 200 <= status < 300:
                 self._log_result(base, "has added this node to the cluster")
+                self.is_token_refused = False
                 return True
+            statuses.append(status)
             self._log_result(base, f"did not add this node to the cluster: {rejection}; trying again")
+        self.is_token_refused = 401 in statuses
         if len(self._preferred) == 1 and self._preferred[0] not in self._bases:
             self._preferred += await self._peers_of(self._preferred[0])
         return False

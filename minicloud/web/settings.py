@@ -97,7 +97,7 @@ class Operations:
 
 @frozen
 class Resources:
-    """The memory, the disk space and the certificates of this node. None means unknown."""
+    """The memory, the disk space and the credentials of this node. None means unknown."""
 
     memory_bytes: int | None = None
     """Resident memory of the process."""
@@ -108,6 +108,8 @@ class Resources:
     disk_total_bytes: int | None = None
     certificate_expires_in_seconds: int | None = None
     """Time until the first certificate in use expires; negative if it has. None without TLS."""
+    is_token_refused: bool = False
+    """Whether this node's last request to join got 401."""
 
 
 class DebugDocument(msgspec.Struct):

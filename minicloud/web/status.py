@@ -7,12 +7,13 @@ from contextlib import suppress
 
 import msgspec
 from attrs import asdict
+from attrs.filters import exclude
 from twisted.internet.defer import Deferred, succeed
 
 from minicloud import __version__
 from minicloud.http.sender import RequestFailed, Sender
 from minicloud.node.node import Node
-from minicloud.node.status import MemberStatus
+from minicloud.node.status import MemberStatus, NodeStatus
 from minicloud.raft.configuration import Member
 from minicloud.web.limits import (
     MAX_STATUS_BYTES,
@@ -64,7 +65,8 @@ class RaftStatusDocument(msgspec.Struct):
     refused_ids: list[str]
     """Ids of running members that another machine has just tried to use."""
     problem_code: str | None
-    """The kind of ``problem``: ``copy``, ``displaced``, ``two_clusters``, ``waiting``, ``disk_full`` or ``leader_unreachable``."""
+    """The kind of ``problem``: ``copy``, ``displaced``, ``two_clusters``, ``waiting``, ``wrong_token``,
+    ``disk_full`` or ``leader_unreachable``."""
     failed_links: dict[str, str]
     """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
     lag_entries: dict[str, int]
@@ -94,7 +96,7 @@ def raft_status_document(node: Node, uptime_s: float, resources: Resources) -> R
     """Return the document of ``GET /raft/status``."""
     status = node.status()
     leader = status.leader
-    problem_code = status.problem_code if status.problem else status.leader_problem and "leader_unreachable"
+    problem_code, problem = _problem(status, resources)
     return RaftStatusDocument(
         node_id=status.node_id,
         state=status.state,
@@ -111,18 +113,29 @@ def raft_status_document(node: Node, uptime_s: float, resources: Resources) -> R
         last_contact_ms=status.last_contact_ms,
         uptime_seconds=round(uptime_s, 3),
         version=__version__,
-        problem=status.problem or status.leader_problem or None,
-        **asdict(resources),
+        problem=problem,
+        **asdict(resources, filter=exclude("is_token_refused")),
         store_bytes=status.store_bytes,
         max_store_bytes=status.max_store_bytes,
         memory_limit_bytes=status.memory_limit_bytes,
         cluster_id=status.cluster_id,
         other_clusters=dict(status.rival_warnings),
         refused_ids=list(status.refused_ids),
-        problem_code=problem_code or None,
+        problem_code=problem_code,
         failed_links=dict(status.failed_links),
         lag_entries={each.member.node_id: each.lag_entries for each in node.members() if each.lag_entries is not None},
     )
+
+
+def _problem(status: NodeStatus, resources: Resources) -> tuple[str | None, str | None]:
+    """Return the code and the text of the node's problem."""
+    if status.problem:
+        return status.problem_code or None, status.problem
+    if resources.is_token_refused and not status.cluster_id:
+        return "wrong_token", "This node cannot join: a node in its join_url rejects its auth_token (401)."
+    if status.leader_problem:
+        return "leader_unreachable", status.leader_problem
+    return None, None
 
 
 def server_fields(member: Member) -> dict[str, str]:

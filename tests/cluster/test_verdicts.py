@@ -82,6 +82,21 @@ def test_a_single_node_is_healthy_until_its_store_fills_or_its_certificate_expir
         assert expect_verdict("certificate_expires", "of n expires in 10 days", [node])["also"] == []
 
 
+def test_a_new_node_has_a_wrong_token_and_then_the_cluster_gets_its_first_secret(tmp_path: Path) -> None:
+    with nodes_in(tmp_path) as cluster:
+        old = cluster.add("old", bootstrap_expect=1).start(AUTH_TOKEN="right").wait_ready()
+        new = cluster.add("new", join_url=f"http://127.0.0.1:{old.http_port}").start(AUTH_TOKEN="wrong")
+        found = expect_verdict("wrong_secret", "new says: This node cannot join", [old, new], [new])
+        assert found["next_step"].startswith("Give new the auth_token")
+        new.kill()
+        new.start(AUTH_TOKEN="right").wait_ready()
+        assert old.ask("PUT", "/kv/kept?forward", b"1", Authorization="Bearer right").status == 200
+        cluster.kill("old", "new")
+        for node in (old, new):
+            node.start(AUTH_TOKEN="right", MINICLOUD_CLUSTER_SECRET="the first secret")
+        assert new.wait_ready().get("kept") == b"1"
+
+
 def test_a_disk_fills(tmp_path: Path) -> None:
     (tmp_path / "disk").mkdir()
     on_small_disk = ("unshare", "-rm", "sh", "-c", 'mount -t tmpfs -o size=200m tmpfs disk && exec "$@"', "-")

@@ -45,6 +45,16 @@ def test_a_node_asks_the_next_member_if_one_does_not_add_it(failure: object) -> 
     assert [base for _, base in startup.others.join_attempts] == [A, B]
 
 
+@pytest.mark.parametrize("later", [ADDED, 503])
+def test_a_refused_token_is_remembered_until_the_next_attempt(later: int) -> None:
+    startup = Startup()
+    startup.others.join = {A: 401}
+    assert startup.start().dependencies.members.is_token_refused
+    startup.others.join = {A: later}
+    startup.advance(1)
+    assert not startup.dependencies.members.is_token_refused
+
+
 def test_the_delay_between_attempts_doubles_up_to_a_limit() -> None:
     startup = Startup(join_url=(A,))
     startup.others.join = {A: 503}
