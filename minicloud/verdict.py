@@ -30,6 +30,7 @@ Level: TypeAlias = Literal["bad", "warn", "unknown", "ok"]
 """The worst comes first."""
 
 GUIDES = {
+    "no_response": "docs/operations.md#after-a-crash",
     "two_clusters": "docs/operations.md#two-clusters",
     "wrong_secret": "docs/operations.md#change-the-token-or-the-secret",
     "wrong_data_folder": "docs/operations.md#copied-machines",
@@ -99,6 +100,17 @@ class Verdict:
     """The members that take no part in the cluster. Like ``also``, this is set only on the most urgent finding."""
     also: tuple[Verdict, ...] = ()
     """The other findings, the most urgent first."""
+
+
+NO_RESPONSE = Verdict(
+    "no_response",
+    "bad",
+    "No response",
+    "No server has sent its status, so the state of the cluster is unknown.",
+    "Name all nodes in --server, and check that they run. Start a stopped node with the same config and data folder.",
+    guide=GUIDES["no_response"],
+)
+"""The verdict if there is nothing to judge."""
 
 
 def judge(nodes: Sequence[Observed]) -> Verdict:
@@ -180,7 +192,9 @@ def _quorum(members: Sequence[Observed], leader: Observed | None, up: Mapping[st
     needed, sure = len(voters) // 2 + 1, sum(up[node.node_id] is True for node in voters)
     count = f"{sure} of {len(voters)} voters {'is' if sure == 1 else 'are'} up"
     if not voters:
-        step = "Start the nodes in its join_url. If they run, read its log and the leader's: they say why it is not added."
+        step = (
+            "Start the nodes in its join_url. If they run, read its log and the leader's: they say why it is not added."
+        )
         yield Verdict("no_cluster", "unknown", "No cluster yet", "The node waits to be added to a cluster.", step)
     elif len(voters) - lost < needed:
         text = (

@@ -105,7 +105,17 @@ def status(ctx: click.Context, watch: bool, interval_s: float, check: bool, as_j
         ctx.ensure_object(dict)["output"] = "json"
     if watch:
         return status_report.watch(collect(ctx), interval_s)
-    found, options = call_client(ctx, lambda client: client.status())
+    try:
+        found, options = call_client(ctx, lambda client: client.status())
+    except Exception as error:
+        from minicloud.cli import failures  # after the client, which loads Twisted in the fastest way
+        from minicloud.client import Unavailable
+
+        if not isinstance(error, Unavailable):
+            raise
+        exit_status = failures.report(error)
+        status_report.write_verdict(ctx.ensure_object(dict).get("output"), None)
+        return exit_status
     status_report.write(options.output, found)
     if fork := status_report.fork(found):
         output.write_message(f"cloudctl: {fork}")

@@ -24,7 +24,6 @@ from minicloud.cli import (
 )
 from minicloud.cli.group import cli, explain_missing
 from minicloud.cli.output import write_message
-from minicloud.text import printable
 
 COMMANDS = (bench, cluster, completion, dev, keys, leases, locking, shell, tokens, transfers, watching)
 """Importing these modules adds their commands to ``cli``."""
@@ -78,7 +77,7 @@ def _report_write_error(error: OSError) -> int:
 
 def _report_client_error(error: Exception) -> int:
     """Report a ClientError or an interruption. Any other error is a bug, and is raised again."""
-    from minicloud.cli.failures import explain
+    from minicloud.cli.failures import report
     from minicloud.cli.session import Interrupted
     from minicloud.client import ClientError
 
@@ -87,8 +86,4 @@ def _report_client_error(error: Exception) -> int:
         return exits.INTERRUPTED
     if not isinstance(error, ClientError):
         raise error
-    explanation = explain(error)
-    write_message(f"cloudctl: {printable(explanation.message)}")
-    if explanation.hint:
-        write_message(f"Hint: {explanation.hint}.")
-    return explanation.status
+    return report(error)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from minicloud.cli import exits
+from minicloud.cli.output import write_message
 from minicloud.client import (
     ClientError,
     Conflict,
@@ -24,6 +25,7 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
+from minicloud.text import printable
 
 _STATUS_BY_ERROR: Mapping[type[ClientError], int] = {
     NotFound: exits.NOT_FOUND,
@@ -76,6 +78,15 @@ def explain(error: ClientError) -> Explanation:
     """Return the explanation of an error. Notes that a command has added to the error become part of the hint."""
     hint = ". ".join(filter(None, [_hint(error), *getattr(error, "__notes__", ())]))
     return Explanation(_STATUS_BY_ERROR.get(type(error), exits.ERROR), _message(error), hint)
+
+
+def report(error: ClientError) -> int:
+    """Write the explanation of an error, and return the exit status."""
+    explanation = explain(error)
+    write_message(f"cloudctl: {printable(explanation.message)}")
+    if explanation.hint:
+        write_message(f"Hint: {explanation.hint}.")
+    return explanation.status
 
 
 def _message(error: ClientError) -> str:

@@ -12,7 +12,7 @@ from attrs import asdict, evolve
 from minicloud.cli import exits, output
 from minicloud.cli.options import SharedOptions
 from minicloud.text import printable, size
-from minicloud.verdict import STORE_WARNING_PERCENT, Observed, Verdict, judge
+from minicloud.verdict import NO_RESPONSE, STORE_WARNING_PERCENT, Observed, Verdict, judge
 
 if TYPE_CHECKING:
     from minicloud.cli.screen import LiveTable
@@ -34,7 +34,7 @@ def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
             output.write_message(line)
 
 
-def write_verdict(chosen: str | None, reports: Sequence[NodeReport]) -> None:
+def write_verdict(chosen: str | None, reports: Sequence[NodeReport] | None) -> None:
     """Write the verdict and the next step as a message. In JSON, they are part of the reports."""
     if chosen != "json":
         output.write_message(verdict_lines(reports))
@@ -51,9 +51,9 @@ def _observed(report: NodeReport) -> Observed:
     return evolve(seen, suffrage=member.suffrage, healthy=member.healthy, lag_entries=member.lag_entries)
 
 
-def verdict_lines(reports: Sequence[NodeReport]) -> str:
-    """Return the verdict and the next step as text."""
-    verdict = _verdict(reports)
+def verdict_lines(reports: Sequence[NodeReport] | None) -> str:
+    """Return the verdict and the next step as text. ``reports`` is None if no server has responded."""
+    verdict = NO_RESPONSE if reports is None else _verdict(reports)
     lines = [f"Verdict: {_sentences(verdict)}", *(f"Also: {_sentences(each)}" for each in verdict.also)]
     if verdict.next_step:
         lines.append(f"Next: {verdict.next_step} See {verdict.guide}")

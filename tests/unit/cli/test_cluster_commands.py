@@ -104,6 +104,15 @@ def test_status_ends_with_the_verdict_and_the_next_step(network: Network, cloudc
     assert (found["code"], found["also"][0]["code"], done.err) == ("suspended", "certificate_expires", "")
 
 
+def test_status_gives_a_verdict_if_no_server_responds(cloudctl: Cloudctl) -> None:
+    done = cloudctl("status")
+    error, _hint, verdict, step = done.err.splitlines()
+    assert (done.status, done.out) == (exits.UNAVAILABLE, b"")
+    assert error.startswith("cloudctl: No server responds")
+    assert verdict.startswith("Verdict: No response.")
+    assert step.startswith("Next: ")
+
+
 def test_status_detects_an_address_of_another_node(network: Network, cloudctl: Cloudctl) -> None:
     network.serve(SERVER, members(member("node2", SERVER)), document(STATUS))
     assert "this address belongs to node1" in cloudctl("status").out.decode()

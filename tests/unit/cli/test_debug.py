@@ -85,6 +85,7 @@ def test_without_any_node_there_is_a_summary_and_no_file_is_overwritten(cloudctl
     file.parent.mkdir()
     assert cloudctl("debug", str(file)).status == exits.UNAVAILABLE
     assert list(unpack(file.read_bytes())) == ["summary.txt"]
+    assert "Verdict: No response." in unpack(file.read_bytes())["summary.txt"]
     file.write_bytes(b"mine")
     done = cloudctl("debug", str(file))
     assert (done.status, file.read_bytes(), list(file.parent.iterdir())) == (exits.USAGE, b"mine", [file])
