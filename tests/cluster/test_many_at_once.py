@@ -33,7 +33,7 @@ def wait_for_watchers(node, count):
 
 
 def written(request):
-    return httpx.Response(200, json={"revision": 5, "created": True, "deleted": True})
+    return httpx.Response(200, json={"revision": 5, "create_revision": 5, "created": True, "deleted": True})
 
 
 # Calls that wait for their turn

@@ -90,7 +90,8 @@ def fence_ignored_for_many_keys(patcher: Patcher) -> None:
     original = Store._write
 
     def write(self, index, command):
-        return original(self, index, command if hasattr(command, "key") else replace(command, fence=None))
+        is_for_many = hasattr(command, "fence") and not hasattr(command, "key")
+        return original(self, index, replace(command, fence=None) if is_for_many else command)
 
     patcher.set(Store, "_write", write)
 
