@@ -50,6 +50,9 @@ LONG = (
     "tests/unit/storage/test_crash_points.py",
     "tests/unit/raft/test_random.py",
     "tests/unit/node/",
+    "tests/unit/web/test_openapi.py",
+    "tests/unit/storage/test_storage_machine.py",
+    "tests/releases/",
     "tests/cluster/",
     "tests/unit/service/",
 )

@@ -37,6 +37,8 @@ class Write:
     key: str = "a"
     query: bytes = b""
     body: bytes = b"x"
+    is_vital: bool = False
+    needs_client: bool = False
 
 
 class Follower:
