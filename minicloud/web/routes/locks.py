@@ -30,6 +30,9 @@ from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.fields import is_id
 
+_SLOWEST_LEADER = 1.1
+"""The leader measures a forwarded wait with its own clock, which may be slower than ours by this factor."""
+
 _TICKET = OptionKind(
     "1 to 64 letters, digits, dots, underscores and hyphens",
     lambda text: text if is_id(text) else None,
@@ -173,7 +176,7 @@ def _lock_taken(key: str, outcome: NotAcquired, is_queued: bool) -> Problem:
 
 
 async def _try_leader(site: Site, request: KvRequest[LeaderOptions], error: NodeError, wait_s: float = 0.0) -> Response:
-    timeout_s = request.options.timeout_s + wait_s
+    timeout_s = request.options.timeout_s + wait_s * _SLOWEST_LEADER
     result = site.forwarder.try_leader(Failure(error), request, forwards(site, request), timeout_s)
     if isinstance(result, Failure):
         raise error
