@@ -82,9 +82,9 @@ def measure_consul_routes(run: Run) -> None:
             print_row(what, *run.compare(f"{what} under /v1/kv/", measures))
         blocked = f"with {BLOCKED_QUERIES:,} blocked queries on other keys"
         print_head(f"writes a second, {CLIENTS} clients", *rate_columns([blocked, "without"]))
-        for system in systems:
-            measures = {blocked: partial(write_beside_queries, system), "without": partial(load, "PUT", system)}
-            print_row(system.name, *run.compare(f"PUT to {system.name}", measures))
+        ours = systems[0]  # Consul resets connections when the queries are repeated for several rounds.
+        measures = {blocked: partial(write_beside_queries, ours), "without": partial(load, "PUT", ours)}
+        print_row(ours.name, *run.compare(f"PUT to {ours.name}", measures))
 
 
 @contextlib.contextmanager
