@@ -125,6 +125,7 @@ class Watcher:
         self._connection: _Connection | None = None
         self._starts_over = True
         """Whether the next connection must begin a new stream."""
+        self._is_hurried = False
         self._is_over = False
         self._connect()
         world.clock.call_in(HEARTBEAT_S, self._beat)
@@ -137,7 +138,11 @@ class Watcher:
         machines = self._world.machines
         process = machines[sorted(machines)[self._node % len(machines)]].process
         self._node += 1
-        if process is None or process.is_foreign:
+        if (
+            process is None
+            or process.is_foreign
+            or (self._is_hurried and not self._world.configuration.get(process.node_id))
+        ):
             self._world.clock.call_in(RETRY_S, self._connect)
             return
         self._connection = _Connection(process, bool(process.storage.identity.cluster_id))
@@ -241,7 +246,8 @@ class Watcher:
     # The end
 
     def hurry(self) -> None:
-        """Take changes without pauses from now on."""
+        """Take changes without pauses from now on, and only from members: each removed node would cost a timeout."""
+        self._is_hurried = True
         connection, self._pause_s = self._connection, 0.0
         if connection is not None and connection.is_busy:
             connection.process.run("watcher", self._take, connection)
