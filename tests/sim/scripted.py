@@ -29,6 +29,7 @@ class ScriptedClient:
         Deferred.fromCoroutine(self._run()).addCallbacks(self._done, self._failed)
 
     async def _run(self) -> None:
+        """Send the client's requests. Each subclass has its own."""
         raise NotImplementedError
 
     async def _propose(self, command: Command) -> Outcome | None:
