@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from minicloud.http.messages import JSON_TYPE, NO_STORE, Response
-from minicloud.kv.commands import ExtraRecord, Record
+from minicloud.kv.records import ExtraRecord, Record
 from minicloud.node.node import Node
 from minicloud.web.session_ids import SESSION_ID, session_id
 

@@ -12,8 +12,9 @@ from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, refused,
 from minicloud.consul.transactions import failure_text
 from minicloud.consul.writing import write
 from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result, bad_request
-from minicloud.kv.commands import DeletePrefix, DeletePrefixDone, Step, Steps, StepsDone
+from minicloud.kv.commands import DeletePrefix, Step, Steps
 from minicloud.kv.history import WatchedKeys
+from minicloud.kv.outcomes import DeletePrefixDone, StepsDone
 from minicloud.kv.tokens import Token
 from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
 from minicloud.web.rights import check_read, writes, writes_key

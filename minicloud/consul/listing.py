@@ -15,8 +15,8 @@ from minicloud.consul.parsing import ReadQuery
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.messages import LazyResponse, Response, StreamedResponse, overloaded
 from minicloud.http.output import PieceSender
-from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_EXPORTS, MAX_PAGE_BYTES

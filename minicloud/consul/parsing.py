@@ -15,7 +15,8 @@ import msgspec
 from attrs import frozen
 
 from minicloud.http.messages import Problem, bad_request
-from minicloud.kv.commands import MAX_FLAGS, Verb
+from minicloud.kv.commands import Verb
+from minicloud.kv.records import MAX_FLAGS
 from minicloud.web.limits import KEPT_QUERIES
 from minicloud.web.request import BAD_JSON, KvRequest, in_utf8
 from minicloud.wire.limits import MAX_INT

@@ -30,9 +30,10 @@ from minicloud.consul.parsing import (
 from minicloud.consul.writing import write
 from minicloud.durations import format_ttl
 from minicloud.http.messages import LazyResponse, Problem, Response, Result, bad_request
-from minicloud.kv.commands import GrantLease, LeaseDone, Outcome, RenewLease, RevokeLease, Session
+from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease, Session
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
+from minicloud.kv.outcomes import LeaseDone, Outcome
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.forwarding import FORWARDED_FROM

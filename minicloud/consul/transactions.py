@@ -14,19 +14,12 @@ from minicloud.consul.documents import Entry, encode, entry, json_text, leader_l
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
 from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result
-from minicloud.kv.commands import (
-    MAX_FLAGS,
-    MAX_KEY_BYTES,
-    Step,
-    StepFailure,
-    Steps,
-    StepsDone,
-    Verb,
-    extras_of,
-    key_problem,
-)
+from minicloud.kv.commands import Step, Steps, Verb
+from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.leases import MAX_LEASE_KEYS
 from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.kv.outcomes import StepFailure, StepsDone
+from minicloud.kv.records import MAX_FLAGS, extras_of
 from minicloud.kv.steps import MAX_TREE_KEYS, StepTaker
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES

@@ -17,7 +17,8 @@ from twisted.python.failure import Failure
 from minicloud.consul.api import NO_LEADER, ConsulApi
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.messages import PROBLEM_TYPE, Problem, Response, Result, Uncancellable
-from minicloud.kv.commands import Command, Outcome
+from minicloud.kv.commands import Command
+from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
 from minicloud.web.openapi import ProblemDocument
 from minicloud.web.request import KvRequest

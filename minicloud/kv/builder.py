@@ -8,11 +8,11 @@ from operator import attrgetter
 
 from attrs import define, field
 
-from minicloud.kv.commands import ExtraRecord, Record, extras_of
 from minicloud.kv.contents import Contents, Staged
 from minicloud.kv.leases import Delay, Lease, Leases
-from minicloud.kv.outcomes import RememberedOutcome, RememberedOutcomes
 from minicloud.kv.queues import Queues, Waiter
+from minicloud.kv.records import ExtraRecord, Record, extras_of
+from minicloud.kv.remembered import RememberedOutcome, RememberedOutcomes
 from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Tokens
 from minicloud.kv.ttl_clock import TtlClock

@@ -9,8 +9,8 @@ from operator import attrgetter
 from attrs import define, field
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Extras, Record, with_extras
 from minicloud.kv.ordered import Block, OrderedRecords
+from minicloud.kv.records import Extras, Record, with_extras
 
 _ttl_of = attrgetter("ttl_ms")
 _value_of = attrgetter("value")

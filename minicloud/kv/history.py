@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from attrs import define, field, frozen
 
-from minicloud.kv.commands import Change
+from minicloud.kv.records import Change
 
 MAX_CHANGES = 200_000
 """Limit on the changes in the history. At 30,000 writes a second, the history covers six seconds: long enough for a watcher to resume

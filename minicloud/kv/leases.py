@@ -11,7 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from minicloud.kv.commands import MAX_DELETED_KEYS, GrantLease, Hold, NoLease, Session, TooMany
+from minicloud.kv.commands import MAX_DELETED_KEYS, GrantLease, Session
+from minicloud.kv.outcomes import NoLease, TooMany
+from minicloud.kv.records import Hold
 
 MAX_LEASES = 100_000
 """Limit on the leases. A snapshot begins with a copy of them, which takes about 2 ms."""

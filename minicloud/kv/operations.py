@@ -6,28 +6,22 @@ import re
 from collections.abc import Callable
 from typing import TypeAlias
 
-from minicloud.kv.commands import (
-    Add,
+from minicloud.kv.commands import Add, Condition, Delete, Get, Put, Transaction
+from minicloud.kv.outcomes import (
     AddDone,
-    Change,
-    Condition,
-    Delete,
     DeleteDone,
     FenceLost,
-    Get,
     GetDone,
     NoLease,
     NotANumber,
     PreconditionNotMet,
-    Put,
     PutDone,
-    Record,
     ResultsTooLarge,
     TooMany,
-    Transaction,
     TransactionDone,
     TransactionFailed,
 )
+from minicloud.kv.records import Change, Record
 
 MAX_RESULT_BYTES = 8 * 1024 * 1024
 """Limit on the values that a transaction reads, in bytes. They must fit in one response. They must also fit in one line of a

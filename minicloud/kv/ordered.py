@@ -18,8 +18,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Generic, TypeAlias, TypeVar
 
-from minicloud.kv.commands import Record
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 
 MAX_BLOCK_KEYS = 681
 """Limit on the keys in a block. One more key splits the block into two of 341 keys. A CPython dict with 512 slots holds at most

@@ -1,105 +1,275 @@
-"""Remembers the outcomes of Keyed requests, so that a retry is not applied again."""
+"""The outcomes of the commands.
+
+Snapshots store the outcomes of Keyed commands, so each outcome needs a ``type`` tag for decoding.
+"""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Iterator
+from typing import Literal, TypeAlias
 
-from attrs import define, field
 from msgspec import Struct
 
-from minicloud.kv.commands import OPERATION_OVERHEAD_BYTES, GetDone, Outcome, TransactionDone, WriteOutcome
-
-MAX_REMEMBERED_OUTCOMES = 500_000
-"""Limit on the remembered outcomes (about 150 MB). At the limit, the leader rejects new keyed requests."""
-
-MAX_REMEMBERED_BYTES = 64 * 1024 * 1024
-"""Limit on the remembered transaction results, in bytes. A result may contain large values."""
-
-MAX_FORGOTTEN_OUTCOMES = 10_000
-"""Limit on the outcomes that one Expire forgets. Forgetting that many takes a few milliseconds."""
+from minicloud.kv.records import NO_EXTRAS, ExtraRecord, Extras, Record, with_extras
 
 
-class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=True):
-    """The outcome of a keyed request."""
+class _Outcome(Struct, frozen=True, gc=False, tag_field="type", omit_defaults=True, forbid_unknown_fields=True):
+    """Base class of the outcomes."""
 
-    id: str
-    fingerprint: bytes
+
+class PutDone(_Outcome, frozen=True, tag="put"):
+    """A Put was applied."""
+
     revision: int
-    """Revision of the request's log entry."""
-    outcome: WriteOutcome
+    """The key's new revision: that of the log entry with the Put."""
+    created: bool
+    """Whether the key did not exist before."""
+
+
+class DeleteDone(_Outcome, frozen=True, tag="delete"):
+    """A Delete was applied."""
+
+    revision: int
+    """Revision of the log entry with the Delete."""
+    deleted: bool
+    """Whether the key existed."""
+
+
+class AddDone(_Outcome, frozen=True, tag="add"):
+    """An Add was applied."""
+
+    revision: int
+    """The key's new revision."""
+    value: int
+    """The new number."""
+    created: bool
+    """Whether the key did not exist before."""
+
+
+class DeletePrefixDone(_Outcome, frozen=True, tag="delete_prefix"):
+    """A DeletePrefix was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    deleted: int
+    """Number of keys that were deleted."""
+    more: bool
+    """Whether keys with the prefix remain. If so, propose the command again."""
+
+
+class PutManyDone(_Outcome, frozen=True, tag="put_many"):
+    """A PutMany was applied."""
+
+    revision: int
+    """Revision of its log entry, and the new revision of its keys."""
+    written: int
+    """Number of puts."""
+
+
+class GetDone(_Outcome, frozen=True, tag="get"):
+    """The result of a Get."""
+
+    record: Record | None
+    """None if the key does not exist. Never an ExtraRecord, because a snapshot could not decode that."""
+    extras: Extras = NO_EXTRAS
+
+    @classmethod
+    def of(cls, record: Record | None) -> GetDone:
+        """Return the result for a record of the store."""
+        return cls(with_extras(record, NO_EXTRAS), record.extras) if type(record) is ExtraRecord else cls(record)
 
     @property
-    def result_bytes(self) -> int:
-        """Approximate size of the results of a transaction, in bytes; 0 for other requests."""
-        return result_bytes_of(self.outcome)
+    def whole_record(self) -> Record | None:
+        """The record as the store had it."""
+        return self.record and with_extras(self.record, self.extras)
 
 
-def result_bytes_of(outcome: Outcome) -> int:
-    """See ``RememberedOutcome.result_bytes``."""
-    if not isinstance(outcome, TransactionDone):
-        return 0
-    records = [result.record for result in outcome.results if isinstance(result, GetDone)]
-    values = [record.value for record in records if record is not None]
-    return OPERATION_OVERHEAD_BYTES * len(outcome.results) + sum(map(len, values))
+class PreconditionNotMet(_Outcome, frozen=True, tag="precondition_not_met"):
+    """The precondition did not hold; nothing was changed."""
+
+    current_revision: int | None
+    """Current revision of the key, or None if it does not exist."""
 
 
-@define(eq=False)
-class RememberedOutcomes:
-    """The outcomes of the newest keyed requests, in the order of their log entries."""
+class FenceLost(_Outcome, frozen=True, tag="fence_lost"):
+    """The lock in the command's Fence no longer exists, or has another holder. Nothing was changed."""
 
-    result_bytes: int = 0
-    """Total size of the remembered transaction results, in bytes."""
-    _in_order: deque[RememberedOutcome] = field(factory=deque)
-    _by_id: dict[str, RememberedOutcome] = field(factory=dict)
+    key: str
+    """Key of the lock."""
+    create_revision: int | None
+    """Its current create_revision, or None if it does not exist."""
 
-    def __len__(self) -> int:
-        """Return the number of outcomes."""
-        return len(self._in_order)
 
-    def __iter__(self) -> Iterator[RememberedOutcome]:
-        """Iterate over the outcomes in order."""
-        return iter(self._in_order)
+class NotANumber(_Outcome, frozen=True, tag="not_a_number"):
+    """An Add failed: the value is not a decimal integer, or the sum overflows 64 bits. Nothing was changed."""
 
-    def get(self, request_id: str) -> RememberedOutcome | None:
-        """Return the outcome of the request with that id, or None."""
-        return self._by_id.get(request_id)
+    current_revision: int
+    """Current revision of the key."""
+    overflows: bool
+    """True if the sum overflows; False if the value is not a number."""
 
-    @property
-    def oldest_revision(self) -> int:
-        """Revision of the log entry with the oldest request; 0 if there is none."""
-        return self._in_order[0].revision if self._in_order else 0
 
-    @property
-    def newest_revision(self) -> int:
-        """Revision of the log entry with the newest request; 0 if there is none."""
-        return self._in_order[-1].revision if self._in_order else 0
+class NoLease(_Outcome, frozen=True, tag="no_lease"):
+    """The lease has ended, or never existed. Nothing was changed."""
 
-    def add(self, remembered: Iterable[RememberedOutcome]) -> None:
-        """Remember more outcomes.
+    lease: int
 
-        Raises:
-            ValueError: they are not in the order of their log entries, or an id occurs twice.
-        """
-        for each in remembered:
-            if each.revision <= self.newest_revision:
-                raise ValueError(
-                    f"outcomes are not in order: entry {each.revision} follows entry {self.newest_revision}"
-                )
-            if each.id in self._by_id:
-                raise ValueError(
-                    f"entries {self._by_id[each.id].revision} and {each.revision} have the same request id"
-                )
-            self._in_order.append(each)
-            self._by_id[each.id] = each
-            self.result_bytes += each.result_bytes
 
-    def forget(self, through: int) -> int:
-        """Forget the outcomes of entries up to that revision, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""
-        forgotten = 0
-        while self._in_order and self._in_order[0].revision <= through and forgotten < MAX_FORGOTTEN_OUTCOMES:
-            oldest = self._in_order.popleft()
-            del self._by_id[oldest.id]
-            self.result_bytes -= oldest.result_bytes
-            forgotten += 1
-        return forgotten
+class TooMany(_Outcome, frozen=True, tag="too_many"):
+    """There would be more of something than the store allows. Nothing was changed."""
+
+    what: Literal["leases", "keys of a lease", "waiters", "tokens"]
+    limit: int
+
+
+class TransactionDone(_Outcome, frozen=True, tag="transaction"):
+    """A Transaction was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    succeeded: bool
+    """Whether the conditions held, and ``then`` was carried out."""
+    results: tuple[PutDone | DeleteDone | AddDone | GetDone, ...]
+    """The outcome of each operation, in order."""
+
+
+class TransactionFailed(_Outcome, frozen=True, tag="transaction_failed"):
+    """An operation of a Transaction failed; nothing was changed."""
+
+    operation: int
+    """Position of the failed operation in its branch, from 0."""
+    succeeded: bool
+    """Whether the conditions held. If so, the failed operation is in ``then``; if not, it is in ``otherwise``."""
+    reason: PreconditionNotMet | FenceLost | NotANumber | ResultsTooLarge | NoLease | TooMany
+
+
+class ResultsTooLarge(_Outcome, frozen=True, tag="results_too_large"):
+    """The values that a Transaction reads are too large for one response."""
+
+    limit_bytes: int
+
+
+class LeaseDone(_Outcome, frozen=True, tag="lease"):
+    """A GrantLease, RenewLease or RevokeLease was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    lease: int
+    ttl_ms: int
+    keys: int
+    """Number of keys that the lease has, or had until it was revoked."""
+
+
+class Acquired(_Outcome, frozen=True, tag="acquired"):
+    """The ticket of an Acquire holds the lock, and its ttl has just begun."""
+
+    revision: int
+    create_revision: int
+    """The number for a Fence."""
+
+
+class NotAcquired(_Outcome, frozen=True, tag="not_acquired"):
+    """The key exists, or another waiter comes first."""
+
+    is_queued: bool
+    current_revision: int | None
+    """None if the key does not exist."""
+    is_permanent: bool = False
+    """Whether the key exists and never expires. Then it is probably not meant as a lock."""
+
+
+StepProblem: TypeAlias = Literal[
+    "missing", "exists", "other_index", "no_session", "held", "not_held", "delayed", "too_many_keys", "too_large"
+]
+
+
+class StepFailure(Struct, frozen=True, gc=False):
+    """Why a Step failed."""
+
+    step: int
+    """Its position, from 0."""
+    problem: StepProblem
+    record: Record | None
+    """The key as that step found it."""
+
+
+class StepsDone(_Outcome, frozen=True, tag="steps"):
+    """A Steps command was applied. This outcome is never remembered."""
+
+    revision: int
+    """Revision of its log entry."""
+    results: tuple[tuple[int, str, Record | None], ...] = ()
+    """The position of a step, a key, and its record after that step. None only for ``get-or-empty``."""
+    failures: tuple[StepFailure, ...] = ()
+    """If there are any, nothing was changed, and there are no results."""
+
+
+class TokenDone(_Outcome, frozen=True, tag="token"):
+    """A CreateToken or RevokeToken was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    changed: bool
+    """False if the name was taken, or if there was no token to revoke."""
+
+
+class KeyReused(_Outcome, frozen=True, tag="key_reused"):
+    """A different request used the same ``Keyed.id``; nothing was changed."""
+
+    revision: int
+    """Revision of the log entry with the other request."""
+
+
+class ExpireDone(_Outcome, frozen=True, tag="expire"):
+    """An Expire was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    expired: int
+    """Number of keys that were removed."""
+    forgotten: int
+    """Number of outcomes that were forgotten."""
+
+
+class StageDone(_Outcome, frozen=True, tag="stage"):
+    """A Stage or an Abandon was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    staged: int
+    """Number of keys that are staged now."""
+
+
+class RestoreDone(_Outcome, frozen=True, tag="restore"):
+    """A Restore was applied."""
+
+    revision: int
+    """Revision of its log entry, and the new revision of all keys."""
+    restored: int
+    """Number of keys."""
+
+
+class RestoreLost(_Outcome, frozen=True, tag="restore_lost"):
+    """A Stage or Restore was rejected because it does not match the staged keys. For example, a newer restore has begun."""
+
+
+WriteOutcome: TypeAlias = (
+    PutDone
+    | DeleteDone
+    | AddDone
+    | DeletePrefixDone
+    | PutManyDone
+    | PreconditionNotMet
+    | FenceLost
+    | NotANumber
+    | TransactionDone
+    | TransactionFailed
+    | NoLease
+    | TooMany
+    | LeaseDone
+    | TokenDone
+)
+"""The possible outcomes of a Write, and of the other commands that may have an ``Idempotency-Key``."""
+
+Outcome: TypeAlias = (
+    WriteOutcome | Acquired | NotAcquired | StepsDone | KeyReused | ExpireDone | StageDone | RestoreDone | RestoreLost
+)

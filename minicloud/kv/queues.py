@@ -14,7 +14,7 @@ from itertools import chain
 
 from msgspec import Struct
 
-from minicloud.kv.commands import TooMany
+from minicloud.kv.outcomes import TooMany
 
 MAX_WAITERS = 10_000
 """Limit on the waiters for all locks together. Each has a connection, and the leader looks at all of them a few times a second."""

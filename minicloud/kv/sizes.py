@@ -5,10 +5,11 @@ from __future__ import annotations
 from attrs import frozen
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Record, Stage, Steps, Transaction, extras_of
+from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Stage, Steps, Transaction
 from minicloud.kv.contents import byte_size
 from minicloud.kv.ordered import OrderedRecords
-from minicloud.kv.outcomes import result_bytes_of
+from minicloud.kv.records import Record, extras_of
+from minicloud.kv.remembered import result_bytes_of
 from minicloud.kv.store import Store
 
 KEY_OVERHEAD_BYTES = 300

@@ -7,21 +7,12 @@ from itertools import islice
 
 from attrs import define, field
 
-from minicloud.kv.commands import (
-    MAX_DELETED_KEYS,
-    Extras,
-    NoLease,
-    Record,
-    Step,
-    StepFailure,
-    StepProblem,
-    Steps,
-    StepsDone,
-    extras_of,
-)
+from minicloud.kv.commands import MAX_DELETED_KEYS, Step, Steps
 from minicloud.kv.leases import Leases
 from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.kv.outcomes import NoLease, StepFailure, StepProblem, StepsDone
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Extras, Record, extras_of
 
 MAX_TREE_KEYS = MAX_DELETED_KEYS
 """Limit on the keys that the ``get-tree`` and ``delete-tree`` steps of one command cover together."""

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from minicloud.kv.commands import CreateToken, RevokeToken, TokenDone, TooMany
+from minicloud.kv.commands import CreateToken, RevokeToken
+from minicloud.kv.outcomes import TokenDone, TooMany
 
 MAX_TOKENS = 1000
 """Limit on the tokens. With it, they need no share of the store's quota, and one response lists them all."""

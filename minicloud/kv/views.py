@@ -11,8 +11,8 @@ from attrs import define, field
 from minicloud.kv.contents import byte_size, restored
 from minicloud.kv.leases import Delay, Lease
 from minicloud.kv.ordered import Block
-from minicloud.kv.outcomes import RememberedOutcome
 from minicloud.kv.queues import Waiter
+from minicloud.kv.remembered import RememberedOutcome
 from minicloud.kv.tokens import Token
 from minicloud.kv.ttl_clock import Checkpoint, FrozenClock
 

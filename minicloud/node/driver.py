@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-from minicloud.kv.commands import Outcome
+from minicloud.kv.outcomes import Outcome
 from minicloud.kv.store import Store
 from minicloud.node.contact import LeaderContact, RoundTrips
 from minicloud.node.errors import NodeError, NodeStarting, NodeStopping, Suspended

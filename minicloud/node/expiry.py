@@ -24,10 +24,12 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import MAX_DELETED_KEYS, Abandon, Command, Expire, ExpireDone, Outcome, Record
+from minicloud.kv.commands import MAX_DELETED_KEYS, Abandon, Command, Expire
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import OrderedRecords
+from minicloud.kv.outcomes import ExpireDone, Outcome
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from minicloud.kv.store import LEASE_TIMER, TOKEN_TIMER, Store
 from minicloud.kv.tokens import Token
 from minicloud.node.contact import LeaderContact

@@ -13,9 +13,11 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.kv.commands import Acquire, Command, Keyed, Leave, Outcome, Record, extras_of
+from minicloud.kv.commands import Acquire, Command, Keyed, Leave
 from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.leases import Lease
+from minicloud.kv.outcomes import Outcome
+from minicloud.kv.records import Record, extras_of
 from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Token
 from minicloud.node.admission import Lobby, Pauses, too_old

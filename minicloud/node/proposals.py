@@ -13,7 +13,8 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from minicloud.kv.commands import Command, Expire, Outcome, Put
+from minicloud.kv.commands import Command, Expire, Put
+from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import (
     NodeError,
     NodeStopping,

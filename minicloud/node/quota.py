@@ -32,10 +32,10 @@ from minicloud.kv.commands import (
     Stage,
     Steps,
     Transaction,
-    extras_of,
 )
 from minicloud.kv.operations import MAX_RESULT_BYTES
-from minicloud.kv.outcomes import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
+from minicloud.kv.records import extras_of
+from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, ResultsFull, StoreFull

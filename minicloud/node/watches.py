@@ -13,8 +13,8 @@ from itertools import islice
 from attrs import define, field
 from twisted.logger import Logger
 
-from minicloud.kv.commands import Change
 from minicloud.kv.history import MAX_BYTES, MAX_CHANGES, History, Position, WatchedKeys, byte_size_of, fits_part
+from minicloud.kv.records import Change
 from minicloud.kv.store import Store
 from minicloud.node.errors import HistoryCompacted, NodeStopping
 

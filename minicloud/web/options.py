@@ -15,7 +15,7 @@ from urllib.parse import unquote_to_bytes
 from attrs import NOTHING, Attribute, field, fields, frozen
 
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, PATTERN, parse_seconds, parse_ttl_ms
-from minicloud.kv.commands import MAX_KEY_BYTES, key_problem, prefix_problem
+from minicloud.kv.keys import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.web.limits import KEPT_QUERIES, MAX_QUERY_BYTES
 from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter
 from minicloud.web.session_ids import SESSION_ID

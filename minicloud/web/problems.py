@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve
 
 from minicloud.http.messages import RETRY_SOON, Problem, bad_request, overloaded
-from minicloud.kv.commands import (
+from minicloud.kv.outcomes import (
     FenceLost,
     KeyReused,
     NoLease,

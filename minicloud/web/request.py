@@ -13,7 +13,7 @@ from typing_extensions import TypeVar
 
 from minicloud.http.messages import Headers, Problem, Request, Response, bad_request
 from minicloud.inputs.text import BadInput, Recoder, reject_garbled
-from minicloud.kv.commands import MAX_KEY_BYTES, key_problem
+from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.tokens import Token
 from minicloud.web.event_stream import retry_later
 from minicloud.web.options import percent_decode

@@ -20,7 +20,6 @@ from minicloud.kv.commands import (
     Get,
     GrantLease,
     Leave,
-    NoLease,
     Put,
     PutMany,
     RenewLease,
@@ -29,6 +28,7 @@ from minicloud.kv.commands import (
     Transaction,
 )
 from minicloud.kv.leases import Lease
+from minicloud.kv.outcomes import NoLease
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
 from minicloud.web.problems import Unconfirmed, rejected, token_gone

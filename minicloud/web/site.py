@@ -14,7 +14,7 @@ from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
 from minicloud.http.messages import Postponed, Problem, Response, Result, bad_request
 from minicloud.http.sender import Sender
-from minicloud.kv.commands import Change
+from minicloud.kv.records import Change
 from minicloud.node.errors import NodeError, NodeStopping
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member

@@ -12,8 +12,6 @@ from typing import Any
 
 from minicloud.kv.commands import (
     ALWAYS,
-    MAX_FLAGS,
-    MAX_KEY_BYTES,
     MAX_OPERATIONS,
     Abandon,
     Acquire,
@@ -39,9 +37,9 @@ from minicloud.kv.commands import (
     Stage,
     Steps,
     Transaction,
-    key_problem,
-    prefix_problem,
 )
+from minicloud.kv.keys import MAX_KEY_BYTES, key_problem, prefix_problem
+from minicloud.kv.records import MAX_FLAGS
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from minicloud.kv.commands import MAX_KEY_BYTES, REVISION_BYTES
+from minicloud.kv.commands import REVISION_BYTES
+from minicloud.kv.keys import MAX_KEY_BYTES
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 
 MAX_INT = 2**63 - 1

@@ -28,8 +28,9 @@ import msgspec
 from attrs import frozen
 from msgspec.structs import replace
 
-from minicloud.kv.commands import MAX_KEY_BYTES, ExtraRecord, Extras, Record, with_extras
-from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.kv.keys import MAX_KEY_BYTES
+from minicloud.kv.records import ExtraRecord, Extras, Record, with_extras
+from minicloud.kv.remembered import RememberedOutcome
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.kv.views import Other
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT

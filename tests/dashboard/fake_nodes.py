@@ -11,7 +11,8 @@ from attrs import evolve
 from twisted.internet import reactor
 from twisted.internet.error import CannotListenError
 
-from minicloud.kv.commands import Change, ChangeKind, Delete
+from minicloud.kv.commands import Delete
+from minicloud.kv.records import Change, ChangeKind
 from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
 from minicloud.web import app

@@ -9,7 +9,7 @@ import pytest
 import pytest_twisted
 
 from minicloud.kv.builder import StoreBuilder
-from minicloud.kv.commands import Record
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.node.watches import Watches
 from tests.dashboard.browser import Browser, Page

@@ -9,20 +9,9 @@ from typing import TYPE_CHECKING, Any
 from attrs import define
 from twisted.internet.defer import Deferred
 
-from minicloud.kv.commands import (
-    ALWAYS,
-    Acquire,
-    Command,
-    Delete,
-    DeleteDone,
-    Leave,
-    Outcome,
-    Precondition,
-    PreconditionNotMet,
-    Put,
-    PutDone,
-    Record,
-)
+from minicloud.kv.commands import ALWAYS, Acquire, Command, Delete, Leave, Precondition, Put
+from minicloud.kv.outcomes import DeleteDone, Outcome, PreconditionNotMet, PutDone
+from minicloud.kv.records import Record
 from minicloud.node.errors import NodeError, NotLeader, ProposalUnresolved, fire
 from minicloud.node.node import Node
 from tests.sim.linearizability import Kind, Operation

@@ -11,24 +11,17 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from minicloud.kv.commands import (
-    Abandon,
-    Acquire,
+from minicloud.kv.commands import Abandon, Acquire, Command, Expire, Fence, Keyed, Leave, Write
+from minicloud.kv.outcomes import (
     Acquired,
     AddDone,
-    Command,
     DeleteDone,
     DeletePrefixDone,
-    Expire,
-    Fence,
-    Keyed,
     KeyReused,
-    Leave,
     NotAcquired,
     PutDone,
     PutManyDone,
     TransactionDone,
-    Write,
 )
 from minicloud.raft.entries import Entry
 from tests.sim.violation import Violation

@@ -18,10 +18,10 @@ from minicloud.kv.commands import (
     Keyed,
     Operation,
     Put,
-    PutDone,
     PutMany,
     Transaction,
 )
+from minicloud.kv.outcomes import PutDone
 
 if TYPE_CHECKING:
     from tests.sim.clients import Call, Clients

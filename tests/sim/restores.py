@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
+from minicloud.kv.commands import Abandon, Restore, Stage
+from minicloud.kv.outcomes import RestoreDone, StageDone
 from tests.sim.scripted import ScriptedClient
 
 SILENCE_S = 0.6

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
 
-from minicloud.kv.commands import Command, Outcome
+from minicloud.kv.commands import Command
+from minicloud.kv.outcomes import Outcome
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:

@@ -9,7 +9,8 @@ from attrs import define, field, frozen
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.kv.commands import Command, Outcome
+from minicloud.kv.commands import Command
+from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError
 from minicloud.node.status import JoinRequest
 from minicloud.raft.messages import AppendEntries, Message, PreVoteRequest

@@ -8,7 +8,6 @@ from typing import get_args
 
 from minicloud.kv.commands import (
     Acquire,
-    Acquired,
     Command,
     CreateToken,
     Delete,
@@ -16,10 +15,7 @@ from minicloud.kv.commands import (
     Get,
     GrantLease,
     Keyed,
-    LeaseDone,
     Leave,
-    NotAcquired,
-    Outcome,
     Put,
     PutMany,
     RenewLease,
@@ -31,6 +27,7 @@ from minicloud.kv.commands import (
     Transaction,
     Verb,
 )
+from minicloud.kv.outcomes import Acquired, LeaseDone, NotAcquired, Outcome
 from tests.sim.scripted import ScriptedClient
 
 MAX_ATTEMPTS = 3

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from minicloud.kv.commands import Add, AddDone, Delete, Fence, Get, Keyed, Precondition, Put, PutDone, Transaction
+from minicloud.kv.commands import Add, Delete, Fence, Get, Keyed, Precondition, Put, Transaction
+from minicloud.kv.outcomes import AddDone, PutDone
 from minicloud.raft.entries import Entry
 from tests.sim.clients import Call
 from tests.sim.log_order import check_log_order

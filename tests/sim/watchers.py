@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from attrs import define, field
 
-from minicloud.kv.commands import Change
 from minicloud.kv.history import Position, WatchedKeys
+from minicloud.kv.records import Change
 from minicloud.node.errors import HistoryCompacted, NodeError
 from tests.sim.clients import read_barrier
 from tests.sim.violation import Violation

@@ -24,7 +24,8 @@ from minicloud.backups import (
 )
 from minicloud.http.messages import Problem, Response, Result, json_line, json_response, overloaded
 from minicloud.inputs.entries import Entry
-from minicloud.kv.commands import Abandon, Restore, RestoreDone, Stage, StageDone
+from minicloud.kv.commands import Abandon, Restore, Stage
+from minicloud.kv.outcomes import RestoreDone, StageDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT

@@ -16,7 +16,8 @@ from minicloud.http.messages import NO_STORE, Problem, Response, StreamedRespons
 from minicloud.http.output import Pieces, PieceSender, Stream
 from minicloud.inputs.entries import Entry, from_line
 from minicloud.inputs.text import BadInput, GarbledText, Recoder, reject_garbled
-from minicloud.kv.commands import PutMany, PutManyDone
+from minicloud.kv.commands import PutMany
+from minicloud.kv.outcomes import PutManyDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.views import FrozenView
 from minicloud.node.errors import NodeError

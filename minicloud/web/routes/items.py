@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET, Struct, UnsetType
 
 from minicloud.durations import format_ttl, parse_ttl_ms
-from minicloud.kv.commands import ExtraRecord, Record
+from minicloud.kv.records import ExtraRecord, Record
 from minicloud.node.node import Node
 from minicloud.web.request import bad_body, value_too_large
 from minicloud.web.session_ids import lease_id

@@ -9,8 +9,9 @@ from attrs import frozen
 
 from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, bad_request, json_line, json_response
-from minicloud.kv.commands import GrantLease, LeaseDone, NoLease, Outcome, RenewLease, RevokeLease
+from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease
 from minicloud.kv.leases import Lease
+from minicloud.kv.outcomes import LeaseDone, NoLease, Outcome
 from minicloud.kv.tokens import Token
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node

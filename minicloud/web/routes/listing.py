@@ -17,8 +17,9 @@ import msgspec
 from attrs import evolve, frozen
 
 from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result, json_line
-from minicloud.kv.commands import Record, key_problem
+from minicloud.kv.keys import key_problem
 from minicloud.kv.ranges import KeyRange, end_of_prefix
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node

@@ -17,7 +17,8 @@ from twisted.python.failure import Failure
 
 from minicloud.durations import MAX_TIMEOUT_S, parse_seconds
 from minicloud.http.messages import Problem, Response, Result, bad_request, json_line, overloaded
-from minicloud.kv.commands import Acquire, Acquired, DeleteDone, Leave, NotAcquired, Outcome
+from minicloud.kv.commands import Acquire, Leave
+from minicloud.kv.outcomes import Acquired, DeleteDone, NotAcquired, Outcome
 from minicloud.node.errors import NodeError, NodeStopping
 from minicloud.web.limits import MAX_WAITER_SHARE
 from minicloud.web.options import TIMEOUT, TTL, OptionKind, matching, one_of, option

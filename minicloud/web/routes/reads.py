@@ -23,8 +23,8 @@ from minicloud.http.messages import (
     Result,
     json_line,
 )
-from minicloud.kv.commands import ExtraRecord
 from minicloud.kv.history import Position, WatchedKeys
+from minicloud.kv.records import ExtraRecord
 from minicloud.node.errors import NodeStopping
 from minicloud.node.node import Node
 from minicloud.web.headers import CONDITIONS, is_outdated, mismatched, not_modified

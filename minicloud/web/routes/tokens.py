@@ -12,7 +12,9 @@ from twisted.python.failure import Failure
 
 from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, Problem, Response, Result, json_response
-from minicloud.kv.commands import CreateToken, Outcome, RevokeToken, TokenDone, prefix_problem
+from minicloud.kv.commands import CreateToken, RevokeToken
+from minicloud.kv.keys import prefix_problem
+from minicloud.kv.outcomes import Outcome, TokenDone
 from minicloud.kv.tokens import Token
 from minicloud.web.access import digest_of, new_secret
 from minicloud.web.options import FLAG, KEY, ClusterOptions, option, percent_decode

@@ -10,23 +10,8 @@ import msgspec
 from attrs import evolve
 
 from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result, json_line
-from minicloud.kv.commands import (
-    MAX_OPERATIONS,
-    Add,
-    AddDone,
-    Condition,
-    Delete,
-    DeleteDone,
-    Get,
-    GetDone,
-    Operation,
-    Outcome,
-    Put,
-    PutDone,
-    Transaction,
-    TransactionDone,
-    TransactionFailed,
-)
+from minicloud.kv.commands import MAX_OPERATIONS, Add, Condition, Delete, Get, Operation, Put, Transaction
+from minicloud.kv.outcomes import AddDone, DeleteDone, GetDone, Outcome, PutDone, TransactionDone, TransactionFailed
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.options import KEY, LEASE, REVISION, TTL

@@ -15,10 +15,10 @@ from msgspec import to_builtins
 
 from minicloud.http.messages import Headers, Response, Result, overloaded
 from minicloud.http.output import PieceSender, Stream
-from minicloud.kv.commands import Change, Record
 from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Change, Record
 from minicloud.kv.store import Store
 from minicloud.kv.views import FrozenView
 from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping

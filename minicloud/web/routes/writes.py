@@ -15,21 +15,8 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.http.messages import JSON_TYPE, Problem, Response, Result, Uncancellable, bad_request, json_response
-from minicloud.kv.commands import (
-    Add,
-    AddDone,
-    Delete,
-    DeleteDone,
-    DeletePrefix,
-    DeletePrefixDone,
-    Fence,
-    Keyed,
-    Once,
-    Outcome,
-    Put,
-    PutDone,
-    RenewLease,
-)
+from minicloud.kv.commands import Add, Delete, DeletePrefix, Fence, Keyed, Once, Put, RenewLease
+from minicloud.kv.outcomes import AddDone, DeleteDone, DeletePrefixDone, Outcome, PutDone
 from minicloud.node.errors import NodeError
 from minicloud.web.headers import CONDITIONS, write_precondition
 from minicloud.web.options import (

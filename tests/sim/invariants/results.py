@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from minicloud.kv.commands import DeleteDone, PreconditionNotMet, Put, PutDone
+from minicloud.kv.commands import Put
+from minicloud.kv.outcomes import DeleteDone, PreconditionNotMet, PutDone
 from tests.sim.clients import written_by
 from tests.sim.invariants.state_machine_safety import StateMachineSafety
 from tests.sim.violation import Violation

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from minicloud.kv import operations, store
 from minicloud.kv.builder import StoreBuilder
-from minicloud.kv.commands import DeletePrefixDone, FenceLost
+from minicloud.kv.outcomes import DeletePrefixDone, FenceLost
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import TtlClock
 from minicloud.kv.views import FrozenView

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Put, PutDone
+from minicloud.kv.commands import Put
+from minicloud.kv.outcomes import PutDone
 from minicloud.node.driver import Driver
 from minicloud.raft import election, reads, replication, transfer
 from minicloud.raft.configuration import Configuration

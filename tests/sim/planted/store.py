@@ -7,9 +7,10 @@ from twisted.internet.defer import Deferred
 
 from minicloud.kv import store
 from minicloud.kv.builder import StoreBuilder
-from minicloud.kv.commands import DeleteDone, PutDone, Record
 from minicloud.kv.ordered import OrderedRecords
+from minicloud.kv.outcomes import DeleteDone, PutDone
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.node import proposals, slices
 from minicloud.node.driver import Driver

@@ -7,9 +7,9 @@ import functools
 from twisted.internet.defer import succeed
 
 from minicloud.kv import store
-from minicloud.kv.commands import Change
 from minicloud.kv.history import History, Position, _end_of, _position_of
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Change
 from minicloud.node import watches
 from minicloud.node.reads import Reads
 from minicloud.node.watches import Watch, Watches

@@ -9,20 +9,8 @@ import pytest
 
 from minicloud.backups import NDJSON_TYPE as NDJSON
 from minicloud.client.routing import SILENCE_S
-from minicloud.kv.commands import (
-    Add,
-    AddDone,
-    Delete,
-    DeleteDone,
-    Fence,
-    FenceLost,
-    Keyed,
-    KeyReused,
-    Precondition,
-    PreconditionNotMet,
-    Put,
-    PutDone,
-)
+from minicloud.kv.commands import Add, Delete, Fence, Keyed, Precondition, Put
+from minicloud.kv.outcomes import AddDone, DeleteDone, FenceLost, KeyReused, PreconditionNotMet, PutDone
 from minicloud.node import admission, expiry
 from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
 from tests.sim.stage import (

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import Abandon, Put, Restore, RestoreDone, RestoreLost, Stage, StageDone
+from minicloud.kv.commands import Abandon, Put, Restore, Stage
 from minicloud.kv.history import Position, WatchedKeys
+from minicloud.kv.outcomes import RestoreDone, RestoreLost, StageDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.node import expiry
 from minicloud.node.errors import HistoryCompacted

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from minicloud.kv.commands import Add, AddDone, Put, PutDone
+from minicloud.kv.commands import Add, Put
+from minicloud.kv.outcomes import AddDone, PutDone
 from minicloud.node.errors import UpgradeNeeded
 from minicloud.wire.handshake import COMMANDS_FORMAT, FIRST_FORMAT, FORMAT
 from tests.sim.stage import ELECTION_S, check, elect, leader_of, result, settle, world_of, write

@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.inputs import entries, env_text, json_text, text, yaml_text
 from minicloud.inputs.text import BadInput, GarbledText, Recoder, TextFile
-from minicloud.kv.commands import key_problem
+from minicloud.kv.keys import key_problem
 from tests.support.saved_files import powershell, random_text
 
 

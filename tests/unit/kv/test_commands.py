@@ -1,6 +1,6 @@
 import pytest
 
-from minicloud.kv.commands import MAX_KEY_BYTES, key_problem
+from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 
 
 @pytest.mark.parametrize(

@@ -2,21 +2,9 @@
 
 import pytest
 
-from minicloud.kv.commands import (
-    Add,
-    AddDone,
-    Delete,
-    DeleteDone,
-    Expire,
-    ExpireDone,
-    Fence,
-    FenceLost,
-    NotANumber,
-    Precondition,
-    Put,
-    PutDone,
-    Record,
-)
+from minicloud.kv.commands import Add, Delete, Expire, Fence, Precondition, Put
+from minicloud.kv.outcomes import AddDone, DeleteDone, ExpireDone, FenceLost, NotANumber, PutDone
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from tests.unit.kv.stores import store_of
 

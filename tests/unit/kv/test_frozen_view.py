@@ -12,17 +12,16 @@ from minicloud.kv.commands import (
     Delete,
     DeletePrefix,
     Expire,
-    NotANumber,
     Precondition,
     Put,
     PutMany,
-    Record,
     Restore,
     Stage,
     Transaction,
-    TransactionFailed,
 )
+from minicloud.kv.outcomes import NotANumber, TransactionFailed
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.kv.views import MAX_SLICE_BYTES
 from minicloud.wire.limits import MAX_LINE_BYTES

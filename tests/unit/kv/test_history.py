@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from minicloud.kv import history as history_module
-from minicloud.kv.commands import Change, Record
 from minicloud.kv.history import History, Position, WatchedKeys
+from minicloud.kv.records import Change, Record
 
 ALL = WatchedKeys("", is_prefix=True)
 

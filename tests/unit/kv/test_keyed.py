@@ -2,24 +2,21 @@
 
 import pytest
 
-from minicloud.kv import outcomes
+from minicloud.kv import remembered
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.commands import (
     OPERATION_OVERHEAD_BYTES,
     Add,
-    AddDone,
     Condition,
     Delete,
     Expire,
-    ExpireDone,
     Get,
     Keyed,
-    KeyReused,
     Precondition,
-    PreconditionNotMet,
     Put,
     Transaction,
 )
+from minicloud.kv.outcomes import AddDone, ExpireDone, KeyReused, PreconditionNotMet
 from minicloud.kv.store import Store
 from minicloud.kv.views import MAX_SLICE_BYTES, MAX_SLICE_OUTCOMES
 from tests.support.stores import state_of
@@ -48,7 +45,7 @@ def test_another_request_with_the_same_id_is_rejected():
 
 
 def test_an_expire_forgets_the_oldest_outcomes_in_steps(monkeypatch):
-    monkeypatch.setattr(outcomes, "MAX_FORGOTTEN_OUTCOMES", 2)
+    monkeypatch.setattr(remembered, "MAX_FORGOTTEN_OUTCOMES", 2)
     store = Store()
     for index in range(1, 6):
         store.apply(index, Keyed(str(index), b"", Add("n", 1)))

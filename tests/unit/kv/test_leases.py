@@ -7,26 +7,19 @@ from hypothesis import strategies as st
 from minicloud.kv import leases, queues
 from minicloud.kv.commands import (
     Acquire,
-    Acquired,
     Add,
     CreateToken,
     Delete,
     DeletePrefix,
     Expire,
-    Extras,
     Fence,
     Get,
     GrantLease,
     Keyed,
-    LeaseDone,
     Leave,
-    NoLease,
-    NotAcquired,
     Precondition,
     Put,
-    PutDone,
     PutMany,
-    Record,
     RenewLease,
     Restore,
     RevokeLease,
@@ -35,12 +28,11 @@ from minicloud.kv.commands import (
     Stage,
     Step,
     Steps,
-    TokenDone,
-    TooMany,
     Transaction,
-    extras_of,
 )
+from minicloud.kv.outcomes import Acquired, LeaseDone, NoLease, NotAcquired, PutDone, TokenDone, TooMany
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Extras, Record, extras_of
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import RestoredStore, payloads_of
 from minicloud.raft.entries import Entry

@@ -6,30 +6,32 @@ from minicloud.kv import operations
 from minicloud.kv import store as store_module
 from minicloud.kv.commands import (
     Add,
-    AddDone,
     Condition,
     Delete,
-    DeleteDone,
     DeletePrefix,
-    DeletePrefixDone,
     Fence,
-    FenceLost,
     Get,
+    Precondition,
+    Put,
+    PutMany,
+    Transaction,
+)
+from minicloud.kv.outcomes import (
+    AddDone,
+    DeleteDone,
+    DeletePrefixDone,
+    FenceLost,
     GetDone,
     NotANumber,
-    Precondition,
     PreconditionNotMet,
-    Put,
     PutDone,
-    PutMany,
     PutManyDone,
-    Record,
     ResultsTooLarge,
-    Transaction,
     TransactionDone,
     TransactionFailed,
 )
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from tests.support.stores import state_of
 from tests.unit.kv.stores import store_of
 

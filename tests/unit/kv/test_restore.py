@@ -6,28 +6,30 @@ from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.commands import (
     Abandon,
     Add,
-    AddDone,
     Delete,
     Expire,
-    ExpireDone,
     Fence,
-    FenceLost,
     Keyed,
-    NotANumber,
     Precondition,
-    PreconditionNotMet,
     Put,
-    PutDone,
-    Record,
     Restore,
+    Stage,
+    Transaction,
+)
+from minicloud.kv.outcomes import (
+    AddDone,
+    ExpireDone,
+    FenceLost,
+    NotANumber,
+    PreconditionNotMet,
+    PutDone,
     RestoreDone,
     RestoreLost,
-    Stage,
     StageDone,
-    Transaction,
     TransactionFailed,
 )
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from tests.support.stores import state_of
 from tests.unit.kv.stores import store_of
 

@@ -3,8 +3,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from minicloud.kv.builder import StoreBuilder
-from minicloud.kv.commands import Delete, DeleteDone, Precondition, PreconditionNotMet, Put, PutDone, Record
+from minicloud.kv.commands import Delete, Precondition, Put
+from minicloud.kv.outcomes import DeleteDone, PreconditionNotMet, PutDone
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from tests.support.stores import state_of
 from tests.unit.kv.stores import restored, store_of

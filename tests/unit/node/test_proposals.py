@@ -2,7 +2,8 @@
 
 import pytest
 
-from minicloud.kv.commands import Delete, Precondition, PreconditionNotMet, Put, PutDone
+from minicloud.kv.commands import Delete, Precondition, Put
+from minicloud.kv.outcomes import PreconditionNotMet, PutDone
 from minicloud.node import proposals
 from minicloud.node.errors import NodeError, NodeStopping, NotLeader, Overloaded, ProposalLost, ProposalUnresolved
 from minicloud.storage.storage import SEGMENT_BYTES

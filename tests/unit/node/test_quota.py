@@ -14,13 +14,13 @@ from minicloud.kv.commands import (
     Get,
     Keyed,
     Precondition,
-    PreconditionNotMet,
     Put,
     PutMany,
     Restore,
     Stage,
     Transaction,
 )
+from minicloud.kv.outcomes import PreconditionNotMet
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, staged_bytes, store_bytes
 from minicloud.node import quota
 from minicloud.node.errors import NodeError, OutcomesFull, Overloaded, ResultsFull, StoreFull

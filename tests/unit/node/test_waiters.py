@@ -2,20 +2,8 @@
 
 import pytest
 
-from minicloud.kv.commands import (
-    Acquire,
-    Acquired,
-    CreateToken,
-    Delete,
-    GrantLease,
-    Leave,
-    NotAcquired,
-    Put,
-    RenewLease,
-    Session,
-    Step,
-    Steps,
-)
+from minicloud.kv.commands import Acquire, CreateToken, Delete, GrantLease, Leave, Put, RenewLease, Session, Step, Steps
+from minicloud.kv.outcomes import Acquired, NotAcquired
 from minicloud.node.errors import NodeStopping, NotLeader, StoreFull
 from minicloud.node.waiters import ABSENCE_S, GRACE_S
 from tests.sim.stage import ask, elect, leader_of, result, world_of

@@ -9,8 +9,8 @@ from random import Random
 import pytest
 from attrs import evolve
 
-from minicloud.kv.commands import Record
 from minicloud.kv.history import Position
+from minicloud.kv.records import Record
 from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry, EntryKind

@@ -7,22 +7,11 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from minicloud.durations import parse_ttl_ms
-from minicloud.kv.commands import (
-    Abandon,
-    Acquire,
-    Delete,
-    DeletePrefix,
-    Extras,
-    GrantLease,
-    Put,
-    Session,
-    StageDone,
-    Step,
-    Steps,
-    extras_of,
-)
+from minicloud.kv.commands import Abandon, Acquire, Delete, DeletePrefix, GrantLease, Put, Session, Step, Steps
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
+from minicloud.kv.outcomes import StageDone
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Extras, extras_of
 from minicloud.node.errors import ProposalUnresolved
 from minicloud.web.limits import MAX_LINES_AHEAD_BYTES
 from tests.sim.stage import elect

@@ -3,7 +3,8 @@
 import pytest
 from twisted.internet.defer import succeed
 
-from minicloud.kv.commands import DeletePrefixDone, PutMany
+from minicloud.kv.commands import PutMany
+from minicloud.kv.outcomes import DeletePrefixDone
 from minicloud.node.errors import ProposalLost
 
 

@@ -3,7 +3,7 @@ import gc
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.kv.commands import PutDone
+from minicloud.kv.outcomes import PutDone
 from minicloud.node import errors
 from minicloud.node.errors import NodeStopping, Overloaded, ProposalUnresolved
 from minicloud.web.problems import explain

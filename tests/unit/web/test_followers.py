@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import formatEvent
 
 from minicloud.http.limits import MEMBER_CONNECTIONS
-from minicloud.kv.commands import PutDone
+from minicloud.kv.outcomes import PutDone
 from minicloud.node.errors import NotLeader, ProposalLost, ProposalUnresolved
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.web.limits import FORWARD_MARGIN_S, MAX_FORWARD_RESPONSE_BYTES

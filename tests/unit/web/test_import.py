@@ -5,7 +5,8 @@ import json
 import pytest
 from twisted.internet.defer import Deferred, succeed
 
-from minicloud.kv.commands import PutMany, PutManyDone
+from minicloud.kv.commands import PutMany
+from minicloud.kv.outcomes import PutManyDone
 from minicloud.node.errors import ProposalUnresolved
 from minicloud.web.limits import MAX_IMPORTED_KEYS, MAX_IMPORTS, MAX_LINES_AHEAD_BYTES
 from tests.support.memory_http import encode_request

@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.http.limits import DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, SWEEP_INTERVAL_S, TIMEOUTS_S, Phase
-from minicloud.kv.commands import PutDone
+from minicloud.kv.outcomes import PutDone
 from tests.support.memory_http import encode_request
 
 LIMIT = 1000

@@ -3,7 +3,7 @@
 from twisted.internet.defer import Deferred
 
 from minicloud.http.limits import STOP_LINGER_S
-from minicloud.kv.commands import PutDone
+from minicloud.kv.outcomes import PutDone
 
 GRACE_S = 10.0
 

@@ -6,7 +6,8 @@ import json
 import pytest
 from twisted.internet.defer import succeed
 
-from minicloud.kv.commands import MAX_OPERATIONS, ResultsTooLarge, TransactionFailed
+from minicloud.kv.commands import MAX_OPERATIONS
+from minicloud.kv.outcomes import ResultsTooLarge, TransactionFailed
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from tests.support.memory_http import encode_request
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from minicloud.kv import commands as kv
 from minicloud.kv.commands import (
     Abandon,
     Add,
@@ -18,12 +17,24 @@ from minicloud.kv.commands import (
     Precondition,
     Put,
     PutMany,
-    Record,
     Restore,
     Stage,
     Transaction,
 )
-from minicloud.kv.outcomes import RememberedOutcome
+from minicloud.kv.outcomes import (
+    AddDone,
+    DeleteDone,
+    DeletePrefixDone,
+    FenceLost,
+    GetDone,
+    NotANumber,
+    PreconditionNotMet,
+    PutDone,
+    TransactionDone,
+    TransactionFailed,
+)
+from minicloud.kv.records import Record
+from minicloud.kv.remembered import RememberedOutcome
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.raft import messages as raft
 from minicloud.raft.configuration import Configuration, Member, Suffrage
@@ -167,22 +178,22 @@ def records(draw):
 items = st.dictionaries(keys, records(), max_size=4)
 
 refusals = st.one_of(
-    st.builds(kv.PreconditionNotMet, st.none() | positions),
-    st.builds(kv.FenceLost, keys, st.none() | positions),
-    st.builds(kv.NotANumber, positions, st.booleans()),
+    st.builds(PreconditionNotMet, st.none() | positions),
+    st.builds(FenceLost, keys, st.none() | positions),
+    st.builds(NotANumber, positions, st.booleans()),
 )
 single_outcomes = st.one_of(
-    st.builds(kv.PutDone, positions, st.booleans()),
-    st.builds(kv.DeleteDone, positions, st.booleans()),
-    st.builds(kv.AddDone, positions, numbers, st.booleans()),
+    st.builds(PutDone, positions, st.booleans()),
+    st.builds(DeleteDone, positions, st.booleans()),
+    st.builds(AddDone, positions, numbers, st.booleans()),
 )
-results = st.lists(single_outcomes | st.builds(kv.GetDone, st.none() | records()), max_size=3).map(tuple)
+results = st.lists(single_outcomes | st.builds(GetDone, st.none() | records()), max_size=3).map(tuple)
 outcomes = st.one_of(
     refusals,
     single_outcomes,
-    st.builds(kv.DeletePrefixDone, positions, counts, st.booleans()),
-    st.builds(kv.TransactionDone, positions, st.booleans(), results),
-    st.builds(kv.TransactionFailed, counts, st.booleans(), refusals),
+    st.builds(DeletePrefixDone, positions, counts, st.booleans()),
+    st.builds(TransactionDone, positions, st.booleans(), results),
+    st.builds(TransactionFailed, counts, st.booleans(), refusals),
 )
 remembered = st.lists(st.builds(RememberedOutcome, keys, st.binary(max_size=32), positions, outcomes), max_size=3)
 

@@ -1,0 +1,88 @@
+"""What the store holds for a key, and what a log entry changed about it."""
+
+from __future__ import annotations
+
+from typing import Literal, TypeAlias
+
+from msgspec import Struct
+
+MAX_FLAGS = 2**64 - 1
+"""Largest ``Extras.flags``. Consul's semaphores use the highest bit."""
+
+
+class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
+    """The value of a key, with its revisions."""
+
+    value: bytes
+    revision: int
+    """Revision of the log entry that wrote this value."""
+    create_revision: int
+    """Revision of the log entry that created the key. Writing a deleted key creates it again."""
+    version: int
+    """Number of writes to the key, including the one that created it."""
+    ttl_ms: int = 0
+    """Time after which the key expires, in milliseconds; 0 if it is permanent."""
+    ttl_revision: int = 0
+    """Revision of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
+
+
+Hold: TypeAlias = Literal["", "release", "delete"]
+"""What happens to a key when its session ends. Empty for a key without a session."""
+
+
+class Extras(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
+    """What only a few keys have."""
+
+    lease: int = 0
+    """The lease that the key is attached to; 0 for none."""
+    hold: Hold = ""
+    """It follows from the lease. But a frozen view may be read after the lease has ended."""
+    ticket: str = ""
+    """``Acquire.ticket`` of the lock's holder; empty if the key is not such a lock."""
+    flags: int = 0
+    """A number that Consul's clients keep with the key."""
+    lock_index: int = 0
+    """Consul's count of the sessions that have acquired the key."""
+
+    @property
+    def is_lock(self) -> bool:
+        """Whether the key only says that a client holds it. A restore and an import leave such keys out."""
+        return bool(self.ticket) or self.hold == "delete"
+
+
+NO_EXTRAS = Extras()
+
+
+class ExtraRecord(Record, frozen=True):
+    """A record with extras. One more field in Record would add 16 bytes to every key."""
+
+    extras: Extras = NO_EXTRAS
+
+
+def extras_of(record: Record | None) -> Extras:
+    """Return the extras of a key, or NO_EXTRAS if it has none or does not exist."""
+    return record.extras if type(record) is ExtraRecord else NO_EXTRAS
+
+
+def with_extras(record: Record, extras: Extras) -> Record:
+    """Return the record with these extras instead of its own."""
+    fields = record.value, record.revision, record.create_revision, record.version, record.ttl_ms, record.ttl_revision
+    return Record(*fields) if extras == NO_EXTRAS else ExtraRecord(*fields, extras)
+
+
+ChangeKind: TypeAlias = Literal["put", "delete", "expire"]
+
+
+class Change(Struct, frozen=True, gc=False):
+    """What a log entry changed about one key."""
+
+    revision: int
+    """Revision of the log entry."""
+    number: int
+    """Position of this change among the entry's changes, from 1; 0 if the entry changed only this key."""
+    key: str
+    kind: ChangeKind
+    record: Record | None
+    """The new record; None if the key does not exist any longer."""
+    previous_revision: int | None
+    """The key's previous revision; None if it did not exist."""
