@@ -60,7 +60,7 @@ PROBE_EVERY_S = 0.05
 SMALL_LIMITS = {
     (store, "MAX_DELETED_KEYS"): 3,
     (history, "MAX_PART_CHANGES"): MAX_PART_CHANGES,
-    (history.History.__init__, "__defaults__"): (MAX_CHANGES, history.MAX_BYTES),
+    (watches, "MAX_CHANGES"): MAX_CHANGES,
     (ordered, "MAX_BLOCK_KEYS"): 3,
     (snapshot_transfer, "MAX_CHUNK_BYTES"): 500,
     (snapshots, "KEPT_INTERVALS"): 1,

@@ -18,7 +18,7 @@ from tests.sim.planted.table import BUGS
 from tests.sim.run import run_plan
 
 RUN_TIMEOUT_S = 60
-"""A run takes a fifth of a second. One that takes this long never ends."""
+"""Processor time, so that a busy machine catches no bug. A run takes about a second. One that takes this long never ends."""
 
 ENDLESS = "every run ends"
 """Violated if a bug keeps a node in an endless loop."""
@@ -48,16 +48,16 @@ def _limit() -> Iterator[None]:
     def ring(*_: Any) -> None:
         raise _Endless
 
-    if not hasattr(signal, "SIGALRM"):  # Windows has no alarm. There, endless runs must be ended by hand
+    if not hasattr(signal, "SIGPROF"):  # Windows has no alarm. There, endless runs must be ended by hand
         yield
         return
-    before = signal.signal(signal.SIGALRM, ring)
-    signal.alarm(RUN_TIMEOUT_S)
+    before = signal.signal(signal.SIGPROF, ring)
+    signal.setitimer(signal.ITIMER_PROF, RUN_TIMEOUT_S)
     try:
         yield
     finally:
-        signal.alarm(0)
-        signal.signal(signal.SIGALRM, before)
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.signal(signal.SIGPROF, before)
 
 
 def violation_of(seed: int, nodes: Sequence[int] = (3, 5), *, all_operations: bool = False) -> tuple[str, str]:

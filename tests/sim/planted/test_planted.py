@@ -32,6 +32,7 @@ QUICK = (
     "renewing_loses_the_lock",
     "renewing_does_not_restart_the_ttl",
     "busy_watchers_lose_changes",
+    "dropped_changes_not_reported",
     "watchers_never_resume",
     "watchers_miss_restores",
 )
