@@ -1,5 +1,7 @@
 """The memory and the disk space of a node."""
 
+import gc
+import mmap
 import shutil
 import sys
 from pathlib import Path
@@ -28,10 +30,14 @@ def test_the_data_folder_is_measured_with_its_subfolders_at_most_once_a_second(t
 
 @pytest.mark.skipif(sys.platform not in ("linux", "win32"), reason="memory is measured on Linux and Windows")
 def test_memory_grows_with_what_the_process_holds(tmp_path: Path) -> None:
-    before = ResourceMeter(tmp_path, float).read().memory_bytes
-    held = b"x" * (64 * MIB)
-    after = ResourceMeter(tmp_path, float).read().memory_bytes
-    assert len(held) / 2 < after - before < len(held) * 2
+    gc.collect()
+    # A mapping of its own: Python would reuse memory that earlier tests have freed. It counts only once it is written.
+    with mmap.mmap(-1, 64 * MIB) as held:
+        before = ResourceMeter(tmp_path, float).read().memory_bytes
+        for offset in range(0, len(held), mmap.PAGESIZE):
+            held[offset] = 1
+        after = ResourceMeter(tmp_path, float).read().memory_bytes
+        assert len(held) / 2 < after - before < len(held) * 2
 
 
 def test_a_folder_that_is_gone_has_unknown_sizes(tmp_path: Path) -> None:
