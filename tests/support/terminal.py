@@ -23,8 +23,8 @@ import pytest
 from tests.support.cluster import SHIPPED_PORTS
 from tests.support.processes import TOP, environment
 
-SESSION_LIMIT_S = 900
-"""After this time, all processes in the namespaces are killed. All guides take a minute on an idle machine."""
+SESSION_LIMIT_S = 3600
+"""After this time, all processes in the namespaces are killed. In PowerShell, all guides can take a quarter of an hour on a busy machine."""
 
 COMMAND_LIMIT_S = 300
 """For one block of commands on a busy machine."""
