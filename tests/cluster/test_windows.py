@@ -66,9 +66,8 @@ def test_three_nodes_keep_their_data_through_a_fail_over_a_restore_and_a_restart
             done = run(tmp_path, CLOUDCTL, "--server", f"127.0.0.1:{leader.http_port}", "--timeout", "40s", *words)
             assert done.returncode == 0, done.stderr
         leader.put("later", b"kept")
-        # The killed node stays down: Wine sometimes keeps the ports of a killed process open.
         assert [cluster.terminate(name) for name in cluster.others(old)] == [0, 0]
-        cluster.start(*cluster.others(old))
+        cluster.start(old, *cluster.others(old))
         cluster.wait_ready()
         for node in cluster.up:
             assert (node.get("binary"), node.get("later")) == (value, b"kept")

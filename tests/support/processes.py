@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -79,6 +80,18 @@ class Fork:
         self._process.kill()
 
 
+class _WineProgram(subprocess.Popen):
+    """Kills itself when asked to. If a process is killed during ``select``, Wine 8 sometimes keeps its ports open for good."""
+
+    def kill(self) -> None:
+        if self.poll() is None:
+            windows_program.send(self.pid, windows_program.KILL)
+            ctypes.windll.ntdll.NtResumeProcess(ctypes.c_void_p(self._handle))
+            with suppress(subprocess.TimeoutExpired):  # It has not begun to run yet, or waits in a system call.
+                self.wait(5)
+        super().kill()
+
+
 def begin(
     command: Sequence[str], folder: Path, stdout: Path | None, stderr: Path | None, **variables: str
 ) -> Fork | subprocess.Popen:
@@ -95,7 +108,7 @@ def begin(
             program = [sys._base_executable, "-P", windows_program.__file__, command[0]]
             variables["__PYVENV_LAUNCHER__"] = sys.executable
     with open(stdout or os.devnull, "ab") as out, open(stderr or os.devnull, "ab") as err:
-        return subprocess.Popen(
+        return (_WineProgram if IS_WINE and windows_program.__file__ in program else subprocess.Popen)(
             [*program, *command[1:]],
             cwd=folder,
             env=environment(**variables),

@@ -9,6 +9,9 @@ import signal
 import sys
 import threading
 
+KILL = signal.SIGABRT
+"""Ends the process at once, between any two Python instructions of its main thread."""
+
 _FOREVER = ctypes.c_ulong(0xFFFFFFFF)
 
 
@@ -33,7 +36,8 @@ def send(process_id: int, number: int) -> None:
 
 
 if __name__ == "__main__":
-    for relayed in (signal.SIGINT, signal.SIGTERM):
+    signal.signal(KILL, lambda *_: ctypes.windll.kernel32.TerminateProcess(ctypes.c_void_p(-1), 1))
+    for relayed in (signal.SIGINT, signal.SIGTERM, KILL):
         threading.Thread(target=_relay, args=(relayed,), daemon=True).start()
     del sys.argv[0]
     if sys.argv[0] == "twistd":
