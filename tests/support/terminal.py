@@ -24,7 +24,7 @@ from tests.support.cluster import SHIPPED_PORTS
 from tests.support.processes import TOP, environment
 
 SESSION_LIMIT_S = 3600
-"""After this time, all processes in the namespaces are killed. In PowerShell, all guides can take a quarter of an hour on a busy machine."""
+"""After this time, all processes in the namespaces are killed. On a busy machine, all guides take 15 minutes in PowerShell."""
 
 COMMAND_LIMIT_S = 300
 """For one block of commands on a busy machine."""
