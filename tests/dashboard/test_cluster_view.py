@@ -53,6 +53,8 @@ async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: 
     nodes.put("l", b"", revision=5)
     change_status(nodes, "node1", term=4, pending_proposals=5)
     page = await open_live(browser, nodes)
+    await page.until("document.querySelectorAll('.node')[2].dataset.level === 'warn'")
+    await page.until("document.querySelectorAll('.node-about')[1].textContent.includes('up ')")
     first, second, third = await cards(page)
     assert (first["node"], first["role"], first["reach"]) == ("node1", "Leader", "Serves this page")
     assert (first["Term"], first["Committed"], first["Applied"], first["Lag"]) == ("4", "18,432", "18,432", "none")
