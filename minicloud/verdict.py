@@ -6,6 +6,7 @@ A document may come from any version, so a field that is missing or has another 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import combinations
 from typing import Any, Literal, TypeAlias, get_args
 
 from attrs import evolve, frozen
@@ -42,6 +43,7 @@ GUIDES = {
     "no_leader": "docs/operations.md#try-a-fail-over",
     "at_risk": "docs/operations.md#after-a-crash",
     "degraded": "docs/operations.md#after-a-crash",
+    "broken_link": "docs/operations.md#when-a-link-is-broken",
     "cannot_forward": "docs/operations.md#troubleshooting",
     "store_full": "docs/operations.md#when-the-store-is-full",
     "lagging": "docs/operations.md#when-a-node-lags",
@@ -129,6 +131,7 @@ def judge(nodes: Sequence[Observed]) -> Verdict:
         *_folders(nodes, up),
         *_problems(nodes),
         *_quorum(members, leader, up),
+        *_links(members, leader, up),
         *_space(members, leader),
         *_lag(members, leader, up),
         *_certificates(members),
@@ -338,6 +341,22 @@ def _problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
 
 
 # Trouble ahead
+
+
+def _links(members: Sequence[Observed], leader: Observed | None, up: Mapping[str, bool | None]) -> Iterator[Verdict]:
+    """Followers need each other only for an election, so nothing else shows that their link is broken."""
+    unlinked = {
+        node.node_id: _list((node.status or {}).get("unlinked_ids"))
+        for node in members
+        if node.suffrage == "Voter" and up[node.node_id] and not _has_just_started(node)
+    }
+    pairs = [
+        (one, other) for one, other in combinations(unlinked, 2) if other in unlinked[one] and one in unlinked[other]
+    ]
+    if leader is not None and pairs:
+        text = " ".join(f"{one} and {other} cannot reach each other." for one, other in pairs)
+        step = "Let every node reach the raft_addr of every other: check the firewalls. The nodes' logs say why a link fails."
+        yield Verdict("broken_link", "warn", "Broken link", f"{text} If the leader fails, the election may fail.", step)
 
 
 def _space(members: Sequence[Observed], leader: Observed | None) -> Iterator[Verdict]:

@@ -68,6 +68,8 @@ class NodeStatus:
     """Ids of running members that another machine has just tried to use: a copy, or a machine that has lost the id."""
     failed_links: Mapping[str, str] = field(factory=dict)
     """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
+    unlinked_ids: tuple[str, ...] = ()
+    """The other members with which this node has no link."""
     leader_problem: str = ""
     """Why writes that this node forwards or redirects cannot reach the leader; empty if they can."""
     bootstrap_expect: int = 0
@@ -160,6 +162,7 @@ def status_of(
     raft, applied_index = driver.raft, driver.store.applied_index
     identity, catch_up_index = driver.storage.identity, raft.catch_up_index
     problem_code, problem = _problem(driver, rivals)
+    others = [member.node_id for member in raft.log.configuration.members if member.node_id != node_id]
     return NodeStatus(
         node_id=node_id,
         state=state_of(driver, node_id),
@@ -187,6 +190,7 @@ def status_of(
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
         refused_ids=driver.refused_ids,
         failed_links=driver.failed_links,
+        unlinked_ids=tuple(name for name in others if driver.network is None or driver.network.linked(name) is None),
         leader_problem=unreachable[1] if unreachable is not None and unreachable[0] == driver.leader() else "",
         bootstrap_expect=bootstrap_expect,
         suspended_for=tuple(rivals.known.suspended_for),

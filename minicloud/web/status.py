@@ -69,6 +69,8 @@ class RaftStatusDocument(msgspec.Struct):
     ``disk_full`` or ``leader_unreachable``."""
     failed_links: dict[str, str]
     """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
+    unlinked_ids: list[str]
+    """The other members with which this node has no link."""
     lag_entries: dict[str, int]
     """The log entries that each member has yet to receive, where that is known. Only a leader knows."""
 
@@ -123,6 +125,7 @@ def raft_status_document(node: Node, uptime_s: float, resources: Resources) -> R
         refused_ids=list(status.refused_ids),
         problem_code=problem_code,
         failed_links=dict(status.failed_links),
+        unlinked_ids=list(status.unlinked_ids),
         lag_entries={each.member.node_id: each.lag_entries for each in node.members() if each.lag_entries is not None},
     )
 

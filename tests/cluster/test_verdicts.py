@@ -10,7 +10,7 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from datetime import UTC, datetime, timedelta
 from http.client import HTTPConnection
 from pathlib import Path
@@ -114,12 +114,17 @@ def test_a_disk_fills(tmp_path: Path) -> None:
 
 
 @contextlib.contextmanager
-def link_to(node: Node, is_fast: threading.Event) -> Iterator[int]:
-    """Return a port that leads to the node's Raft port. Unless ``is_fast`` is set, it passes 10 kB a second."""
+def link_to(node: Node, is_fast: threading.Event, blocked: Collection[str] = ()) -> Iterator[int]:
+    """Return a port that leads to the node's Raft port. Unless ``is_fast`` is set, it passes 10 kB a second.
+
+    It ends a connection whose handshake comes from a node in ``blocked``.
+    """
 
     def copy(source: socket.socket, target: socket.socket) -> None:
         with contextlib.suppress(OSError), source, target:
             while data := source.recv(65536 if is_fast.is_set() else 200):
+                if any(f'"from_id":"{name}"'.encode() in data for name in list(blocked)):
+                    return
                 target.sendall(data)
                 is_fast.wait(0.02)
 
@@ -167,3 +172,19 @@ def test_a_node_behind_a_slow_link_lags(tmp_path: Path) -> None:
             expect_verdict("lagging", "far is", [leader, far])
             is_fast.set()
             expect_verdict("healthy", "", [leader, far])
+
+
+def test_two_followers_cannot_reach_each_other(tmp_path: Path) -> None:
+    is_fast = threading.Event()
+    is_fast.set()
+    with nodes_in(tmp_path) as cluster, contextlib.ExitStack() as links:
+        leader = cluster.add("top", bootstrap_expect=1, election_timeout_ms=[3000, 4000]).start()
+        blocked = {"left": ["right"], "right": ["left"]}
+        for name in blocked:
+            node = cluster.add(name, election_timeout_ms=[3000, 4000]).start().wait_for("/livez")
+            port = links.enter_context(link_to(node, is_fast, blocked[name]))
+            join = {"node_id": name, "raft_addr": f"127.0.0.1:{port}", "http_addr": f"127.0.0.1:{node.http_port}"}
+            leader.wait_ready().succeed("POST", "/raft/join", json.dumps(join).encode())
+        expect_verdict("broken_link", "left and right cannot reach each other.", cluster.up)
+        blocked["left"].clear()
+        expect_verdict("healthy", "3 of 3 voters are up.", cluster.up)

@@ -124,6 +124,16 @@ def test_a_member_that_is_up_is_not_blamed_for_its_folder() -> None:
     assert codes(node("n1"), node("n2", failed_links={"n3": "wrong_instance"}), node("n3")) == ["healthy"]
 
 
+def test_a_link_is_broken_if_two_running_voters_both_miss_it() -> None:
+    second, third = node("n2", unlinked_ids=["n3"]), node("n3", unlinked_ids=["n2"])
+    assert judge([node("n1"), second, third]).text.startswith("n2 and n3 cannot reach each other.")
+    assert codes(node("n1"), second, third) == ["broken_link"]
+    assert codes(node("n1"), second, node("n3")) == ["healthy"]
+    assert codes(node("n1"), second, node("n3", unlinked_ids=["n2"], uptime_seconds=1.0)) == ["healthy"]
+    assert codes(node("n1"), second, silent("n3")) == ["at_risk"]
+    assert codes(node("n1"), second, node("n4"), evolve(third, suffrage="Learner")) == ["healthy"]
+
+
 def test_a_step_that_cannot_be_undone_comes_with_a_warning() -> None:
     cut_off = judge([node("n1", **LEADERLESS), silent("n2", None), silent("n3", None)])
     assert "quorum of their own" in cut_off.next_step

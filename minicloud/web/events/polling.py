@@ -115,6 +115,7 @@ class PolledStatus(msgspec.Struct):
     refused_ids: list[str] | None = None
     problem_code: str | None = None
     failed_links: dict[str, str] | None = None
+    unlinked_ids: list[str] | None = None
     lag_entries: dict[str, int] | None = None
 
 

@@ -38,6 +38,7 @@ REPORTED = {
     "refused_ids",
     "problem_code",
     "failed_links",
+    "unlinked_ids",
     "lag_entries",
 }
 
