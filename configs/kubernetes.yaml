@@ -121,6 +121,10 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
+          # The Service sends new connections to a pod for a moment after its deletion has begun.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
           # The node derives max_store_bytes from the memory limit. A limit on the processor would delay heartbeats.
           resources:
             requests: {cpu: 250m, memory: 512Mi}
