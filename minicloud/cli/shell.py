@@ -117,7 +117,7 @@ def _decode(line: bytes, is_file: bool) -> str:
         return decode(line)
     except BadInput:
         with suppress(UnicodeDecodeError):
-            if is_file:
+            if is_file and b"\0" not in line:
                 return line.decode(locale.getencoding())
         raise
 

@@ -28,8 +28,6 @@ def read_secrets(path: Path, setting: str) -> tuple[str, ...]:
         if len(content) > MAX_FILE_BYTES:
             raise BadInput(f"expected at most {MAX_FILE_BYTES} bytes")
         found = secrets_in(decode(to_utf8(content)), setting)
-        if any("\0" in each for each in found):
-            raise BadInput("expected text, found a zero byte; save it as UTF-8")
     except OSError as error:
         raise ConfigError(f"{origin}: expected a readable file: {error.strerror or error}") from None
     except BadInput as error:

@@ -42,6 +42,12 @@ _WORD_ENDS = "®™©°²³…\u2019“”«»\u2013—\xa0"
 _FOREIGN_TO_LATIN = re.compile(r"[A-Za-z\u0240-\u02ff\u0340-\u037f\u04c0-\u07ff]+")
 """ASCII letters with characters that hardly occur among them, such as phonetic signs, Hebrew and Arabic."""
 
+_APPENDED_BYTES = re.compile(r"[\u2020-\u7e7e][\u0a0d\u0a20-\u0a7e]")
+"""The end of a line of ASCII, if it is read as UTF-16."""
+
+_JOINT = re.compile("^\ufeff+", re.MULTILINE)
+"""Joining files leaves their byte order marks at the start of a line."""
+
 GARBLED = "PowerShell's > or | has changed the text, by reading UTF-8 in the console's code page"
 
 
@@ -70,6 +76,7 @@ class Recoder:
         """Unless it was given, it is empty until the first bytes have arrived."""
         self._has_cr = self._ends_with_cr = False
         self._beginning = b""
+        self._end = ""
         self._decoder: codecs.IncrementalDecoder | None = None
 
     @property
@@ -103,9 +110,13 @@ class Recoder:
     def _to_utf8(self, piece: bytes, is_last: bool) -> bytes:
         self._decoder = self._decoder or codecs.getincrementaldecoder(self.encoding)("minicloud.invalid")
         try:
-            return self._decoder.decode(piece, is_last).encode("utf-8", "surrogatepass")
+            text = self._decoder.decode(piece, is_last)
         except UnicodeError:  # UTF-16 was demanded, and there is no byte order mark.
             return b"\xff"
+        self._end = (self._end + text[-2:])[-2:]
+        if is_last and self.encoding.startswith("utf-16") and _APPENDED_BYTES.fullmatch(self._end):
+            text += "\0"  # UTF-8 after UTF-16 gets the same error as UTF-16 after UTF-8.
+        return text.encode("utf-8", "surrogatepass")
 
 
 # A lone surrogate is invalid in UTF-8. U+FFFD, which "replace" would insert, is valid, and would hide the damage.
@@ -119,11 +130,15 @@ def to_utf8(data: bytes) -> bytes:
 
 def decode(utf8: bytes, first_line: int = 1) -> str:
     """Decode the result of a :class:`Recoder`. Raises BadInput."""
+    if (zero := utf8.find(b"\0")) >= 0:
+        reason = "expected text in one encoding, found UTF-16 mixed with another, as after PowerShell's >>"
+        raise BadInput(f"{reason}; write the file anew", first_line + utf8.count(b"\n", 0, zero))
     try:
-        return utf8.decode("utf-8")
+        text = utf8.decode("utf-8")
     except UnicodeDecodeError as error:
         line = first_line + utf8.count(b"\n", 0, error.start)
         raise BadInput("expected text in UTF-8 or UTF-16, found an invalid byte; save it as UTF-8", line) from None
+    return _JOINT.sub("", text) if "\ufeff" in text else text
 
 
 def is_seekable(stream: IO[bytes]) -> bool:

@@ -269,3 +269,24 @@ def test_a_garbled_backup_is_repaired_if_its_checksum_confirms_that(run, network
 
 def test_a_backup_keeps_values_that_only_look_garbled() -> None:
     assert read(powershell(backup_of(EXPORT.replace("Größe", "caf├⌐"))))["db/name"] == "caf├⌐".encode()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("line", ["{}: 1\r\n", "{}=1\r\n", '{{"key":"{}","value":1}}\r\n'])
+def test_joined_files_may_each_have_a_byte_order_mark(line: str, encoding: str) -> None:
+    assert read(b"".join(line.format(key).encode(encoding) for key in "ab")) == {"a": b"1", "b": b"1"}
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"A=1\r\n" + "B=2\r\n".encode("utf-16-le"),
+        b"a: 1\r\n" + "b: 2\r\n".encode("utf-16-le"),
+        "A=1\r\nB=2".encode("utf-16") + b"\r\nC=34\r\n",
+        "A=1\r\nB=2".encode("utf-16") + b"\nC=34\n",
+    ],
+    ids=["env", "YAML", "CRLF after UTF-16", "LF after UTF-16"],
+)
+def test_a_file_in_two_encodings_is_refused(content: bytes) -> None:
+    with pytest.raises(BadInput, match="line 2: expected text in one encoding"):
+        read(content)
