@@ -145,7 +145,8 @@ class Section:
             expected, wrong = error.args if len(error.args) == 2 else (str(error), value)
         found = f", got {describe(wrong)}" if declared.repr else ""
         if kind in (PATH, PEM_FILE, FILE) and isinstance(wrong, str) and _ESCAPED.search(wrong):
-            found += "; put a path with backslashes in single quotes"
+            is_pem = "-----BEGIN " in wrong
+            found += "; save this text in a file" if is_pem else "; put a path with backslashes in single quotes"
         raise self.error(declared.name, expected + found)
 
     def _nested(self, name: str, value: Any) -> Section:

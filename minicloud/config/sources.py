@@ -41,7 +41,7 @@ _SWALLOWED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!|>])")
 
 _LIST_OF_SECRETS = re.compile(r"(?s)\[.*\]")
 
-_POSSIBLE_SECRET = re.compile(r"(?is)((?:auth.?token|cluster.?secret)[:= ]).+|(//|:(?!//))[^/]*(?=@)")
+_POSSIBLE_SECRET = re.compile(r"(?is)((?:auth.?token|cluster.?secret)[:= ]|PRIVATE KEY-----).+|(//|:(?!//))[^/]*(?=@)")
 """A secret that a typing error has made part of another key or value, as in ``auth_token:abc``, or a password in a URL."""
 
 

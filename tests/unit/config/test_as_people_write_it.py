@@ -169,3 +169,11 @@ def test_a_line_that_was_appended_to_utf16_is_neither_lost_nor_a_secret(complain
     assert "in one encoding" in complaint(config, whole=True)
     Path("secrets").write_bytes("old\r\n".encode("utf-16") + b"Kq7xPw\r\n")
     assert "in one encoding" in complaint("cluster_secret_file: secrets")
+
+
+@pytest.mark.parametrize("name", ["key", "peer_key"])
+def test_a_private_key_in_place_of_its_path_is_not_shown(complaint, name: str) -> None:
+    pem = "-----BEGIN PRIVATE KEY-----\nKq7xPw2\n-----END PRIVATE KEY-----\n"
+    message = complaint(f"tls:\n  {name}: ${{KEY}}\n", {"KEY": pem})
+    assert "save this text in a file" in message
+    assert "Kq7" not in message
