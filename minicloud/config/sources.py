@@ -97,7 +97,11 @@ def read_file(path: Path) -> dict[str, Sourced]:
     for key in document:
         if key.isdigit():
             raise ConfigError(f"{path}: expected keys that are words, got {key}")
-    suspects = {key.value for key, _ in root.value if _SWALLOWED.match(text, key.end_mark.index)}
+    suspects = {
+        key.value
+        for key, value in root.value
+        if _SWALLOWED.match(text, key.end_mark.index) or yaml_text.is_only_marked(value)
+    }
     return {
         key: Sourced(value, f"{path}: {without_secrets(key)}", key in suspects and value in (None, ""))
         for key, value in document.items()

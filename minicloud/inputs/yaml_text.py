@@ -19,6 +19,9 @@ _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0
 _DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
 """What follows a key if YAML takes the text of its value for a comment, an anchor or a tag."""
 
+_DROPPED_ITEM = re.compile(r"[ \t]+#\S")
+"""What follows the dash of a list if YAML takes the text of the item for a comment."""
+
 _QUOTE_IT = "put the value in single quotes"
 _REASONS = {
     "undefined alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
@@ -115,12 +118,27 @@ def reject_dropped_values(text: str, root: yaml.Node | None) -> None:
         seen.add(node)
         if isinstance(node, yaml.SequenceNode):
             waiting += node.value
+            for item in node.value:
+                if is_only_marked(item) or (_is_empty(item) and _DROPPED_ITEM.match(text, item.end_mark.index)):
+                    raise _dropped(item)
         elif isinstance(node, yaml.MappingNode):
             for key, value in node.value:
-                is_empty = isinstance(value, yaml.ScalarNode) and not value.value and not value.style
-                if is_empty and _DROPPED.match(text, key.end_mark.index):
-                    raise BadInput(f"YAML drops text that begins with # & or !; {_QUOTE_IT}", key.end_mark.line + 1)
+                if is_only_marked(value) or (_is_empty(value) and _DROPPED.match(text, key.end_mark.index)):
+                    raise _dropped(key)
                 waiting.append(value)
+
+
+def is_only_marked(node: yaml.Node) -> bool:
+    """Return whether a value has an anchor or a tag, and nothing else."""
+    return _is_empty(node) and node.end_mark.index > node.start_mark.index
+
+
+def _is_empty(node: yaml.Node) -> bool:
+    return isinstance(node, yaml.ScalarNode) and not node.value and not node.style
+
+
+def _dropped(node: yaml.Node) -> BadInput:
+    return BadInput(f"YAML drops text that begins with # & or !; {_QUOTE_IT}", node.end_mark.line + 1)
 
 
 def _reason(error: yaml.MarkedYAMLError) -> str:

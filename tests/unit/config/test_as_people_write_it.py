@@ -177,3 +177,8 @@ def test_a_private_key_in_place_of_its_path_is_not_shown(complaint, name: str) -
     message = complaint(f"tls:\n  {name}: ${{KEY}}\n", {"KEY": pem})
     assert "save this text in a file" in message
     assert "Kq7" not in message
+
+
+@pytest.mark.parametrize("key", SECRETS)
+def test_a_swallowed_secret_on_the_next_line_is_an_error(complaint, key: str) -> None:
+    assert "single quotes" in complaint(f"{key}:\n  &Kq7xPw2\n")
