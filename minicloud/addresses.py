@@ -68,6 +68,8 @@ def parse_address(text: str) -> Address:
 
     Raises ValueError. The message names only what was expected, such as "a valid IP address before the port".
     """
+    if "://" in text:
+        raise ValueError("host:port, such as 127.0.0.1:9001, not a URL")
     host, colon, port = text.rpartition(":")
     if not colon or not host:
         raise ValueError("host:port, such as 127.0.0.1:9001")

@@ -6,6 +6,7 @@ The text may hold secrets, so no error quotes a value.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -22,6 +23,9 @@ _DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
 _DROPPED_ITEM = re.compile(r"[ \t]+#\S")
 """What follows the dash of a list if YAML takes the text of the item for a comment."""
 
+_TABS_AT_THE_END = re.compile(r"[ \t]*+[#\n\0]")
+"""Tabs before a comment or the end of a line. PyYAML ends its buffer with a zero."""
+
 _QUOTE_IT = "put the value in single quotes"
 _REASONS = {
     "undefined alias": f"a value that begins with * refers to an anchor; {_QUOTE_IT}",
@@ -32,6 +36,11 @@ _REASONS = {
     "escape": f"in double quotes, a backslash begins an escape; {_QUOTE_IT}",
     "'\\t' that cannot start": "use spaces, not tabs",
     "cannot start any token": f"a value cannot begin with this character; {_QUOTE_IT}",
+    "while parsing a flow": "a value that begins with [ or { is a list or a mapping; put [::1]:9001 or ${NAME} in single quotes, "
+    "and check the commas and brackets",
+    "could not find expected ':'": "expected NAME: value, with a space after the colon",
+    "while scanning a quoted scalar": "expected a closing quote",
+    "<block end>": "check the indentation, and that only spaces and a comment follow the value",
     "another document": "expected one document, but --- begins another",
 }
 """What to say instead of PyYAML's messages that contain these words. Most of those quote a part of the value."""
@@ -49,6 +58,16 @@ class _Refused(yaml.MarkedYAMLError):
 
 class _Loader(yaml.SafeLoader):
     """A loader that rejects duplicate keys. PyYAML would silently keep the last value."""
+
+    def scan_to_next_token(self) -> None:
+        """Also skip tabs, unless they indent. YAML allows them, but PyYAML does not."""
+        skip: Callable[[], None] = super().scan_to_next_token
+        skip()
+        while self.buffer[self.pointer] == "\t" and (
+            self.flow_level or not self.allow_simple_key or _TABS_AT_THE_END.match(self.buffer, self.pointer)
+        ):
+            self.forward()
+            skip()
 
     def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
         node = super().compose_mapping_node(anchor)
@@ -95,7 +114,9 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
         if copied := re.search(r"^ *([\w.-]+:)?\xa0", text, re.MULTILINE):
             line = text.count("\n", 0, copied.start()) + 1
             raise BadInput("expected a space, found a no-break space, as in text from a web page", line) from None
-        mark = error.problem_mark
+        # PyYAML notices a missing colon or quote only in a later line.
+        is_late = error.context in ("while scanning a simple key", "while scanning a quoted scalar")
+        mark = error.context_mark if is_late else error.problem_mark
         place = (mark.line + 1, mark.column + 1) if mark else ()
         raise BadInput(f"expected valid YAML: {_reason(error)}", *place) from None
     except yaml.reader.ReaderError as error:

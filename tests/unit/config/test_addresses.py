@@ -38,7 +38,7 @@ def test_an_address_is_parsed_and_formatted_unchanged(text: str, address: Addres
         ("1.2.3:9001", "a valid IP address"),
         ("two words:9001", "a host name"),
         ("-dash:9001", "a host name"),
-        ("http://node1:9001", "in brackets"),
+        ("http://node1:9001", "not a URL"),
         ("a..b:9001", "a host name"),
         (f"{'a.' * 127}:9001", "a host name"),
     ],

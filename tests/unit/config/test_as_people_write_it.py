@@ -32,6 +32,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("max_value_bytes: 1_000", "max_value_bytes: 1000"),
         ("max_value_bytes: 0x400", "max_value_bytes: 1024"),
         ("data_dir: 2024-01-31", "data_dir: '2024-01-31'"),
+        ("heartbeat_ms:\t50\t# short\n\t\n\t# more\nbootstrap: true\t", "heartbeat_ms: 50\nbootstrap: true"),
+        ("election_timeout_ms: [\n\t600,\t900\n]", "election_timeout_ms: [600, 900]"),
         ("auth_token:", ""),
         ("auth_token: ''", ""),
         ("auth_token:  # AUTH_TOKEN sets it", ""),
@@ -182,3 +184,23 @@ def test_a_private_key_in_place_of_its_path_is_not_shown(complaint, name: str) -
 @pytest.mark.parametrize("key", SECRETS)
 def test_a_swallowed_secret_on_the_next_line_is_an_error(complaint, key: str) -> None:
     assert "single quotes" in complaint(f"{key}:\n  &Kq7xPw2\n")
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("raft_addr: [::1]:9011", "put [::1]:9001 or ${NAME} in single quotes"),
+        ("auth_token: [${OLD}, ${NEW}]", "put [::1]:9001 or ${NAME} in single quotes"),
+        ("bootstrap:true\n\nheartbeat_ms: 50", "line 3, column 1: expected valid YAML: expected NAME: value"),
+        ("data_dir: 'a\nheartbeat_ms: 50\n", "line 3, column 11: expected valid YAML: expected a closing quote"),
+        ("tls:\n    cert: a\n  key: b", "line 5, column 3: expected valid YAML: check the indentation"),
+        ("advertise_addr: http://10.0.0.1:9001", "not a URL"),
+    ],
+)
+def test_a_usual_slip_is_named_in_its_line(complaint, text: str, message: str) -> None:
+    assert message in complaint(text)
+
+
+@pytest.mark.parametrize("text", ["auth_token:\t#Kq7xPw2", "auth_token: Kq7\txPw2", "tls:\n  ca:\n\tKq7"])
+def test_a_tab_does_not_change_a_value(complaint, text: str) -> None:
+    assert "Kq7" not in complaint(text)
