@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from minicloud.inputs.text import BadInput
+from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
 _SKIPPED = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
 NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
@@ -13,6 +13,8 @@ NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
 _QUOTED = re.compile(r"""[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE)
 _UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
 _COMMENT = re.compile(r"[ \t]#.*")
+_CONTINUED = re.compile(r"[ \t]\\\n|.\\\n[ \t]+[^\s#]")
+"""A backslash that joins two lines in a shell and in systemd, but not in Docker. One that ends a Windows path does not match."""
 _SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|.*[ \t]#)[ \t]*+(?:[^\\]*[^\\ \t])?)?")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
@@ -29,6 +31,8 @@ def assignments(text: str) -> Iterator[tuple[int, str, str]]:
         if value is None:
             raise BadInput("expected a closing quote, and after it at most a comment", line)
         if value.re is _UNQUOTED:
+            if _CONTINUED.match(text, value.end() - 2) and not _COMMENT.search(value[0]):
+                raise BadInput("a backslash does not join lines; write the value in one line, or in quotes", line)
             yield line, name[1], _COMMENT.sub("", value[0]).strip(" \t")
         else:
             yield line, name[1], value[1] if value[2] is None else _unescape(value[2], line)
@@ -47,7 +51,7 @@ def reject_other_meaning_as_properties(text: str) -> None:
 
 
 def _unescape(text: str, line: int) -> str:
-    is_windows_path = re.match(r"[A-Za-z]:\\[^\\]", text)
+    is_windows_path = re.match(r"[A-Za-z]:\\[^\\]", text) or WINDOWS_PATH.match(text)
     if is_windows_path or any(each not in _ESCAPES for each in re.findall(r"\\([\s\S])", text)):
         raise BadInput("in double quotes, a backslash begins an escape; put the value in single quotes", line)
     return re.sub(r"\\(.)", lambda escape: _ESCAPES[escape[1]], text)

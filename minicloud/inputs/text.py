@@ -48,6 +48,9 @@ _APPENDED_BYTES = re.compile(r"[\u2020-\u7e7e][\u0a0d\u0a20-\u0a7e]")
 _JOINT = re.compile("^\ufeff+", re.MULTILINE)
 """Joining files leaves their byte order marks at the start of a line."""
 
+WINDOWS_PATH = re.compile(r"(?:[A-Zcd]:|\.\.?|\\\\\w[\w.-]*)\\[abefnrtvLNP]\w")
+"""How a Windows path begins if its backslashes are not doubled. In double quotes, ``\\t`` and ``\\n`` would change it."""
+
 GARBLED = "PowerShell's > or | has changed the text, by reading UTF-8 in the console's code page"
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from minicloud.inputs.json_text import Literal
-from minicloud.inputs.text import BadInput
+from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
 _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 
@@ -130,13 +130,22 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
 
 
 def reject_dropped_values(text: str, root: yaml.Node | None) -> None:
-    """Raise BadInput if a value is empty although text follows its key, as in ``color: #ff0000``."""
+    """Raise BadInput if a value is empty although text follows its key, as in ``color: #ff0000``.
+
+    Likewise if a Windows path has lost its backslashes, as ``"C:\\temp"`` does.
+    """
     waiting, seen = [root], set()
     while waiting:
         node = waiting.pop()
         if node in seen:
             continue
         seen.add(node)
+        if (
+            isinstance(node, yaml.ScalarNode)
+            and node.style == '"'
+            and WINDOWS_PATH.match(text, node.start_mark.index + 1)
+        ):
+            raise BadInput(_REASONS["escape"], node.start_mark.line + 1)
         if isinstance(node, yaml.SequenceNode):
             waiting += node.value
             for item in node.value:

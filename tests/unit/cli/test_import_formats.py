@@ -171,6 +171,11 @@ def test_empty_values_of_consul_and_etcd() -> None:
         ("a: [!!binary /w==]\n", '"a": expected text, not !!binary'),
         ("A=1\nB\n", "line 2: expected NAME=value"),
         ('A=1\nB="C:\\temp"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ('A=1\nB=".\\temp\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ('A=1\nB="\\\\server\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ('a: 1\nb: "C:\\temp\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ("A=1\nOPTIONS=-Da=1 \\\n-Db=2\n", "line 2: a backslash does not join lines"),
+        ("A=1\nOPTIONS=a=1,\\\n  b=2\n", "line 2: a backslash does not join lines"),
         ("key,value\na,1\n", "line 1: expected JSON, YAML or NAME=value"),
         (b"A=1\nB=caf\xe9\n", "line 2: expected text in UTF-8 or UTF-16"),
         (b"\x1f\x8b\x08\0", "compressed"),
@@ -293,3 +298,8 @@ def test_joined_files_may_each_have_a_byte_order_mark(line: str, encoding: str) 
 def test_a_file_in_two_encodings_is_refused(content: bytes) -> None:
     with pytest.raises(BadInput, match="line 2: expected text in one encoding"):
         read(content)
+
+
+@pytest.mark.parametrize("text", ["a=C:\\temp\\\nb=1\n", 'a: "C:\\\\temp\\\\"\nb: 1\n', "a: 'C:\\temp\\'\nb: 1\n"])
+def test_a_windows_path_keeps_its_backslashes(text: str) -> None:
+    assert read(text) == {"a": b"C:\\temp\\", "b": b"1"}
