@@ -29,6 +29,9 @@ _Entries: TypeAlias = Iterator[tuple[int, Entry]]
 
 _IGNORED_LINE = re.compile(rb"\s*(#|//|$)")
 _YAML_LINE = re.compile(r"---|%YAML|- |[^\s=]+( [^\s=]+)*\s*:(\s|$)")
+_OTHER_OUTPUT = re.compile(r'"ClusterID" : |[^\s:"\'=]+:\S')
+"""How ``etcdctl get -w fields`` and ``consul kv get -recurse`` begin. Both can be valid YAML, with other keys than they mean."""
+_USE_EXPORTS = "expected the output of 'consul kv export' or of 'etcdctl get -w json' (API version 3)"
 _SECTION = re.compile(r"\[\[?[A-Za-z_][\w. -]*\]\]?")
 _ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
 
@@ -80,6 +83,8 @@ class KeyFile:
         if env_text.NAME.match(text) and not self._name.endswith((".toml", ".ini")):
             return "env"
         if _YAML_LINE.match(text):
+            if _OTHER_OUTPUT.match(text):
+                raise BadInput(f"{_USE_EXPORTS}. If the file has settings, use --format yaml", number)
             return "yaml"
         raise BadInput("expected JSON, YAML or NAME=value; 'cloudctl import --help' lists the formats", number)
 
@@ -125,6 +130,8 @@ class KeyFile:
             if document.get("next_cursor"):
                 self.warnings.append("This is one page of a listing; more keys follow it.")
             return self._list((0, item) for item in document["items"])
+        if is_free and document.get("action") == "get" and isinstance(document.get("node"), dict):
+            raise BadInput(f"{_USE_EXPORTS}. If the file has settings, use --format json", line)
         if self.format == "consul":
             return self._list([(line, document)])
         if is_free and _is_entry(document):
