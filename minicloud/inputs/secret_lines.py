@@ -10,6 +10,9 @@ from minicloud.inputs.text import BadInput
 
 _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?(?:(?:MINICLOUD_)?AUTH_TOKEN|MINICLOUD_CLUSTER_SECRET)[ \t]*=")
 
+_OTHER_ASSIGNMENT = re.compile(r"(?:export[ \t]+|set[ \t]+|\$env:)?[A-Z][A-Z0-9_]{2,}[ \t]*=[^=]")
+"""Another variable, such as ``DEBUG=true``. Base64 does not match: it has ``=`` only at its end."""
+
 VARIABLES = {"auth_token": ("AUTH_TOKEN", "MINICLOUD_AUTH_TOKEN"), "cluster_secret": ("MINICLOUD_CLUSTER_SECRET",)}
 """The variables of each setting. The first one that is set counts."""
 
@@ -25,6 +28,9 @@ def secrets_in(text: str, setting: str) -> list[str]:
     if any(assigned):
         values = {name: value for _, name, value in assignments("\n".join(assigned))}
         return [values[name] for name in VARIABLES[setting] if values.get(name)][:1]
+    for number, line in enumerate(lines, 1):
+        if _OTHER_ASSIGNMENT.match(line):
+            raise BadInput(f"expected a secret alone or after {VARIABLES[setting][0]}=, not another variable", number)
     return [line for line in lines if line and not line.startswith("#")]
 
 

@@ -204,3 +204,14 @@ def test_a_usual_slip_is_named_in_its_line(complaint, text: str, message: str) -
 @pytest.mark.parametrize("text", ["auth_token:\t#Kq7xPw2", "auth_token: Kq7\txPw2", "tls:\n  ca:\n\tKq7"])
 def test_a_tab_does_not_change_a_value(complaint, text: str) -> None:
     assert "Kq7" not in complaint(text)
+
+
+@pytest.mark.parametrize("key", SECRETS)
+@pytest.mark.parametrize("text", ["KV_TOKEN=Kq7xPw2\nDEBUG=true\n", '$env:AUTH_TOKEN="Kq7xPw2"\n'])
+def test_other_variables_of_an_env_file_do_not_become_secrets(load, complaint, key: str, text: str) -> None:
+    Path("secrets").write_text(text)
+    message = complaint(f"{key}_file: secrets")
+    assert "line 1: expected a secret alone or after" in message
+    assert "Kq7" not in message
+    Path("secrets").write_text("KQ7XPW2=\nKQ7XPW==\n")
+    assert getattr(load(f"{key}_file: secrets"), key) == ("KQ7XPW2=", "KQ7XPW==")
