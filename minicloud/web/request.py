@@ -12,7 +12,7 @@ from attrs import define, field
 from typing_extensions import TypeVar
 
 from minicloud.http.messages import Headers, Problem, Request, Response, bad_request
-from minicloud.inputs.text import BadInput, Recoder, reject_garbled
+from minicloud.inputs.text import BadInput, Recoder, reject_garbled, to_utf8
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.tokens import Token
 from minicloud.web.event_stream import retry_later
@@ -132,6 +132,10 @@ BAD_JSON = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 """What the decoder raises for wrong input."""
 
 
+_WITHOUT_QUOTES = re.compile(rb"'?\{ ?\w+ ?:")
+"""How a JSON object begins after Windows PowerShell or cmd has passed it to a program."""
+
+
 def has_body(request: KvRequest) -> bool:
     """Return whether the request has a body."""
     return b"transfer-encoding" in request.headers or request.headers.get(b"content-length", b"0") != b"0"
@@ -156,7 +160,18 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
         reject_repeated_fields(text)
         return body
     except BAD_JSON as error:
-        raise bad_body(str(error)) from None
+        raise bad_body(json_fault(request.body, error)) from None
+
+
+def json_fault(body: bytes, error: Exception) -> str:
+    """Return the message for one of BAD_JSON. It names the cause if that is a habit of Windows PowerShell."""
+    try:
+        to_utf8(body).decode("utf-8")
+    except UnicodeDecodeError:
+        return "expected text in UTF-8 or UTF-16; in Windows PowerShell, add charset=utf-8 to -ContentType"
+    if _WITHOUT_QUOTES.match(body) and b'"' not in body:
+        return f"{error}. If the shell has dropped the double quotes, send the body from a file or a pipe"
+    return str(error)
 
 
 def reject_repeated_fields(text: bytes) -> None:

@@ -16,7 +16,7 @@ from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.options import KEY, LEASE, REVISION, TTL
 from minicloud.web.problems import rejected
-from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json
+from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json, json_fault
 from minicloud.web.rights import any_token, authorize
 from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, lease_number, ttl_ms, value_bytes
 from minicloud.web.routes.reads import ReadOptions, read
@@ -182,7 +182,7 @@ def text_of(name: str, raw: msgspec.Raw) -> str | None:
     try:
         return msgspec.json.decode(written, type=str) if written.startswith(b'"') else written.decode("ascii")
     except BAD_JSON as error:
-        raise bad_body(f"{name}: {error}") from None
+        raise bad_body(f"{name}: {json_fault(written, error)}") from None
 
 
 def _condition(body: ConditionBody, max_value_bytes: int) -> Condition:

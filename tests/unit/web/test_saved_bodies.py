@@ -52,3 +52,17 @@ def test_a_condition_compares_the_text_of_its_value(world, written, succeeds):
 @pytest.mark.parametrize("written", [b"[1]", b"{}", b'"\xff"', b'"\\ud800"'])
 def test_a_value_that_is_no_text_is_rejected(world, written):
     assert world.ask("POST", "/txn", JSON, b'{"then":[{"put":{"key":"a","value":%b}}]}' % written).problem == "bad_body"
+
+
+@pytest.mark.parametrize(
+    ("body", "cause"),
+    [
+        (TRANSACTION.encode("latin-1"), "charset=utf-8"),
+        ('{"then":[{"get":{"key":"é"}}]}'.encode("latin-1"), "charset=utf-8"),
+        (b"{then:[{get:{key:a}}]}", "dropped the double quotes"),
+        (b"'{then:[{get:{key:a}}]}'", "dropped the double quotes"),
+    ],
+    ids=["value", "key", "PowerShell", "cmd"],
+)
+def test_an_error_names_what_a_shell_on_windows_has_done_to_the_body(world, body, cause):
+    assert cause in world.ask("POST", "/txn", JSON, body).json["detail"]
