@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING
 
 import click
@@ -52,24 +53,32 @@ def lock(ctx: click.Context, name: str, ttl: float, wait_s: float | None, progra
         raise click.UsageError("give the command to run after --, as in: cloudctl lock deploy -- ./deploy.sh")
     from minicloud.cli import session
     from minicloud.client import LockTaken, OutcomeUnknown, Unavailable
+    from minicloud.client.routing import LONGEST_PAUSE_S, SILENCE_S
+
+    options = collect(ctx)
 
     async def hold(running: Session) -> int:
         client = running.new_client()
-        held = client.lock(name, ttl, timeout_s=0.0)
+        started_at = running.reactor.seconds()
+        first_try_s = min(options.timeout_s, max(wait_s or inf, SILENCE_S + LONGEST_PAUSE_S))
+        held = client.with_timeout(first_try_s).lock(name, ttl, timeout_s=0.0)
         try:
             await _acquire(running, held)
         except (LockTaken, Unavailable, OutcomeUnknown) as error:
             if wait_s == 0 or (isinstance(error, Unavailable) and not error.timed_out):
                 raise
+            left_s = inf if wait_s is None else started_at + wait_s - running.reactor.seconds()
             if not isinstance(error, LockTaken):
+                if left_s <= 0:
+                    raise
                 output.write_message(f"Waiting for {printable(name)}: the cluster does not respond.")
             elif not error.is_permanent:  # Otherwise, the client logs a warning.
                 output.write_message(f"Waiting for {printable(name)}: another client holds it.")
-            held = client.lock(name, ttl, timeout_s=wait_s)
+            held = client.lock(name, ttl, timeout_s=left_s)
             await _acquire(running, held)
         return await _run(running, held, program)
 
-    return session.run(collect(ctx), hold)
+    return session.run(options, hold)
 
 
 async def _acquire(running: Session, lock: LockState) -> None:

@@ -130,6 +130,14 @@ class LockState(Renewed):
         """Return how long the next request may wait. It is short, so that a frozen node is noticed."""
         return max(0.0, min(WAIT_S, until - self._transport.now(), max(self._ttl * RENEW_AFTER, MIN_SILENCE_S)))
 
+    def _keys_until(self, until: float, wait_s: float) -> Keys:
+        """Return the client for a request that waits ``wait_s``. It gives up soon after ``until``, also during an outage."""
+        if self.timeout_s is not None and self.timeout_s <= 0:  # A single try has the timeout of any other call.
+            return self._keys
+        # Even the last request has time to leave a frozen server, or to wait for an election.
+        left_s = max(until - self._transport.now() - wait_s, self._silence_s) + LONGEST_PAUSE_S
+        return self._keys.with_timeout(min(left_s, self._keys._timeout_s))
+
     def _notice_key(self, is_permanent: bool, until: float) -> None:
         if is_permanent and not self._is_permanent and self._transport.now() < until:
             _log.warning("The key %r never expires, so it is not a lock. Waiting until it is deleted.", self.name)
@@ -160,7 +168,7 @@ class LockState(Renewed):
         request = evolve(request, delay_s=request.delay_s + wait_s, queues=wait_s > 0)
         sent_at = self._transport.now()
         try:
-            response = await self._keys._send(request, wait_s)
+            response = await self._keys_until(until, wait_s)._send(request, wait_s)
             create_revision = responses.acquired(response)
         except (ErrorResponse, Unavailable) as error:
             if _has_no_queues(error):
@@ -207,14 +215,15 @@ class LockState(Renewed):
         if self._transport.now() >= until:
             raise LockTaken(self.name)
         with suppress(NotFound):
-            item = await self._keys.item(self.name)
+            item = await self._keys_until(until, 0.0).item(self.name)
             self._notice_key(item.expires_in_s is None, until)
             revision = item.revision
             while wait_s := self._wait_s(until):
                 target = key_path(self.name) + query({"wait": format_ttl(wait_s), "after": str(revision)})
                 request = ClientRequest("GET", target, waits=True, delay_s=wait_s, silence_s=self._silence_s)
                 with suppress(NotModified):
-                    revision = responses.value(self.name, await self._keys._send(request, wait_s)).revision
+                    response = await self._keys_until(until, wait_s)._send(request, wait_s)
+                    revision = responses.value(self.name, response).revision
             raise LockTaken(self.name, self._is_permanent)
 
 

@@ -43,3 +43,10 @@ def test_an_interrupted_waiter_gives_up_its_ticket(network: Network, cloudctl: C
     assert not delays[-1].called, "the process must not end before the request is sent"
     network.result(delays[-1])
     assert network.requests()[-1] == f"DELETE {SERVER}/locks/k"
+
+
+@pytest.mark.parametrize("wait_s", [1, 5, 8])
+def test_an_outage_does_not_prolong_the_wait(network: Network, cloudctl: Cloudctl, wait_s: int) -> None:
+    network.serve(SERVER, always=NO_LEADER)
+    assert cloudctl("lock", "k", "--wait", f"{wait_s}s", *PROGRAM).status not in (0, 7)
+    assert wait_s <= network.clock.seconds() < wait_s + 7

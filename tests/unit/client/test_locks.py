@@ -10,7 +10,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import Factory, Protocol
 from twisted.web.client import Agent
 
-from minicloud.client import LeaseLost, LockLost, LockTaken, TwistedClient, Unavailable
+from minicloud.client import LeaseLost, LockLost, LockTaken, OutcomeUnknown, TwistedClient, Unavailable
 from minicloud.client.locks import LockState
 from minicloud.node.errors import UpgradeNeeded
 from minicloud.web.routing import RouteTable, unknown_path
@@ -344,3 +344,18 @@ def test_a_lock_is_tried_on_older_nodes_although_the_first_server_is_frozen() ->
     lock = network.client("a:1", "b:1").lock("k", timeout_s=0)
     network.result(lock.acquire())
     assert lock.fence == "k:12"
+
+
+@pytest.mark.parametrize("is_queued", [False, True])
+def test_a_waiter_gives_up_soon_after_its_timeout_during_an_outage(world: LockWorld, is_queued: bool) -> None:
+    world.result(world.lock().acquire())
+    started_at = world.clock.seconds()
+    if not is_queued:
+        world.lose_leader()
+    waiting = world.start(world.lock(timeout_s=0.5).acquire())
+    if is_queued:
+        world.wait_for(lambda: waiters(world) == 1, "it queues")
+        world.lose_leader()
+    with pytest.raises((Unavailable, OutcomeUnknown)):
+        world.result(waiting)
+    assert world.clock.seconds() - started_at < 5
