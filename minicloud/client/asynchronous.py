@@ -118,6 +118,8 @@ class _Block(Generic[_State]):
     def __init__(self, state: _State) -> None:
         self._state = state
         self._renewing: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[object] | None = None
+        """The task that entered the block. With an ``AsyncExitStack``, another one may end it."""
         self._cancellations = 0
         """The task's ``cancelling()`` count on entering the block."""
         self._loss: ClientError | None = None
@@ -126,25 +128,26 @@ class _Block(Generic[_State]):
         await self._state.acquire()
         block = asyncio.current_task()
         assert block is not None, "a coroutine runs in a task"
-        self._loss, self._cancellations = None, block.cancelling()
+        self._task, self._loss, self._cancellations = block, None, block.cancelling()
         self._renewing = asyncio.create_task(self._renew(block))
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        block = asyncio.current_task()
+        block = self._task
         assert block is not None and self._renewing is not None, "it was acquired"
         try:
             if self._loss is not None:
                 # As in asyncio.timeout: replace CancelledError by the loss only if nobody else has cancelled the task.
-                if block.uncancel() <= self._cancellations and isinstance(error, asyncio.CancelledError):
+                is_ours = block.uncancel() <= self._cancellations and block is asyncio.current_task()
+                if error is None or (is_ours and isinstance(error, asyncio.CancelledError)):
                     raise self._loss from error
                 return
             self._renewing.cancel()
             try:
                 await self._state.release()
-            except self._state.loss:
+            except ClientError:
                 if error is None:  # Do not hide an error from the block.
                     raise
         finally:

@@ -313,7 +313,7 @@ class _Block(Generic[_State]):
             self._ended.set()
             self._renewing.join()
             run(self._state.release())
-        except self._state.loss:
+        except ClientError:
             if error is None:  # Do not hide an error from the block.
                 raise
         finally:

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from datetime import timedelta
 from itertools import product
 from math import inf
@@ -381,6 +381,42 @@ def test_an_asynchronous_lease_ends_with_its_block_and_the_block_with_the_lease(
                     pytest.fail("the block goes on")
 
     asyncio.run(register())
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("in_other_task", [False, True])
+def test_an_asynchronous_block_that_outlives_its_lock_ends_with_an_error(server: str, in_other_task: bool) -> None:
+    """The block has caught its cancellation, or the task that entered it has ended, like a web server's start-up hook."""
+
+    async def hold() -> None:
+        async with AsyncClient(server) as kv:
+            stack = AsyncExitStack()
+            entering = stack.enter_async_context(kv.lock("test/lock", ttl=2))
+            lock = await (asyncio.create_task(entering) if in_other_task else entering)
+            with suppress(asyncio.CancelledError, LockLost):
+                await kv.delete("test/lock")
+                while lock.fence:
+                    await asyncio.sleep(0.05)
+            with pytest.raises(LockLost):
+                await stack.aclose()
+
+    asyncio.run(hold())
+
+
+def test_a_failed_release_does_not_hide_the_error_of_the_block() -> None:
+    def respond(request: httpx.Request) -> httpx.Response:
+        if request.method == "DELETE":
+            return httpx.Response(401, json={"code": "unauthorized"})
+        return httpx.Response(200, json={"revision": 5, "create_revision": 5})
+
+    async def fail() -> None:
+        async with AsyncClient(transport=httpx.MockTransport(respond)) as kv, kv.lock("test/lock"):
+            raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError):
+        asyncio.run(fail())
+    with pytest.raises(ZeroDivisionError), Client(transport=httpx.MockTransport(respond)) as kv, kv.lock("test/lock"):
+        raise ZeroDivisionError
 
 
 def test_a_block_ends_with_an_error_if_its_lock_is_lost(server: str) -> None:
