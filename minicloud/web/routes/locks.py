@@ -15,13 +15,13 @@ from attrs import frozen
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
-from minicloud.durations import MAX_TIMEOUT_S, parse_seconds
+from minicloud.durations import MAX_TIMEOUT_S, format_ttl, parse_seconds
 from minicloud.http.messages import Problem, Response, Result, bad_request, json_line, overloaded
 from minicloud.kv.commands import Acquire, Leave
 from minicloud.kv.outcomes import Acquired, DeleteDone, NotAcquired, Outcome
 from minicloud.node.errors import NodeError, NodeStopping
 from minicloud.web.limits import MAX_WAITER_SHARE
-from minicloud.web.options import TIMEOUT, TTL, OptionKind, matching, one_of, option
+from minicloud.web.options import TIMEOUT, TTL, OptionKind, matching, one_of, option, percent_decode
 from minicloud.web.problems import bad_parameter, rejected
 from minicloud.web.request import LOCK_TEMPLATE, WAITING_FOR_LOCK, KvRequest, decode_key
 from minicloud.web.rights import authorize, writes_key
@@ -125,9 +125,13 @@ def _end_wait(site: Site, waiting: Deferred[Response], result: Response | Failur
 
 async def _acquire(site: Site, request: KvRequest[AcquireOptions], wait_s: float) -> Response:
     options, key = request.options, request.key
+    until_s, may_wait_here = site.now() + wait_s, wait_s and site.forwarder.other_leader() is None
     try:
         outcome = await _take_turn(site, request, wait_s)
     except NodeError as error:
+        if may_wait_here:
+            wait_s = max(0.0, until_s - site.now())
+            _shorten_wait(request, wait_s)
         return await _try_leader(site, request, error, wait_s)
     if isinstance(outcome, NotAcquired):
         raise _lock_taken(key, outcome, outcome.is_queued and bool(options.ticket))
@@ -136,6 +140,13 @@ async def _acquire(site: Site, request: KvRequest[AcquireOptions], wait_s: float
     site.operations.puts += 1
     document = LockDocument(key, f"{key}:{outcome.create_revision}", outcome.create_revision, outcome.revision)
     return Response(200, json_line(document), identity_lines=site.identity_lines(outcome.revision))
+
+
+def _shorten_wait(request: KvRequest[AcquireOptions], left_s: float) -> None:
+    """Change the target for a redirect or for forwarding, so that the next leader waits only for the time that is left."""
+    others = [part for part in request.query.split(b"&") if percent_decode(part.partition(b"=")[0]) != b"wait"]
+    request.query = b"&".join([*others, b"wait=" + format_ttl(left_s).encode("ascii")])
+    request.target = request.target.partition(b"?")[0] + b"?" + request.query
 
 
 async def _take_turn(site: Site, request: KvRequest[AcquireOptions], wait_s: float) -> Outcome:

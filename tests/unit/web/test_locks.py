@@ -1,8 +1,11 @@
 """The routes with which clients queue for a lock."""
 
+import re
+
 import pytest
 
 from minicloud.metrics.gauges import NodeGauges
+from minicloud.node.errors import NotLeader
 
 LOCK = "/locks/job?ttl=1m"
 
@@ -145,3 +148,14 @@ def test_bad_parameters_are_rejected(world):
         assert world.ask("POST", f"/locks/job?{query}").problem == "bad_parameter"
     assert world.ask("POST", "/locks/?ttl=1s").problem == "invalid_key"
     assert "fence" in world.ask("DELETE", "/locks/job").json["detail"]
+
+
+@pytest.mark.parametrize(("query", "left_s"), [("&wait=2s", 1.5), ("", 299.5)])
+def test_a_redirect_to_a_new_leader_has_the_time_that_is_left(make_world, query, left_s):
+    world = make_world()
+    take(world)
+    connection = queue(world, query)
+    world.pass_time(0.5)
+    world.node()._waiters.fail_all(NotLeader(world.member("other")))
+    (wait,) = re.findall(r"&wait=([0-9.]+)s", connection.response()["Location"])
+    assert float(wait) == pytest.approx(left_s, abs=0.2)
