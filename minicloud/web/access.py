@@ -113,6 +113,10 @@ class AccessControl:
         """Return whether a value of the MEMBER_PROOF header is valid."""
         return self._secrets.has_member_proof(proof)
 
+    def is_administrator(self, headers: Headers) -> bool:
+        """Return whether a request that has passed ``check_access`` has one of the current values of ``auth_token``."""
+        return self._secrets.has_token(headers[b"authorization"].partition(b" ")[2].strip(b" "))
+
     def check_access(self, access: Access, headers: Headers, is_confirmed: bool = False) -> Token | None:
         """Reject a request without a valid token if the route needs one (RFC 6750, section 2.1).
 

@@ -62,6 +62,8 @@ class KvRequest(Request, Generic[_Options]):
     """None for the native routes."""
     token: Token | None = None
     """The application's token, which limits the request. None for the administrator, and if the route needs no token."""
+    is_admitted: bool = False
+    """Whether the request has passed ``check_access``. Until then, ``token`` means nothing."""
     is_confirmed: bool = False
     """Whether this node has caught up with the leader since the request arrived, see ``problems.Unconfirmed``."""
 

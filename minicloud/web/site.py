@@ -26,7 +26,7 @@ from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.limits import CATCH_UP_TIMEOUT_S
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
-from minicloud.web.problems import Unconfirmed, explain, removed, token_gone
+from minicloud.web.problems import Unconfirmed, explain, removed, token_gone, unauthorized
 from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
 from minicloud.web.rights import only_administrator
 from minicloud.web.routing import RouteTable, app, unknown_path
@@ -176,6 +176,7 @@ class Site:
             token = request.token = access_control.check_access(declared.access, headers, request.is_confirmed)
         except Unconfirmed:
             raise Postponed(self._catch_up(request, "token")) from None
+        request.is_admitted = True
         if token is not None and declared.rights is only_administrator:
             only_administrator(token, request)  # at once, because nothing else about the request matters
         if not CHECKED_HEADERS.isdisjoint(headers):
@@ -194,16 +195,12 @@ class Site:
         """Return a 401 if the token of a request that has begun is no longer valid."""
         if request.token is not None:
             return None if self.node.store.tokens.find(request.token.digest) else token_gone(request.token)
-        if b"authorization" not in request.headers:
+        if not request.is_admitted or b"authorization" not in request.headers:
             return None
-        try:
-            _, declared, _ = self._routes_for(request).find(request.method, request.target.partition(b"?")[0])
-            self.access_control.check_access(declared.access, request.headers)
-        except (Unconfirmed, HTTPException):
+        _, declared, _ = self._routes_for(request).find(request.method, request.target.partition(b"?")[0])
+        if declared.access not in self.access_control.guarded or self.access_control.is_administrator(request.headers):
             return None
-        except Problem as problem:
-            return problem
-        return None
+        return unauthorized("The token is no longer in this node's auth_token.")
 
     def _catch_up(self, request: KvRequest, what: str) -> Deferred[None]:
         """Fire when the store has all that was committed before the request arrived. Fails with Unconfirmed."""
