@@ -117,14 +117,15 @@ def make_pool(reactor: Any) -> Any:
 
 def make_agent(reactor: Any, pool: Any, authority: bytes = b"") -> IAgent:
     """Return the agent for treq. ``authority`` holds CA certificates (PEM) to trust instead of the system's."""
-    trusted = [_trust_root(authority)] if authority else []
+    trusted = [trust_root(authority)] if authority else []
     connecting = PromptReactor(reactor) if sys.platform == "win32" else reactor
     endpoints = HttpEndpoints(connecting, _twisted_web.BrowserLikePolicyForHTTPS(*trusted), CONNECT_TIMEOUT_S)
     agent: IAgent = _twisted_web.Agent.usingEndpointFactory(reactor, endpoints, pool)
     return agent
 
 
-def _trust_root(authority: bytes) -> Any:
+def trust_root(authority: bytes) -> Any:
+    """Return CA certificates (PEM) in the form that Twisted needs. Raises ``OpenSSL.crypto.Error`` if one is malformed."""
     from twisted.internet.ssl import Certificate, trustRootFromCertificates  # See ``connecting``.
 
     certificates = [Certificate.loadPEM(_PEM_START + rest) for rest in authority.split(_PEM_START)[1:]]

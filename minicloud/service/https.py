@@ -10,12 +10,13 @@ from attrs import define
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from OpenSSL import SSL
+from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IHalfCloseableProtocol, IOpenSSLServerConnectionCreator
 from twisted.protocols.tls import BufferingTLSTransport, TLSMemoryBIOProtocol
 from zope.interface import implementer
 
 from minicloud.config import TlsSettings
+from minicloud.http.sender import trust_root
 from minicloud.peer.endpoints import TlsAcceptor
 from minicloud.peer.tls import tls_reason
 from minicloud.service.errors import StartError
@@ -108,8 +109,14 @@ def authority_pem(tls: TlsSettings) -> bytes:
     try:
         pem = tls.ca.read_bytes()
         x509.load_pem_x509_certificates(pem)
-    except (OSError, ValueError):
+    except (OSError, ValueError, x509.InvalidVersion):
         raise StartError(f"tls.ca: expected certificates in PEM, but cannot read any from {tls.ca}") from None
+    try:
+        trust_root(pem)  # The parser above skips a certificate that is cut off.
+    except crypto.Error as error:
+        raise StartError(
+            f"tls.ca: expected whole certificates in PEM, but cannot use {tls.ca} ({tls_reason(error)})"
+        ) from None
     return pem
 
 

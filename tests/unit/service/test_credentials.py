@@ -116,6 +116,7 @@ MISTAKES = {
     "is not signed by a CA": lambda node: node.install(*Authority(node.cert.parent, "other").issue("node1")),
     "private key": lambda node: shutil.copy(node.authority.issue("node2")[1], node.key),
     "in PEM": lambda node: node.authority.file.write_text("nothing"),
+    "bad end line": lambda node: node.authority.file.write_text((node.authority.file.read_text() * 2)[:-100]),
 }
 
 
