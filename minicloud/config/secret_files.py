@@ -16,6 +16,9 @@ MAX_FILE_BYTES = 64 * 1024
 _YAML_LIST = re.compile(r"\[.*,.*\]|- .*")
 """A list as the config file has it. Taken for a secret, it would cut the node off from its cluster."""
 
+_OTHER_FILE = re.compile(r"-----BEGIN .*|[a-z][a-z0-9_]*:(?:\s.*)?|[\[{]")
+"""A line of PEM, YAML or JSON. Each line would be a valid secret, and everybody can guess some of them."""
+
 _KINDS = {"auth_token": TOKENS, "cluster_secret": SECRETS}
 
 
@@ -36,6 +39,8 @@ def read_secrets(path: Path, setting: str) -> tuple[str, ...]:
         raise ConfigError(f"{origin}: expected one value on each line, found none; # begins a comment")
     if any(map(_YAML_LIST.fullmatch, found)):
         raise ConfigError(f"{origin}: expected one value on each line, not a list in YAML")
+    if any(map(_OTHER_FILE.fullmatch, found)):
+        raise ConfigError(f"{origin}: expected one value on each line, not a file in PEM, YAML or JSON")
     if not _KINDS[setting].is_valid(found):
         raise ConfigError(f"{origin}: expected one value on each line: {_KINDS[setting].expected}")
     return as_tuple(found)

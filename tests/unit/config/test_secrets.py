@@ -72,6 +72,28 @@ def test_a_list_in_yaml_is_not_taken_for_a_secret(complaint, text: str) -> None:
     assert complaint("cluster_secret_file: values\n").endswith("one value on each line, not a list in YAML")
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "-----BEGIN PRIVATE KEY-----\nKq7\n-----END PRIVATE KEY-----\n",
+        "cluster_secret: Kq7\n",
+        "cluster_secret:\n  Kq7\n",
+        '{\n  "cluster_secret": "Kq7"\n}\n',
+        '[\n  "Kq7"\n]\n',
+    ],
+)
+def test_the_lines_of_another_kind_of_file_are_not_taken_for_secrets(complaint, text: str) -> None:
+    Path("values").write_text(text)
+    line = complaint("cluster_secret_file: values\n")
+    assert line.endswith("not a file in PEM, YAML or JSON")
+    assert "Kq7" not in line
+
+
+def test_a_secret_in_a_file_may_have_punctuation(load) -> None:
+    Path("values").write_text("a:b\n{c\n--d, e\n")
+    assert load("cluster_secret_file: values\n").secrets == ("a:b", "{c", "--d, e")
+
+
 def test_a_value_and_its_file_exclude_each_other(complaint) -> None:
     Path("values").write_text("a")
     line = complaint("auth_token_file: values\n", {"AUTH_TOKEN": "b"})
