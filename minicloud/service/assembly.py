@@ -15,6 +15,7 @@ from twisted.logger import Logger
 
 from minicloud.client.exchange import Exchange
 from minicloud.config import Settings
+from minicloud.config.sources import describe
 from minicloud.consul import ConsulApi
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
@@ -36,6 +37,7 @@ from minicloud.service.shipped import static_folder
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
+from minicloud.web.access import is_host
 from minicloud.web.app import make_server
 from minicloud.web.events.rates import Rates
 from minicloud.web.settings import Resources, WebSettings, both
@@ -69,6 +71,7 @@ class Assembly:
         self._memory = _memory_budget(settings)
         self._files = RealFiles(settings.data_dir)
         self._credentials = credentials
+        warn_of_useless_hosts(settings)
         self._web_settings = _web_settings(settings, credentials)
         self._sender = Sender(reactor, authority=self._web_settings.tls_ca)
         members = MemberClient(
@@ -228,6 +231,17 @@ def _memory_budget(settings: Settings) -> MemoryBudget:
             safe=budget.share_bytes,
         )
     return budget
+
+
+def warn_of_useless_hosts(settings: Settings) -> None:
+    """Log the items of ``allowed_hosts`` that match no request. They are no error, because earlier versions start with them."""
+    for item in settings.allowed_hosts:
+        if not is_host(item):
+            _log.warn(
+                "allowed_hosts: {item} allows nothing; expected a whole name in ASCII, such as kv.example.com, "
+                "not a URL or a pattern",
+                item=describe(item),
+            )
 
 
 def _web_settings(settings: Settings, credentials: Credentials) -> WebSettings:

@@ -28,6 +28,8 @@ _MAX_SHOWN_CHARACTERS = 100
 
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\[\]:/@\s]+)(?::([0-9]{1,5}))?")
 
+_HOST_NAME = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
+
 
 _SECRET_MARK = b"mc_"
 """The secret of an application's token begins with this. Anything else is wrong without asking the leader."""
@@ -50,6 +52,12 @@ def host_of(authority: str) -> str | None:
     """Return the host of ``host[:port]``, in lower case and without brackets; None if the text is malformed."""
     match = _HOST.fullmatch(authority)
     return None if match is None else match[1].strip("[]").lower().rstrip(".")
+
+
+def is_host(text: str) -> bool:
+    """Return whether clients would send an item of ``allowed_hosts`` in ``Host``. A port is ignored."""
+    host = host_of(text) or text
+    return _HOST_NAME.fullmatch(host) is not None or _is_ip_address(host)
 
 
 def _is_ip_address(host: str) -> bool:
