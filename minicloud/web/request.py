@@ -137,6 +137,26 @@ BAD_JSON = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 _WITHOUT_QUOTES = re.compile(rb"'?\{ ?\w+ ?:")
 """How a JSON object begins after Windows PowerShell or cmd has passed it to a program."""
 
+_TYPES = {
+    "int": "a whole number",
+    "float": "a number with a decimal point or an exponent",
+    "str": "text",
+    "bool": "true or false",
+    "array": "an array",
+    "object": "an object",
+}
+
+_PLAIN_WORDS = (
+    (r"^Expected `str` matching regex '.*'", "expected 1 to 64 letters, digits, dots, dashes and underscores"),
+    (r"^Expected `array` of length <= (\d+)", r"expected at most \1 items"),
+    (r"^Expected `int` >=", "expected a whole number of at least"),
+    (r"^Expected `int` <=", "expected a whole number of at most"),
+    (r"^Invalid enum value", "unknown value"),
+)
+"""Replacements in the decoder's messages. Only ids have a pattern. Clients look for ``unknown field``, so that message must stay."""
+
+_WRONG_TYPE = re.compile(r"^Expected `([a-z |]+)`, got `([a-z]+)`")
+
 
 def has_body(request: KvRequest) -> bool:
     """Return whether the request has a body."""
@@ -173,7 +193,19 @@ def json_fault(body: bytes, error: Exception) -> str:
         return "expected text in UTF-8 or UTF-16; in Windows PowerShell, add charset=utf-8 to -ContentType"
     if _WITHOUT_QUOTES.match(body) and b'"' not in body:
         return f"{error}. If the shell has dropped the double quotes, send the body from a file or a pipe"
-    return str(error)
+    return _in_plain_words(str(error))
+
+
+def _in_plain_words(message: str) -> str:
+    """Return a message of the decoder without the names of Python's types. The position at its end stays."""
+
+    def named(types: str) -> str:
+        # For an optional field, null only stands for its absence.
+        return " or ".join(_TYPES.get(each, each) for each in types.removesuffix(" | null").split(" | "))
+
+    for pattern, words in _PLAIN_WORDS:
+        message = re.sub(pattern, words, message)
+    return _WRONG_TYPE.sub(lambda found: f"expected {named(found[1])}, got {named(found[2])}", message)
 
 
 def reject_repeated_fields(text: bytes) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from minicloud.kv.commands import MAX_OPERATIONS
 from tests.support.saved_files import SAVED, powershell
 from tests.unit.web.backups import download
 
@@ -52,6 +53,31 @@ def test_a_condition_compares_the_text_of_its_value(world, written, succeeds):
 @pytest.mark.parametrize("written", [b"[1]", b"{}", b'"\xff"', b'"\\ud800"'])
 def test_a_value_that_is_no_text_is_rejected(world, written):
     assert world.ask("POST", "/txn", JSON, b'{"then":[{"put":{"key":"a","value":%b}}]}' % written).problem == "bad_body"
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "detail"),
+    [
+        ("/txn", "[]", "expected an object, got an array"),
+        ("/txn", '{"if":[{"key":"a","revision":"7"}]}', "expected a whole number, got text - at `$.if[0].revision`"),
+        ("/txn", '{"if":[{"key":"a","exists":1}]}', "expected true or false, got a whole number - at `$.if[0].exists`"),
+        ("/txn", '{"if":[{"key":null}]}', "expected text, got null - at `$.if[0].key`"),
+        ("/txn", '{"if":[{"key":"a","revision":1.0}]}', "expected a whole number, got a number with a decimal point"),
+        ("/txn", '{"if":[{"key":"a","revision":-1}]}', "expected a whole number of at least 0 - at"),
+        ("/txn", '{"then":[{"add":{"key":"a","by":9223372036854775808}}]}', "expected a whole number of at most 9"),
+        (
+            "/txn",
+            '{"if":[' + '{"key":"a"},' * MAX_OPERATIONS + '{"key":"a"}]}',
+            f"expected at most {MAX_OPERATIONS} items",
+        ),
+        ("/txn", '{"Expected `int` >=":1}', "Object contains unknown field `Expected `int` >=`"),
+        ("/raft/remove", '{"node_id":"a b"}', "expected 1 to 64 letters, digits, dots, dashes and underscores - at"),
+        ("/raft/join", '{"only":"x"}', "unknown value 'x' - at `$.only`"),
+    ],
+    ids=lambda text: text[:40],
+)
+def test_a_wrong_type_is_named_in_plain_words(world, path, body, detail):
+    assert world.ask("POST", path, JSON, body.encode()).json["detail"].startswith(detail)
 
 
 @pytest.mark.parametrize(
