@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 import click
@@ -83,7 +84,8 @@ def list_tokens(ctx: click.Context) -> int:
 
 def _row(info: TokenInfo) -> tuple[object, ...]:
     rights = "read" if info.read_only else "read, write"
-    return info.name, rights, " ".join(info.prefixes) or "(all keys)", info.document.get("expires_in") or "never"
+    expires_in = "never" if info.expires_in_s is None else output.duration(math.ceil(info.expires_in_s))
+    return info.name, rights, " ".join(info.prefixes) or "(all keys)", expires_in
 
 
 @token.command(short_help="Revoke a token.")

@@ -49,7 +49,7 @@ def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl
     assert cloudctl("token", "list").out.decode().splitlines() == [
         "name\trights\tprefixes\texpires in",
         "audit\tread\t(all keys)\tnever",
-        "shop\tread, write\ta/ b/\t3600s",
+        "shop\tread, write\ta/ b/\t1h 0m",
     ]
     assert created.pop("token").startswith("mc_")
     assert json.loads(cloudctl("-o", "json", "token", "list").out)["tokens"][0] == created
