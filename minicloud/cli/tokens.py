@@ -62,6 +62,12 @@ def create(ctx: click.Context, name: str, read_only: bool, prefixes: tuple[str, 
     else:
         output.write_line(created.secret)
         output.write_message(f"{created.name}: created. Keep the secret: it cannot be shown again.")
+    for prefix in prefixes:
+        if "*" in prefix or "," in prefix:
+            output.write_message(
+                f"Warning: {prefix!r} is one prefix, and * and , are ordinary characters in it. "
+                "If you meant a pattern or a list, revoke the token, and give --prefix once for each prefix, without *."
+            )
     return exits.OK
 
 

@@ -55,6 +55,15 @@ def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl
     assert json.loads(cloudctl("-o", "json", "token", "list").out)["tokens"][0] == created
 
 
+@pytest.mark.parametrize("prefix", ["shop/*", "a/,b/"])
+def test_a_prefix_like_a_pattern_or_a_list_gives_a_warning(
+    cluster: StandInCluster, cloudctl: Cloudctl, prefix: str
+) -> None:
+    created = cloudctl("token", "create", "shop", "--prefix", prefix)
+    assert (created.status, len(created.out.splitlines())) == (0, 1)
+    assert f"Warning: {prefix!r} is one prefix" in created.err
+
+
 def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
     assert [cloudctl("token", "create", "a").status for _ in range(2)] == [0, 4]
     assert cloudctl("token", "revoke", "b").status == cloudctl("token", "revoke", "../kv/a").status == 3
