@@ -108,4 +108,4 @@ def show(ctx: click.Context, lease_id: str) -> int:
 
 
 def _row(found: LeaseInfo) -> tuple[object, ...]:
-    return found.id, found.name, found.document.get("ttl"), found.document.get("expires_in"), found.key_count
+    return found.id, found.name, found.document.get("ttl"), output.time_left(found.expires_in_s), found.key_count

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 from typing import Protocol
 
 from attrs import define
@@ -85,7 +84,7 @@ class _Table:
             self._shows_expiry, self._heading, self._widths = True, True, []  # A new column needs a new heading.
         rows = [
             (item.key, item.revision, item.version, item.size_bytes)
-            + ((_expiry(item),) if self._shows_expiry else ())
+            + ((output.time_left(item.expires_in_s),) if self._shows_expiry else ())
             + ((_preview(item),) if self._values else ())
             for item in items
         ]
@@ -113,10 +112,6 @@ class _Json:
     def end(self, revision: int) -> None:
         opening = "" if self._has_items else _OPENING
         output.write_line(f'{opening}\n], "revision": {revision}}}')
-
-
-def _expiry(item: Item) -> str:
-    return "never" if item.expires_in_s is None else output.duration(math.ceil(item.expires_in_s))
 
 
 def _preview(item: Item) -> str:

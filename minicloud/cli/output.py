@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import io
 import json
+import math
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -151,6 +152,11 @@ def duration(seconds: object) -> str:
     units = ((days, "d"), (hours, "h"), (minutes, "m"), (whole_seconds, "s"))
     first = next((position for position, (count, _unit) in enumerate(units) if count), len(units) - 1)
     return " ".join(f"{count}{unit}" for count, unit in units[first : first + 2])
+
+
+def time_left(seconds: float | None) -> str:
+    """Return the time until an expiry as a cell. None stands for no expiry."""
+    return "never" if seconds is None else duration(math.ceil(seconds))
 
 
 def make_ready() -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING
 
 import click
@@ -90,8 +89,7 @@ def list_tokens(ctx: click.Context) -> int:
 
 def _row(info: TokenInfo) -> tuple[object, ...]:
     rights = "read" if info.read_only else "read, write"
-    expires_in = "never" if info.expires_in_s is None else output.duration(math.ceil(info.expires_in_s))
-    return info.name, rights, " ".join(info.prefixes) or "(all keys)", expires_in
+    return info.name, rights, " ".join(info.prefixes) or "(all keys)", output.time_left(info.expires_in_s)
 
 
 @token.command(short_help="Revoke a token.")

@@ -15,7 +15,7 @@ def _cluster(network):
     for member in cluster.members:
         settings, sender = WebSettings(advertise_addr=member.http_addr), network.sender(network.clock)
         node = cluster.nodes[member.node_id]
-        node.ends_in = lambda lease: 20.0
+        node.ends_in = lambda lease: 19.987
         network.servers[member.http_addr] = make_server(node, settings, network.clock, sender=sender)
 
 
