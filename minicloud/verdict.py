@@ -47,6 +47,7 @@ GUIDES = {
     "cannot_forward": "docs/operations.md#troubleshooting",
     "store_full": "docs/operations.md#when-the-store-is-full",
     "lagging": "docs/operations.md#when-a-node-lags",
+    "refused_file": "docs/security.md#secrets-in-files",
     "certificate_expires": "docs/operations.md#change-the-ca",
     "mixed_versions": "docs/upgrading.md#one-node-at-a-time",
     "unknown": "docs/operations.md#verdicts",
@@ -134,6 +135,7 @@ def judge(nodes: Sequence[Observed]) -> Verdict:
         *_links(members, leader, up),
         *_space(members, leader),
         *_lag(members, leader, up),
+        *_files(members),
         *_certificates(members),
         *_versions(members),
         *_unknown(members, up),
@@ -394,6 +396,15 @@ def _lag(members: Sequence[Observed], leader: Observed | None, up: Mapping[str, 
     if texts:
         step = "Wait, and restart no other node. If the number does not fall, check the node's disk and network."
         yield Verdict("lagging", "warn", "A node lags", " ".join(texts), step)
+
+
+def _files(members: Sequence[Observed]) -> Iterator[Verdict]:
+    refused = {node.node_id: _list((node.status or {}).get("refused_files")) for node in members}
+    if texts := [f"{name} cannot use its new {', '.join(map(str, each))}." for name, each in refused.items() if each]:
+        step = (
+            "Correct the file before the node restarts. Its log says what is wrong; meanwhile it uses the old content."
+        )
+        yield Verdict("refused_file", "warn", "A file was refused", " ".join(texts), step)
 
 
 def _certificates(members: Sequence[Observed]) -> Iterator[Verdict]:

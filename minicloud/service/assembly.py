@@ -145,6 +145,7 @@ class Assembly:
         return evolve(
             meter.read(),
             certificate_expires_in_seconds=None if left_s is None else round(left_s),
+            refused_files=tuple(name for name, has_failed in self._credentials.failures().items() if has_failed),
             is_token_refused=self._dependencies.members.is_token_refused,
         )
 

@@ -108,6 +108,8 @@ class Resources:
     disk_total_bytes: int | None = None
     certificate_expires_in_seconds: int | None = None
     """Time until the first certificate in use expires; negative if it has. None without TLS."""
+    refused_files: tuple[str, ...] = ()
+    """The settings whose files have changed, but cannot be used."""
     is_token_refused: bool = False
     """Whether this node's last request to join got 401."""
 

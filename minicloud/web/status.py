@@ -53,6 +53,8 @@ class RaftStatusDocument(msgspec.Struct):
     disk_total_bytes: int | None
     certificate_expires_in_seconds: int | None
     """Time until the first of this node's certificates expires; negative if it has. None without TLS."""
+    refused_files: list[str]
+    """The settings whose files have changed, but cannot be used. The node keeps what it loaded before."""
     store_bytes: int
     """Size of this node's store, including the overhead of each key."""
     max_store_bytes: int | None
@@ -116,7 +118,8 @@ def raft_status_document(node: Node, uptime_s: float, resources: Resources) -> R
         uptime_seconds=round(uptime_s, 3),
         version=__version__,
         problem=problem,
-        **asdict(resources, filter=exclude("is_token_refused")),
+        **asdict(resources, filter=exclude("refused_files", "is_token_refused")),
+        refused_files=list(resources.refused_files),
         store_bytes=status.store_bytes,
         max_store_bytes=status.max_store_bytes,
         memory_limit_bytes=status.memory_limit_bytes,

@@ -78,6 +78,8 @@ def test_a_single_node_is_healthy_until_its_store_fills_or_its_certificate_expir
         node.put("large", bytes(900_000))
         expect_verdict("store_full", "of 1.0 MiB", [node])
         node.succeed("DELETE", "/kv/large")
+        key.write_text("half a key", encoding="ascii")
+        expect_verdict("refused_file", "n cannot use its new tls.peer_cert.", [node])
         authority.issue("n", until=datetime.now(UTC) + timedelta(days=10, hours=1))
         assert expect_verdict("certificate_expires", "of n expires in 10 days", [node])["also"] == []
 

@@ -101,6 +101,8 @@ def test_causes_come_before_effects_and_outages_before_warnings() -> None:
         ({"applied_index": 3999}, "lagging", "warn"),
         ({"certificate_expires_in_seconds": 30 * DAY_S}, "healthy", "ok"),
         ({"certificate_expires_in_seconds": 0}, "certificate_expires", "bad"),
+        ({"refused_files": []}, "healthy", "ok"),
+        ({"refused_files": ["auth_token_file"]}, "refused_file", "warn"),
         ({"problem": "Full.", "problem_code": "disk_full"}, "disk_full", "bad"),
         ({"problem": "A copy.", "problem_code": "copy"}, "wrong_data_folder", "bad"),
         ({"problem": "Two.", "problem_code": "two_clusters"}, "two_clusters", "bad"),

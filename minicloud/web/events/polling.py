@@ -108,6 +108,7 @@ class PolledStatus(msgspec.Struct):
     # The verdict needs these, too.
     last_contact_ms: int | None = None
     certificate_expires_in_seconds: int | None = None
+    refused_files: list[str] | None = None
     store_bytes: int | None = None
     max_store_bytes: int | None = None
     cluster_id: str | None = None

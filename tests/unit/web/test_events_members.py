@@ -31,6 +31,7 @@ REPORTED = {
     *RESOURCES,
     "last_contact_ms",
     "certificate_expires_in_seconds",
+    "refused_files",
     "store_bytes",
     "max_store_bytes",
     "cluster_id",
