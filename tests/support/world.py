@@ -148,6 +148,7 @@ class RealWorld(World):
         self.cluster = cluster
         leader = leader_of(cluster).node_id
         self.roles = dict(zip(ROLES, [leader, *others(cluster, leader)], strict=True))
+        self._configuration_index = leader_of(cluster).node.status().configuration_index
         nodes = {process.node_id: process.node for process in cluster.up}
         http_addrs = {process.node_id: process.machine.http_addr for process in cluster.up}
         super().__init__(nodes, http_addrs, {process.node_id: process.clock for process in cluster.up}, **options)
@@ -186,7 +187,7 @@ class RealWorld(World):
         """Close all connections and delete all data. Return whether the cluster is then as it was at the beginning."""
         for connection in self.connections:
             connection.disconnect()
-        if self.node().status().configuration_index != 1:
+        if self.node().status().configuration_index != self._configuration_index:
             return False
         if any(node.status().leader != self.member() for node in self.nodes.values()):
             return False

@@ -4,7 +4,7 @@ from tests.support.world import RealWorld, new_cluster
 from tests.unit.consul.client import Client
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def clusters():
     """Clusters that tests have left as they were. It takes longer to found one than to run most tests."""
     return []

@@ -4,9 +4,12 @@ from twisted.logger import globalLogPublisher
 from tests.support.world import RealWorld, ScriptedWorld, new_cluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def clusters():
-    """Clusters that tests have left as they were. It takes longer to found one than to run most tests."""
+    """Clusters that tests have left as they were. It takes longer to found one than to run most tests.
+
+    Only the tests of one file share them, because the order of files varies from run to run.
+    """
     return []
 
 
