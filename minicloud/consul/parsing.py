@@ -6,6 +6,7 @@ An unknown parameter is ignored, a flag counts whatever its value, and the first
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from fractions import Fraction
 from functools import lru_cache
 from typing import Any, TypeVar
@@ -18,7 +19,7 @@ from minicloud.http.messages import Problem, bad_request
 from minicloud.kv.commands import Verb
 from minicloud.kv.records import MAX_FLAGS
 from minicloud.web.limits import KEPT_QUERIES
-from minicloud.web.request import BAD_JSON, KvRequest, in_utf8
+from minicloud.web.request import BAD_JSON, KvRequest, in_plain_words, in_utf8, json_fault
 from minicloud.wire.limits import MAX_INT
 
 DATACENTER = "dc1"
@@ -35,6 +36,7 @@ _UNIT_NS |= {"m": 60 * SECOND_NS, "h": 3600 * SECOND_NS}
 _PART = re.compile(rf"([0-9]{{1,20}}(?:\.[0-9]{{0,30}})?|\.[0-9]{{1,30}})({'|'.join(_UNIT_NS)})")
 _DURATION = re.compile(rf"[-+]?(?:0|(?:{_PART.pattern}){{1,8}})")
 _NUMBER = re.compile(r"[0-9]{1,40}")
+_UNKNOWN_FIELD = "Object contains unknown field `"
 
 _Body = TypeVar("_Body", bound=msgspec.Struct)
 
@@ -168,20 +170,33 @@ def json_of(request: KvRequest) -> Any:
     try:
         return msgspec.json.decode(in_utf8(request.body))
     except BAD_JSON as error:
-        raise undecodable(str(error)) from None
+        raise undecodable(json_fault(request.body, error)) from None
 
 
-def fields_of(value: Any, body_type: type[_Body]) -> _Body:
+def fields_of(value: Any, body_type: type[_Body], place: str = "$") -> _Body:
     """Convert a JSON object as Go does: names match in any case, and null stands for a missing field. Raises Problem (400).
 
-    The fields of ``body_type`` have names in lower case.
+    The fields of ``body_type`` have names in lower case. ``place`` is where the object is in the body.
     """
+    names: Iterable[str] = ()
     if isinstance(value, dict):
+        names = value
         value = {name.lower(): each for name, each in value.items() if each is not None}
     try:
         return msgspec.convert({} if value is None else value, body_type)
     except msgspec.ValidationError as error:
-        raise undecodable(str(error)) from None
+        raise undecodable(_as_written(in_plain_words(str(error)), names, place)) from None
+
+
+def _as_written(message: str, names: Iterable[str], place: str) -> str:
+    """Return a message of the decoder with the whole path of the fault, and with the field's name as the client wrote it."""
+    written = {name.lower(): name for name in names}
+    if message.startswith(_UNKNOWN_FIELD):
+        name = message.removeprefix(_UNKNOWN_FIELD).removesuffix("`")
+        return f"unknown field `{written.get(name, name)}` - at `{place}`"
+    reason, _, path = message.partition(" - at `$.")
+    name, bracket, index = path.removesuffix("`").partition("[")
+    return f"{reason} - at `{place}.{written[name]}{bracket}{index}`" if name else f"{reason} - at `{place}`"
 
 
 def undecodable(reason: str) -> Problem:

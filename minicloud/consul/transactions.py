@@ -36,6 +36,8 @@ MAX_STEPS = 128
 _MAX_COMMAS = 2 * MAX_STEPS * MAX_KEY_BYTES
 """No valid body has more commas. Counting them is much faster than decoding millions of small items."""
 
+_EXPECTED = 'expected a list of operations, such as [{"KV": {"Verb": "get", "Key": "a"}}]'
+
 _VERBS = frozenset(get_args(Verb))
 _PUTS = frozenset(("set", "cas", "lock", "unlock"))
 _DELETES = frozenset(("delete", "delete-cas", "delete-tree"))
@@ -87,16 +89,20 @@ def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
 
 def _operations(request: KvRequest) -> list[_KeyOperation | None]:
     """Return the operations in the body, with None for one that is not about keys. Consul leaves out empty ones."""
+    if not request.body.strip():
+        raise undecodable(f"the body is empty; {_EXPECTED}")
     is_long = request.body.count(b",") > _MAX_COMMAS
     items = None if is_long else json_of(request)
     if is_long or (isinstance(items, list) and len(items) > MAX_STEPS):
         detail = f"Transaction contains too many operations: the limit is {MAX_STEPS}."
         raise Problem(413, "body_too_large", "Body too large", detail)
     if not isinstance(items, list | None):
-        raise undecodable('expected a list of operations, such as [{"KV": {"Verb": "get", "Key": "a"}}]')
-    operations = [fields_of(item, _Operation) for item in items or ()]
+        raise undecodable(_EXPECTED)
+    operations = [fields_of(item, _Operation, f"$[{number}]") for number, item in enumerate(items or ())]
     return [
-        None if each.kv is None else fields_of(each.kv, _KeyOperation) for each in operations if each != _Operation()
+        None if each.kv is None else fields_of(each.kv, _KeyOperation, f"$[{number}].KV")
+        for number, each in enumerate(operations)
+        if each != _Operation()
     ]
 
 

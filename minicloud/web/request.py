@@ -193,10 +193,10 @@ def json_fault(body: bytes, error: Exception) -> str:
         return "expected text in UTF-8 or UTF-16; in Windows PowerShell, add charset=utf-8 to -ContentType"
     if _WITHOUT_QUOTES.match(body) and b'"' not in body:
         return f"{error}. If the shell has dropped the double quotes, send the body from a file or a pipe"
-    return _in_plain_words(str(error))
+    return in_plain_words(str(error))
 
 
-def _in_plain_words(message: str) -> str:
+def in_plain_words(message: str) -> str:
     """Return a message of the decoder without the names of Python's types. The position at its end stays."""
 
     def named(types: str) -> str:

@@ -141,3 +141,23 @@ def test_metrics_have_no_text_of_the_client(consul):
 
 def test_the_native_description_has_none_of_these_routes(consul):
     assert b"/v1/" not in consul.world.ask("GET", "/openapi.json").body
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "reason"),
+    [
+        ("session/create", {"TTL": 15}, "expected text, got a whole number - at `$.TTL`"),
+        ("session/create", {"checks": [True]}, "expected text, got true or false - at `$.checks[0]`"),
+        ("session/create", [], "expected an object, got an array - at `$`"),
+        ("session/create", b"{TTL:15s}", "If the shell has dropped the double quotes"),
+        ("session/create", b'{"Name":"\xe4"}', "expected text in UTF-8 or UTF-16"),
+        ("txn", b"", "the body is empty; expected a list of operations"),
+        ("txn", [{}, operation("cas", "a", Index="5")], "expected a whole number, got text - at `$[1].KV.Index`"),
+        ("txn", [operation("cas", "a", ModifyIndex=5)], "unknown field `ModifyIndex` - at `$[0].KV`"),
+        ("txn", [{"Verb": "get"}], "unknown field `Verb` - at `$[0]`"),
+        ("txn", [{"KV": []}], "expected an object, got an array - at `$[0].KV`"),
+    ],
+)
+def test_a_fault_in_a_body_is_named_in_plain_words_and_as_the_client_wrote_it(consul, path, body, reason):
+    code, said = error(consul.ask("PUT", path, body))
+    assert (code, said.startswith("Request decode failed: "), reason in said) == (400, True, True), said
