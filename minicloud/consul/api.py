@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from minicloud.consul.blocking import Reads
+from minicloud.consul.parsing import check_scope
 from minicloud.http.messages import NO_STORE, TEXT_TYPE, Problem, Response
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Declaration, RouteTable, new_app
@@ -33,6 +34,8 @@ _NO_TOKEN = (
     "Permission denied: this needs a token of this cluster. Set CONSUL_HTTP_TOKEN, or send the header X-Consul-Token."
 )
 
+_NAMESPACE, _PARTITION = b"x-consul-namespace", b"x-consul-partition"
+
 _VISIBLE = re.compile(rb"[!-~]*")
 
 
@@ -50,13 +53,19 @@ class ConsulApi:
         self.execute: Callable[[str, Any], Any] = self.app.execute_endpoint
 
     def adopt(self, request: KvRequest) -> None:
-        """Move the token to ``Authorization``. So it is checked and forwarded like any other, and is never part of a URL."""
-        target, token = request.target, request.headers.get(b"x-consul-token")
+        """Move the token to ``Authorization``. So it is checked and forwarded like any other, and is never part of a URL.
+
+        Raises Problem (400) if a header names a namespace or a partition.
+        """
+        headers = request.headers
+        target, token = request.target, headers.get(b"x-consul-token")
         if b"?" in target and (b"token" in target or b"%" in target):
             request.target, in_query = _without_token(target)
             token = in_query or token
         if token:
-            request.headers = {**request.headers, b"authorization": b"Bearer " + token}
+            request.headers = {**headers, b"authorization": b"Bearer " + token}
+        if _NAMESPACE in headers or _PARTITION in headers:
+            check_scope(headers.get(_NAMESPACE, b"").decode("latin-1"), headers.get(_PARTITION, b"").decode("latin-1"))
 
     def failed(self, request: KvRequest, problem: Problem) -> Response:
         """Return a problem as plain text. Clients look for Consul's words in some of them."""

@@ -204,9 +204,11 @@ def parameters_of_all_requests(t: Transcript) -> None:
         t.get("session/list?dc=dc2")
     t.get("kv/a?ns=team")
     t.get("kv/a?partition=default")
+    t.get("kv/a", X_Consul_Namespace="team")
     with t.differing("`ns` and `partition`"):
         t.get("kv/a?ns=default")
         t.get("kv/a?partition=team")
+        t.get("kv/a", X_Consul_Partition="team")
     t.get("kv/none?stale")
     t.get("kv/?recurse&stale")
     t.get("kv/?keys&consistent")

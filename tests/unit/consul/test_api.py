@@ -161,3 +161,11 @@ def test_the_native_description_has_none_of_these_routes(consul):
 def test_a_fault_in_a_body_is_named_in_plain_words_and_as_the_client_wrote_it(consul, path, body, reason):
     code, said = error(consul.ask("PUT", path, body))
     assert (code, said.startswith("Request decode failed: "), reason in said) == (400, True, True), said
+
+
+@pytest.mark.parametrize("header", ["X-Consul-Namespace", "X-Consul-Partition"])
+def test_a_namespace_or_partition_in_a_header_is_refused_like_one_in_the_query(consul, header):
+    assert consul.put("kv/a", b"ours", headers={header: "default"})
+    for method in ("PUT", "GET", "DELETE"):
+        code, said = error(consul.ask(method, "kv/a", headers={header: "team"}))
+        assert (code, "no namespaces" in said, consul.world.value("a")) == (400, True, b"ours")
