@@ -71,7 +71,9 @@ class ConsulApi:
         """Return a problem as plain text. Clients look for Consul's words in some of them."""
         status, text, lines = problem.status, problem.detail, problem.header_lines
         if problem.code == "unknown_path":
-            text = _NOT_SERVED
+            text = self._not_served(request)
+        elif problem.code == "bad_condition":
+            text = "Consul's API has no conditional headers: use ?cas= to write only if a key is unchanged."
         elif problem.code in ("no_leader", "not_leader"):
             text = f"{NO_LEADER} {text}"
         elif status == 401:
@@ -81,6 +83,14 @@ class ConsulApi:
         elif status == 413:
             text = f"The request is too large. {text}"
         return Response(_STATUSES.get(status, status), text.encode("utf-8"), TEXT_TYPE, lines + NO_STORE)
+
+    def _not_served(self, request: KvRequest) -> str:
+        """Return the text for a path without a route. If only a last slash is wrong, name the route."""
+        path = request.target.partition(b"?")[0].decode("latin-1").rstrip("/")
+        for each in self.routes.routes:
+            if each.template.partition("/{")[0] == path:
+                return f"Nothing is served here. Did you mean {each.template}?"
+        return _NOT_SERVED
 
 
 def _without_token(target: bytes) -> tuple[bytes, bytes]:

@@ -169,3 +169,22 @@ def test_a_namespace_or_partition_in_a_header_is_refused_like_one_in_the_query(c
     for method in ("PUT", "GET", "DELETE"):
         code, said = error(consul.ask(method, "kv/a", headers={header: "team"}))
         assert (code, "no namespaces" in said, consul.world.value("a")) == (400, True, b"ours")
+
+
+@pytest.mark.parametrize(
+    ("path", "meant"),
+    [
+        ("kv?keys", "/v1/kv/{key}"),
+        ("session/destroy", "/v1/session/destroy/{id}"),
+        ("session/create/", "/v1/session/create"),
+        ("txn/", "/v1/txn"),
+    ],
+)
+def test_a_path_with_a_wrong_last_slash_is_told_its_route(consul, path, meant):
+    assert error(consul.ask("PUT", path)) == (404, f"Nothing is served here. Did you mean {meant}?")
+
+
+@pytest.mark.parametrize("header", ["If-Match", "If-None-Match", "If-Unmodified-Since"])
+def test_a_conditional_header_is_refused_with_the_parameter_to_use(consul, header):
+    code, said = error(consul.ask("PUT", "kv/a", b"1", {header: "*"}))
+    assert (code, "?cas=" in said, consul.world.value("a")) == (400, True, None)
