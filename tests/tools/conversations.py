@@ -236,6 +236,14 @@ def methods(t: Transcript) -> None:
 
 
 @conversation
+def headers_of_requests(t: Transcript) -> None:
+    with t.differing("headers such as `If-Match`, `Idempotency-Key` and `Content-Encoding`"):
+        t.put("kv/a", b"v", If_Match='"1"')
+        t.put("kv/a", b"v", Idempotency_Key="first")
+        t.put("kv/a", b"v", Content_Encoding="gzip")
+
+
+@conversation
 def tokens(t: Transcript) -> None:
     t.put(f"kv/a?token={TOKEN}", b"query", X_Consul_Token="")
     t.put("kv/a", b"bearer", X_Consul_Token="", Authorization=f"Bearer {TOKEN}")
@@ -596,6 +604,8 @@ def bodies_of_transactions(t: Transcript) -> None:
         t.txn(operation("set", "b", b"never"), bad)
     t.get("kv/?recurse")
     t.txn({"Node": {"Verb": "get", "Node": {"Node": "other"}}})
+    with t.differing("`Value` as an array of numbers"):
+        t.txn(operation("set", "a", Value=[104, 105]))
 
 
 # Beyond keys and sessions
