@@ -116,8 +116,8 @@ def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     body = json_of(request) if request.body.strip() else None
     new = fields_of(body, _NewSession)
     check_scope(new.namespace, new.partition)
-    if max(len(new.name), len(new.ttl)) > MAX_NAME_CHARACTERS:
-        raise bad_request(f"The Name and the TTL of a session have at most {MAX_NAME_CHARACTERS} characters.")
+    if len(new.ttl) > MAX_NAME_CHARACTERS:
+        raise bad_request(f"The TTL of a session has at most {MAX_NAME_CHARACTERS} characters.")
     if new.behavior not in ("", "release", "delete"):
         raise refused(f"Invalid Behavior setting {new.behavior!r}: expected release or delete.")
     if new.servicechecks or not {*new.checks, *new.nodechecks} <= {_NODE_CHECK}:
@@ -132,9 +132,8 @@ def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
         node=_node_name(api.node, request, new.node),
         checks=(_NODE_CHECK,) if new.checks or new.nodechecks or not names_checks else (),
     )
-    return write(
-        api, request, GrantLease(_whole_ms(TTL_FACTOR * _ttl_ns(new.ttl)), new.name, session=session), _created
-    )
+    name = new.name[:MAX_NAME_CHARACTERS]  # not refused: "consul lock" puts its whole command line here
+    return write(api, request, GrantLease(_whole_ms(TTL_FACTOR * _ttl_ns(new.ttl)), name, session=session), _created)
 
 
 def _whole_ms(duration: int) -> int:

@@ -422,8 +422,11 @@ def fields_of_a_session(t: Transcript) -> None:
     session = t.session(ServiceChecks=[])
     with t.differing("empty `ServiceChecks`"):
         t.get(f"session/info/{session}")
+    session = t.session(Name="n" * 257)
+    with t.differing("`Name` of a session over 256 characters"):
+        t.get(f"session/info/{session}")
     with t.differing("odd fields of a session"):
-        for body in ({"Name": "n" * 257}, {"LockDelay": "-1s"}, {"LockDelay": True}):
+        for body in ({"LockDelay": "-1s"}, {"LockDelay": True}):
             t.put("session/create", body)
 
 

@@ -31,6 +31,12 @@ def test_a_session_lives_for_twice_its_ttl(consul):
     assert error(consul.ask("PUT", f"session/renew/{session}")) == (404, f"Session id '{session}' not found")
 
 
+def test_a_long_name_is_cut(consul):
+    name = f"Consul lock for 'backup {'é/' * 200}' at 'locks/backup'"
+    (shown,) = document(consul.get(f"session/info/{consul.session(Name=name)}"))
+    assert shown["Name"] == name[:256]
+
+
 def test_a_lock_has_one_holder_and_a_delay(consul):
     first, second = consul.session(Behavior="delete"), consul.session(Checks=[])
     steps = [("acquire", second), ("acquire", first), ("release", first), ("release", second), ("acquire", first)]
@@ -72,7 +78,7 @@ def test_many_sessions_are_streamed(consul, monkeypatch):
         ({"TTL": 10}, 400, "Request decode failed"),
         ({"LockDelay": "15"}, 400, "Request decode failed"),
         ({"LockDelay": 1e30}, 400, "Request decode failed"),
-        ({"Name": "n" * 257}, 400, "The Name"),
+        ({"TTL": "0" * 257}, 400, "The TTL"),
         ({"TTL": "9s"}, 500, "Invalid Session TTL"),
         ({"TTL": "24h1s"}, 500, "Invalid Session TTL"),
         ({"TTL": "1d"}, 500, "Session TTL '1d' invalid"),
