@@ -13,10 +13,10 @@ from typing import Any
 from attrs import evolve, frozen
 
 from minicloud.client import responses
-from minicloud.client.errors import ClientError, FailedAttempt, NotFound, Unavailable
+from minicloud.client.errors import ClientError, ErrorResponse, FailedAttempt, NotFound, Unavailable
 from minicloud.client.requests import ClientRequest
 from minicloud.client.results import ClusterMember, ClusterMembers, NodeReport
-from minicloud.client.routing import MEMBERS, Router
+from minicloud.client.routing import MEMBERS, Router, check_version
 from minicloud.client.servers import member_server
 from minicloud.client.transport import NodeResponse, Transport
 
@@ -88,7 +88,9 @@ class ClusterQuery:
         self._router.remember_members(response.server, found)
         advertised = (member_server(member.http_addr, response.server) for member in found.members)
         body = json.dumps({"cluster_id": cluster_id}).encode("ascii")
-        request = ClientRequest("POST", "/cluster/dismiss", (("Content-Type", "application/json"),), body=body)
+        request = ClientRequest(
+            "POST", "/cluster/dismiss", (("Content-Type", "application/json"),), body=body, needs="0.3"
+        )
         errors: list[ClientError] = []
         configured = self._router.configured
         for servers in (configured, [each for each in advertised if each is not None and each not in configured]):
@@ -97,13 +99,16 @@ class ClusterQuery:
                 return
             errors += filter(None, results)
         # Report a refusal, such as a missing token, rather than an unknown id, and that rather than a member that is down.
-        raise min(errors, key=lambda error: (isinstance(error, Unavailable), isinstance(error, NotFound)))
+        raise min(
+            errors, key=lambda error: (isinstance(error, Unavailable), _is_too_old(error), isinstance(error, NotFound))
+        )
 
     async def _error_of(self, server: str, request: ClientRequest) -> ClientError | None:
         outcome = await self._router.send_once(server, request, self._remaining_s())
         if isinstance(outcome, FailedAttempt):
             return Unavailable((outcome,), timed_out=False)
         try:
+            check_version(request, outcome)
             responses.succeed_or_raise(outcome)
         except ClientError as error:
             return error
@@ -197,3 +202,7 @@ def _node_id(outcome: NodeResponse | FailedAttempt) -> str | None:
     """Return the id of the node that responded, or None if no node did."""
     node_id = _status(outcome).get("node_id")
     return node_id if isinstance(node_id, str) else None
+
+
+def _is_too_old(error: ClientError) -> bool:
+    return isinstance(error, ErrorResponse) and error.problem.code == "unknown_path"

@@ -32,6 +32,7 @@ response was too long. If it gives up while a write's outcome is unknown, it rai
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from math import inf
@@ -82,6 +83,9 @@ UNREACHABLE_S = 10.0
 """How long the client avoids a member that it could not reach, in seconds. Meanwhile, it asks for forwarding instead of following a
 redirect to that member. This saves a connection timeout on every write. Kept short, so that a restarted member is soon used again."""
 
+_NEWER_FIELD = re.compile(r"unknown field (`(?:flags|lease|lock)`)")
+"""How a node of 0.2 rejects a line of a later export or backup."""
+
 MEMBERS = ClientRequest("GET", "/cluster/members")
 
 
@@ -127,9 +131,7 @@ class _Call:
             is_outcome = is_outcome or problem(response).code in ("unknown_path", "upgrade_needed")
         if self.unknown is not None and response.status >= 400 and not is_outcome:
             raise self._outcome_unknown(self.unknown)
-        if response.status in (400, 404, 405) and _is_too_new(found := problem(response)):
-            detail = f"This needs minicloud {self.request.needs} or later, but {response.server} runs an older version."
-            raise ErrorResponse(response.server, evolve(found, detail=detail))
+        check_version(self.request, response)
         return response
 
     @property
@@ -374,6 +376,21 @@ def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | Fai
 def _rejects_idempotency_key(found: ProblemDetails) -> bool:
     """Return whether a write may succeed without that header: during a rolling upgrade, or on a node of minicloud 0.1."""
     return found.code in ("upgrade_needed", "unsupported")
+
+
+def check_version(request: ClientRequest, response: NodeResponse) -> None:
+    """Raise ErrorResponse, with the version that is needed, if a node is too old for the request."""
+    if response.status not in (400, 404, 405):
+        return
+    found = problem(response)
+    if _is_too_new(found):
+        needs = f"This needs minicloud {request.needs}"
+    elif found.code in ("bad_line", "bad_backup") and (unknown := _NEWER_FIELD.search(found.detail)):
+        needs = f"The field {unknown[1]} needs minicloud 0.3"
+    else:
+        return
+    detail = f"{needs} or later, but {response.server} runs an older version."
+    raise ErrorResponse(response.server, evolve(found, detail=detail))
 
 
 def _is_too_new(found: ProblemDetails) -> bool:

@@ -78,3 +78,14 @@ def test_a_later_command_says_which_version_it_needs(cloudctl, words):
     done = cloudctl(words)
     assert (done.returncode, done.stdout) == (1, "")
     assert "needs minicloud 0.2 or later" in done.stderr
+
+
+def test_a_node_of_the_second_release_does_not_call_a_later_backup_damaged(source_of, tmp_path):
+    with nodes_in(tmp_path) as nodes:
+        new = nodes.add("new", bootstrap_expect=1).start().wait_ready()
+        old = nodes.add("old", bootstrap=True).start(PYTHONPATH=str(source_of("0.2"))).wait_ready()
+        new.succeed("PUT", "/v1/kv/a?flags=7", b"1")
+        (tmp_path / "backup.ndjson").write_bytes(new.succeed("GET", "/raft/backup").body)
+        for words in ("import backup.ndjson", "restore backup.ndjson --yes"):
+            done = run(tmp_path, CLOUDCTL, "-s", f"127.0.0.1:{old.http_port}", *words.split())
+            assert (done.returncode, "`flags` needs minicloud 0.3 or later" in done.stderr) == (1, True), done.stderr

@@ -262,3 +262,11 @@ def test_dismiss_reports_an_unknown_cluster_rather_than_a_member_that_is_down(
 ) -> None:
     network.serve(SERVER, LISTED, problem(404, "unknown_cluster"))
     assert cloudctl("dismiss", "typo").status == exits.NOT_FOUND
+
+
+def test_dismiss_says_which_version_it_needs_unless_a_member_has_it(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, LISTED, problem(404, "unknown_path"), LISTED, problem(404, "unknown_path"))
+    done = cloudctl("dismiss", "old")
+    assert (done.status, "needs minicloud 0.3 or later" in done.err) == (1, True)
+    network.serve(OTHER, problem(404, "unknown_cluster"))
+    assert cloudctl("dismiss", "old").status == exits.NOT_FOUND
