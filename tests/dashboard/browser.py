@@ -14,8 +14,8 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ProcessProtocol
 
-COMMAND_TIMEOUT_S = 20.0
-"""A browser starts slowly on a busy machine."""
+COMMAND_TIMEOUT_S = 120.0
+"""Only ends a hang. On a busy machine, a browser starts slowly, and one script may walk a whole tree, frame by frame."""
 
 FLAGS = (
     "--headless",
