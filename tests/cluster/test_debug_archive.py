@@ -98,7 +98,7 @@ def test_nothing_that_was_planted_is_in_the_archive(tmp_path: Path) -> None:
         wait_for(lambda: all("keeps what it" in node.log for node in cluster.up), "the nodes reject the file")
 
         files = collect(cluster, "whole.zip", RELOADED, application, sha256(application.encode()).hexdigest())
-        assert "Verdict: Healthy" in files["summary.txt"]
+        assert "Verdict: A file was refused. node1 cannot use its new auth_token_file." in files["summary.txt"]
         assert "Nothing is missing." in files["summary.txt"]
         for number, name in enumerate(cluster.members, start=1):
             folder = f"{number}-{name}"
