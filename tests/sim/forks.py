@@ -9,6 +9,7 @@ from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeError
 from minicloud.raft.role import Role
 from minicloud.service import recover
+from minicloud.service.joining import STATUS_TIMEOUT_S
 from minicloud.storage.identity import is_recovered_from, recovered_id
 from tests.sim.disk import Disk
 from tests.sim.process import CLUSTER_ID, Machine, Process
@@ -37,6 +38,11 @@ class Suspensions:
         """The nodes that each other cluster has ever listed."""
         self._rivals: set[str] = set()
         """The clusters that the simulated one has given way to."""
+
+    @property
+    def has_seen_other_clusters(self) -> bool:
+        """Whether a process of another cluster has ever run."""
+        return bool(self._listed)
 
     def after(self, process: Process) -> None:
         """Check a process of any cluster after a step. Raises Violation."""
@@ -119,7 +125,8 @@ def end_second_clusters(run: Run) -> None:
                 machine.disk.wiped()
                 world.forget_join(node_id)
         run.start_all()
-        world.run(WRITE_S)  # their last lines and responses arrive
+    if world.suspensions.has_seen_other_clusters:
+        world.run(STATUS_TIMEOUT_S)  # their last lines and responses arrive, and wait for those of silent members
     for process in world.up:
         for rival in process.node.status().suspended_for:
             dismiss(process, rival)
