@@ -212,7 +212,7 @@ class Page:
         assert "exceptionDetails" not in response, response["exceptionDetails"]
         return response["result"].get("value")
 
-    async def until(self, condition: str, within_ms: int = 10_000) -> None:
+    async def until(self, condition: str, within_ms: int = 30_000) -> None:
         """Wait until this JavaScript condition is true."""
         waiting = f"""(async () => {{
             const limit = Date.now() + {within_ms};

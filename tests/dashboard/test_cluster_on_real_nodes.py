@@ -49,7 +49,7 @@ async def test_a_killed_follower_is_shown(browser: Browser, cluster: Cluster) ->
     assert f"Down: {victim}." in await page.text("banner-text")
     back = f"{card(victim, '.reach')} === 'Reachable' && {BANNER} === 'Healthy · Survives 1 failure'"
     cluster.start(victim)
-    await page.until(back, within_ms=30_000)
+    await page.until(back)
     await page.until_text("changes", f"{victim} is reachable again")
 
 
@@ -111,7 +111,7 @@ async def test_a_lost_quorum_is_shown(browser: Browser, cluster: Cluster) -> Non
         assert f"{name} (HTTP 127.0.0.1:{member.http_port} · Raft 127.0.0.1:{member.raft_port})" in to_start
     await page.until_text("banner-text", "Without a leader since")
     cluster.start(first)
-    await page.until(f"{BANNER} === 'Degraded · Survives no further failure'", within_ms=30_000)
+    await page.until(f"{BANNER} === 'Degraded · Survives no further failure'")
 
 
 @pytest_twisted.ensureDeferred
@@ -125,7 +125,7 @@ async def test_the_page_is_stale_if_its_node_freezes_or_dies(browser: Browser, c
     await assert_shown_in_time(page, "a dead node", STALE, lambda: cluster.kill(serving))
     assert (await page.text("live-text")).startswith("Stale since ")
     cluster.start(serving)
-    await page.until(LIVE, within_ms=30_000)
+    await page.until(LIVE)
     await page.until_text("changes", f"{serving} started")
     page.expect_errors(GONE)
 
