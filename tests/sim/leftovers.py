@@ -52,10 +52,11 @@ def _of_requests(process: Process) -> dict[str, object]:
 def _times_without_a_key(process: Process) -> list[str]:
     """Return keys whose expiry is still tracked although they do not exist. A removed node keeps its keys, because no Expire reaches it.
 
-    The timers of keys that a restore has replaced go when they are due. That never happens on a removed node: its time stands still.
+    The timers of keys that a restore or a snapshot has replaced go when they are due. That never happens on a removed node: its time
+    stands still.
     """
     expiry, store = process.node._expiry, process.node.store
-    if store.restored_at and process.node.status().state == "Removed":
+    if (store.restored_at or store is not process.first_store) and process.node.status().state == "Removed":
         return list(store.ttl_changes)
     times = [key for key, _ in expiry._timers.items(KeyRange())] + [key for _, key in expiry._queue.items(KeyRange())]
     return [

@@ -215,6 +215,8 @@ class Process:
             process_id=self.name,
         )
         self.node.message_received = functools.partial(self._received, self.node.message_received)
+        self.first_store = self.node.store
+        """The leader's snapshot replaces it."""
         self._raft: Raft = self.node._driver.raft
         if world.settings.small_messages:
             self.raft.settings = evolve(self.raft.settings, max_append_bytes=1, max_inflight_messages=2)
