@@ -35,7 +35,7 @@ from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members
 from minicloud.node.waiters import Waiters
 from minicloud.node.watches import Watch
 from minicloud.peer.interface import Network
-from minicloud.raft.configuration import Member
+from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import EntryKind
 from minicloud.raft.messages import InstallSnapshotReply, Message
 from minicloud.raft.role import Role
@@ -296,6 +296,11 @@ class Node:
     def leader(self) -> Member | None:
         """The leader, if this node knows it."""
         return self._driver.leader()
+
+    @property
+    def committed_configuration(self) -> Configuration:
+        """As in :meth:`status`, which costs too much for each request."""
+        return self._driver.raft.committed_configuration[1]
 
     @property
     def last_contact_ms(self) -> int | None:

@@ -187,7 +187,7 @@ class Forwarder:
 
     def _check_member(self, leader: Member) -> None:
         """Raise Problem unless the leader's address is in the committed configuration. The client's token must not go anywhere else."""
-        member = self._node.status().committed_configuration.get(leader.node_id)
+        member = self._node.committed_configuration.get(leader.node_id)
         if member is None or member.http_addr != leader.http_addr:
             detail = "The leader's address is not committed yet, so the token is not sent there."
             raise unavailable("leader_unconfirmed", "Leader not confirmed", detail)

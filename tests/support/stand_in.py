@@ -75,6 +75,10 @@ class StandInNode:
         return self.cluster.leader
 
     @property
+    def committed_configuration(self):
+        return self.cluster.committed_configuration
+
+    @property
     def store(self):
         return self.cluster.store
 
