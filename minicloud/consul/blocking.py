@@ -17,8 +17,8 @@ from twisted.python.failure import Failure
 from minicloud.consul.parsing import ReadQuery
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.messages import Response, Result
-from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.leases import Leases
+from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 from minicloud.node.errors import HistoryCompacted, NodeStopping, fire
 from minicloud.node.node import Node
 from minicloud.node.watches import Watch
@@ -49,7 +49,7 @@ class Reads:
         self._leases_since = 0
         """The revision at which ``_leases`` was first seen. A snapshot does not say when the leases changed."""
         self._sessions_seen = 0
-        self._history: History | None = None
+        self._history: WatchBuffer | None = None
         self._quiet: dict[WatchedKeys, tuple[int, int]] = {}
         """Two revisions between which the keys did not change. On a busy node, the history is shorter than one wait."""
 
@@ -118,8 +118,8 @@ class Reads:
             await self._sleep(Deferred(), self._site.now(), stale=True)
 
     def _quiet_through(self, keys: WatchedKeys, index: int) -> int:
-        if self._history is not self._node.history:
-            self._history, self._quiet = self._node.history, {}
+        if self._history is not self._node.watch_buffer:
+            self._history, self._quiet = self._node.watch_buffer, {}
         since, through = self._quiet.get(keys, (index, index))
         return through if since <= index <= through else index
 

@@ -13,9 +13,9 @@ from minicloud.consul.transactions import failure_text
 from minicloud.consul.writing import write
 from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result, bad_request
 from minicloud.kv.commands import DeletePrefix, Step, Steps
-from minicloud.kv.history import WatchedKeys
 from minicloud.kv.outcomes import DeletePrefixDone, StepsDone
 from minicloud.kv.tokens import Token
+from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.web.request import KEY_TEMPLATE, KvRequest, decode_key
 from minicloud.web.rights import check_read, writes, writes_key
 from minicloud.web.routes.reads import SANDBOX

@@ -14,12 +14,12 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.kv.commands import Acquire, Command, Keyed, Leave
-from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.leases import Lease
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.records import Record, extras_of
 from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Token
+from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 from minicloud.node.admission import Lobby, Pauses, too_old
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, Suspended, fire
@@ -394,9 +394,9 @@ class Node:
         return self._driver.reads.wait_applied(index, store.applied_index, timeout_s, revision)
 
     @property
-    def history(self) -> History:
+    def watch_buffer(self) -> WatchBuffer:
         """The newest changes of the store. A received snapshot replaces this object."""
-        return self._driver.watches.history
+        return self._driver.watches.watch_buffer
 
     @property
     def watchers(self) -> int:

@@ -17,9 +17,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.kv.commands import MAX_OPERATIONS, Acquire, Command, Leave
-from minicloud.kv.history import WatchedKeys
 from minicloud.kv.outcomes import NotAcquired, Outcome
 from minicloud.kv.queues import Waiter
+from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NotLeader, fire
 from minicloud.node.proposals import OnOutcome

@@ -13,9 +13,17 @@ from itertools import islice
 from attrs import define, field
 from twisted.logger import Logger
 
-from minicloud.kv.history import MAX_BYTES, MAX_CHANGES, History, Position, WatchedKeys, byte_size_of, fits_part
 from minicloud.kv.records import Change
 from minicloud.kv.store import Store
+from minicloud.kv.watch_buffer import (
+    MAX_BYTES,
+    MAX_CHANGES,
+    Position,
+    WatchBuffer,
+    WatchedKeys,
+    byte_size_of,
+    fits_part,
+)
 from minicloud.node.errors import HistoryCompacted, NodeStopping
 
 MAX_TOLD = 300
@@ -37,9 +45,9 @@ class Watch:
         """Called when the node begins a snapshot. After a restart, the node can resume watches only from there on."""
         self._watches = watches
         self._next = after
-        """Where to continue in the history. None if the watcher has taken all changes."""
+        """Where to continue in the buffer. None if the watcher has taken all changes."""
         self._new: Sequence[Change] = ()
-        """Changes that were just applied. If there are any, :meth:`take` returns them instead of reading the history.
+        """Changes that were just applied. If there are any, :meth:`take` returns them instead of reading the buffer.
         Watches of the same keys share the list."""
 
     @property
@@ -56,7 +64,7 @@ class Watch:
         """Return the next batch of changes, which may be empty. A batch is small enough to encode in a few milliseconds.
 
         Raises:
-            HistoryCompacted: the next changes are no longer in the history.
+            HistoryCompacted: the next changes are no longer in the buffer.
             NodeStopping: this node has stopped.
         """
         if self._next is None:
@@ -74,13 +82,13 @@ class Watch:
     # Called by Watches
 
     def offer(self, changes: Sequence[Change], before: Position) -> None:
-        """Hand over the changes applied after ``before``. A watcher that is behind will read them from the history instead."""
+        """Hand over the changes applied after ``before``. A watcher that is behind will read them from the buffer instead."""
         new = () if self.has_more else changes
         self.interrupt(before)
         self._new = new
 
     def interrupt(self, position: Position) -> None:
-        """Make the next :meth:`take` read from the history. It starts at ``position``, unless the watcher is already behind."""
+        """Make the next :meth:`take` read from the buffer. It starts at ``position``, unless the watcher is already behind."""
         self._new = ()
         if self._next is None:
             self._next = position
@@ -96,12 +104,12 @@ class _WatchGroup:
 
 
 class Watches:
-    """All watches of a node, and the history that they read."""
+    """All watches of a node, and the buffer that they read."""
 
     def __init__(self, store: Store, scale: float = 1.0) -> None:
-        """``scale`` is the factor for the limits of the history."""
-        self._history_limits = int(MAX_CHANGES * scale), int(MAX_BYTES * scale)
-        self.history = History(store.revision, *self._history_limits)
+        """``scale`` is the factor for the limits of the buffer."""
+        self._buffer_limits = int(MAX_CHANGES * scale), int(MAX_BYTES * scale)
+        self.watch_buffer = WatchBuffer(store.revision, *self._buffer_limits)
         self._read_from(store)
         self._by_key: dict[str, _WatchGroup] = {}
         self._by_prefix: dict[str, _WatchGroup] = {}
@@ -115,10 +123,10 @@ class Watches:
         self._store = store
         store.changes = []
 
-    def _begin_history(self, revision: int, position: Position) -> None:
-        """Begin a new history after ``revision``. The old history ended at ``position``. Existing watches fail with HistoryCompacted."""
-        self._store.discarded.append(self.history.free_in_steps())
-        self.history = History(revision, *self._history_limits)
+    def _begin_buffer(self, revision: int, position: Position) -> None:
+        """Begin a new buffer after ``revision``. The old buffer ended at ``position``. Existing watches fail with HistoryCompacted."""
+        self._store.discarded.append(self.watch_buffer.free_in_steps())
+        self.watch_buffer = WatchBuffer(revision, *self._buffer_limits)
         self._interrupt(position)
 
     @property
@@ -136,7 +144,7 @@ class Watches:
 
     @property
     def position(self) -> Position:
-        """The end of the history."""
+        """The end of the buffer."""
         return Position(self._store.revision)
 
     # Watchers
@@ -175,12 +183,12 @@ class Watches:
                 del self._prefix_lengths[length]
 
     def read(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
-        """Read one batch from the history, see Watch.take."""
+        """Read one batch from the buffer, see Watch.take."""
         if self._is_stopped:
             raise NodeStopping
-        if not self.history.covers(position):
-            raise HistoryCompacted(self.history.start.revision)
-        return self.history.after(position, keys)
+        if not self.watch_buffer.covers(position):
+            raise HistoryCompacted(self.watch_buffer.start.revision)
+        return self.watch_buffer.after(position, keys)
 
     # Called by the driver
 
@@ -188,11 +196,11 @@ class Watches:
         """Hand over the new changes. Call this whenever entries were applied. ``before`` is the store's previous revision."""
         restored_at = self._store.restored_at
         if restored_at > before:
-            self._begin_history(restored_at, Position(before))
+            self._begin_buffer(restored_at, Position(before))
         changes = self._store.changes
         if changes:
             self._store.changes = []
-            self.history.add(changes)
+            self.watch_buffer.add(changes)
             if self._by_key or self._by_prefix:
                 self._offer(changes, Position(before))
 
@@ -205,7 +213,7 @@ class Watches:
         for group in concerned:
             new, group.new = group.new, []
             if not fits_part(len(new), byte_size_of(new)):
-                new = []  # too large for one batch: the watchers use the history instead
+                new = []  # too large for one batch: the watchers use the buffer instead
             for watch in group.watches:
                 watch.offer(new, before)
                 self._woken[watch] = None
@@ -218,10 +226,10 @@ class Watches:
                 yield self._by_prefix[prefix]
 
     def replaced(self, store: Store) -> None:
-        """Begin a new history after a snapshot has replaced the store. A snapshot does not contain the changes that led to it."""
+        """Begin a new buffer after a snapshot has replaced the store. A snapshot does not contain the changes that led to it."""
         position = self.position
         self._read_from(store)
-        self._begin_history(store.revision, position)
+        self._begin_buffer(store.revision, position)
 
     def snapshot_begins(self) -> None:
         """Tell all watchers that the node begins a snapshot."""

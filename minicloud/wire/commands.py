@@ -44,7 +44,14 @@ from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
-from minicloud.wire.handshake import CHECKPOINT_FORMAT, COMMANDS_FORMAT, FIRST_FORMAT, LEASES_FORMAT, OFFSET_FORMAT
+from minicloud.wire.handshake import (
+    CHECKPOINT_FORMAT,
+    COMMANDS_FORMAT,
+    FIRST_FORMAT,
+    LEASES_FORMAT,
+    OFFSET_FORMAT,
+    PAST_FORMAT,
+)
 from minicloud.wire.limits import (
     MAX_FINGERPRINT_BYTES,
     MAX_INT,
@@ -83,6 +90,8 @@ def check_size(command: Command) -> None:
 
 def format_of(command: Command) -> int:
     """Return the oldest format that supports the command, see ``minicloud.wire.handshake.FORMAT``."""
+    if _needs_past_format(command):
+        return PAST_FORMAT
     if _needs_leases_format(command):
         return LEASES_FORMAT
     if isinstance(command, Put) and not command.ttl_ms and command.fence is None:
@@ -92,6 +101,12 @@ def format_of(command: Command) -> int:
     if isinstance(command, Expire) and command.checkpoint is not None:
         return CHECKPOINT_FORMAT
     return FIRST_FORMAT if isinstance(command, Delete) and command.fence is None else COMMANDS_FORMAT
+
+
+def _needs_past_format(command: Command) -> bool:
+    if isinstance(command, Keyed):
+        return _needs_past_format(command.command)
+    return False
 
 
 def _needs_leases_format(command: Command | Get) -> bool:

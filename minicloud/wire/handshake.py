@@ -28,7 +28,7 @@ from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTE
 PROTOCOL_VERSION = 1
 """Version of the protocol between peers. It changes when members with the old version could misunderstand the new one."""
 
-FORMAT = 5
+FORMAT = 6
 """The newest format of log entries and messages that this version understands. Unlike PROTOCOL_VERSION, it may differ between two
 nodes: each sends only formats that its peer understands. A peer is rejected only if its FORMAT is below the one that the cluster
 uses (``Configuration.format``)."""
@@ -48,6 +48,9 @@ CHECKPOINT_FORMAT = 4
 
 LEASES_FORMAT = 5
 """The format that added leases, the queues of locks, tokens, the steps of Consul's API, and the extras of keys."""
+
+PAST_FORMAT = 6
+"""The format that added the past of the keys."""
 
 NONCE_BYTES = 16
 """Size of a nonce. With 128 random bits, none repeats. Sent as 32 hex digits."""

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from attrs import define, field
 
-from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.records import Change
+from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import HistoryCompacted, NodeError
 from tests.sim.clients import read_barrier
 from tests.sim.violation import Violation
@@ -172,8 +172,8 @@ class Watcher:
             self.streams.append(Stream(self._keys, start, start))
         if not self._starts_over or self._random.random() < 0.5:  # the watch begins at the same place in both cases
             after = self.streams[-1].end
-            if not node.history.covers(after):
-                raise HistoryCompacted(node.history.start.revision)
+            if not node.watch_buffer.covers(after):
+                raise HistoryCompacted(node.watch_buffer.start.revision)
         self._starts_over = False
         connection.watch = node.watch(self._keys, lambda: self._on_changes(connection), after)
         self.streams[-1].beat(connection.watch.position)

@@ -90,8 +90,8 @@ class StandInNode:
         return timed.ttl_ms / 1000 or None
 
     @property
-    def history(self):
-        return self.cluster.watches.history
+    def watch_buffer(self):
+        return self.cluster.watches.watch_buffer
 
     def watch(self, keys, on_changes, after=None):
         return self.cluster.watches.add(keys, after, on_changes)

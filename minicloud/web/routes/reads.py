@@ -23,8 +23,8 @@ from minicloud.http.messages import (
     Result,
     json_line,
 )
-from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.records import ExtraRecord
+from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import NodeStopping
 from minicloud.node.node import Node
 from minicloud.web.headers import CONDITIONS, is_outdated, mismatched, not_modified
@@ -265,9 +265,9 @@ def _may_have_changed(node: Node, key: str, after: int) -> bool:
     for _ in range(MAX_POLL_PARTS):
         if position is None:
             return False
-        if not node.history.covers(position):
+        if not node.watch_buffer.covers(position):
             return True
-        changes, position = node.history.after(position, WatchedKeys(key, is_prefix=False))
+        changes, position = node.watch_buffer.after(position, WatchedKeys(key, is_prefix=False))
         if changes:
             return True
     return True

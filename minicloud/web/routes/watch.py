@@ -15,12 +15,12 @@ from msgspec import to_builtins
 
 from minicloud.http.messages import Headers, Response, Result, overloaded
 from minicloud.http.output import PieceSender, Stream
-from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change, Record
 from minicloud.kv.store import Store
 from minicloud.kv.views import FrozenView
+from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
 from minicloud.node.node import Node
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
@@ -146,7 +146,7 @@ def _last_event(headers: Headers) -> Position | None:
 
 
 def _resume(site: Site, keys: WatchedKeys, position: Position, header_lines: bytes) -> Response:
-    history = site.node.history
+    history = site.node.watch_buffer
     if position.revision > site.node.store.revision or not history.covers(position):
         raise HistoryCompacted(history.start.revision)
     _check_room(site)

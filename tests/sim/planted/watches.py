@@ -7,9 +7,9 @@ import functools
 from twisted.internet.defer import succeed
 
 from minicloud.kv import store
-from minicloud.kv.history import History, Position, _end_of, _position_of
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change
+from minicloud.kv.watch_buffer import Position, WatchBuffer, _end_of, _position_of
 from minicloud.node import watches
 from minicloud.node.reads import Reads
 from minicloud.node.watches import Watch, Watches
@@ -29,9 +29,9 @@ def snapshot_reported_as_changes(patcher: Patcher) -> None:
     def replaced(self, held):
         position = self.position
         self._read_from(held)
-        self._begin_history(0, position)
+        self._begin_buffer(0, position)
         records = sorted(held.items(KeyRange()), key=lambda item: item[1].revision)
-        self.history.add([Change(record.revision, 0, key, "put", record, None) for key, record in records])
+        self.watch_buffer.add([Change(record.revision, 0, key, "put", record, None) for key, record in records])
 
     patcher.set(Watches, "replaced", replaced)
 
@@ -51,19 +51,19 @@ def busy_watchers_lose_changes(patcher: Patcher) -> None:
 
 @bug("If the history drops several changes at once, it only reports the oldest as missing (etcd 18089).")
 def dropped_changes_not_reported(patcher: Patcher) -> None:
-    original = History._drop
+    original = WatchBuffer._drop
 
     def drop(self, oldest):
         original(self, oldest)
         self.start = _position_of(oldest.changes[0])
 
-    patcher.set(History, "_drop", drop)
+    patcher.set(WatchBuffer, "_drop", drop)
 
 
 @bug("A watcher that resumes in the middle of a revision misses the rest of it (etcd 19179).")
 def rest_of_a_revision_missing(patcher: Patcher) -> None:
-    original = History.after
-    patcher.set(History, "after", lambda self, position, keys: original(self, Position(position.revision), keys))
+    original = WatchBuffer.after
+    patcher.set(WatchBuffer, "after", lambda self, position, keys: original(self, Position(position.revision), keys))
 
 
 def _never_wait(patcher: Patcher) -> None:
@@ -109,7 +109,7 @@ def snapshot_skips_changes(patcher: Patcher) -> None:
 
 @bug("A slow watcher does not notice that the history has dropped changes.")
 def lost_history_not_reported(patcher: Patcher) -> None:
-    patcher.set(History, "covers", lambda history, position: True)
+    patcher.set(WatchBuffer, "covers", lambda history, position: True)
 
 
 @bug("A watcher only gets the first part of the missed changes.")
@@ -157,5 +157,5 @@ def ended_watches_stay(patcher: Patcher) -> None:
 @bug("A watcher that has missed any change must start over.")
 def watchers_never_resume(patcher: Patcher) -> None:
     patcher.set(
-        History, "covers", lambda history, position: not history._parts or position >= _end_of(history._parts[-1])
+        WatchBuffer, "covers", lambda history, position: not history._parts or position >= _end_of(history._parts[-1])
     )

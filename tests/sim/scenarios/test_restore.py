@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from minicloud.kv.commands import Abandon, Put, Restore, Stage
-from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.outcomes import RestoreDone, RestoreLost, StageDone
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node import expiry
 from minicloud.node.errors import HistoryCompacted
 from tests.sim.stage import (

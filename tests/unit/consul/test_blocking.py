@@ -1,7 +1,7 @@
 import pytest
 
 from minicloud.consul.parsing import duration_ns, read_query
-from minicloud.kv.history import Position
+from minicloud.kv.watch_buffer import Position
 from tests.sim.stage import ELECTION_S, isolate
 from tests.unit.consul.client import document, error, has_response, index_of
 
@@ -48,7 +48,7 @@ def test_a_short_history_counts_as_a_change_unless_the_node_has_watched(consul, 
     newest = consul.world.put("other")
     assert index_of(waiting.response()) == index
     for role in ("follower", "other"):
-        monkeypatch.setattr(consul.world.node(role).history, "start", Position(newest))
+        monkeypatch.setattr(consul.world.node(role).watch_buffer, "start", Position(newest))
     assert index_of(consul.get(f"kv/p/?recurse&index={index}&wait=1ms")) == index
     assert index_of(consul.get(f"kv/p/?recurse&index={index}", node="other")) == newest
 

@@ -371,4 +371,4 @@ def test_a_small_node_keeps_a_shorter_history(monkeypatch):
     monkeypatch.setattr(MemoryBudget, "share_bytes", 64 * MIB)
     world = limited(n1=64 * MIB)
     run(world, *[PutMany(tuple((f"k{number}", b"", 0) for number in range(1000)))] * 3)
-    assert 1500 < len(leader_of(world).node.history) <= 2500, "it drops whole parts of up to 1000 changes"
+    assert 1500 < len(leader_of(world).node.watch_buffer) <= 2500, "it drops whole parts of up to 1000 changes"

@@ -8,8 +8,8 @@ from twisted.logger import capturedLogs
 
 from minicloud.kv import history as history_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany, Restore, Stage
-from minicloud.kv.history import Position, WatchedKeys
 from minicloud.kv.store import Store
+from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node import watches as watches_module
 from minicloud.node.errors import HistoryCompacted, NodeStopping
 from minicloud.node.reads import MAX_COMPLETED
@@ -275,7 +275,7 @@ def test_whenever_a_watcher_begins_reads_or_resumes_it_misses_nothing_and_gets_n
                 reader.watch.stop()
                 reader.watch = stage.watch(ALL, reader._on_changes, position)
         else:
-            old = stage.watches.history
+            old = stage.watches.watch_buffer
             stage.apply(*step)
             everything = list(old.after(Position(0), ALL)[0])
     stage.watches.notify()
@@ -355,7 +355,7 @@ def test_a_received_snapshot_ends_watches_because_the_changes_before_it_are_unkn
     fall_behind(world, Traffic(world), node_id)
     settle(world)
     assert isinstance(reader.error, HistoryCompacted)
-    assert reader.error.revision == world.process(node_id).node.history.start.revision
+    assert reader.error.revision == world.process(node_id).node.watch_buffer.start.revision
     assert world.process(node_id).node.watchers == 0
 
 

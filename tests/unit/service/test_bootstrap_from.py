@@ -9,9 +9,9 @@ from random import Random
 import pytest
 from attrs import evolve
 
-from minicloud.kv.history import Position
 from minicloud.kv.records import Record
 from minicloud.kv.revisions import REVISION_GAP, first_revision
+from minicloud.kv.watch_buffer import Position
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.handshake import FORMAT
@@ -80,7 +80,7 @@ def test_clients_notice_that_writes_of_another_cluster_with_this_backup_are_lost
         startup.advance(2)
         new = startup.put().revision
         assert new > max(lost)
-        assert not any(startup.node.history.covers(Position(each)) for each in lost), "a watcher gets a 410"
+        assert not any(startup.node.watch_buffer.covers(Position(each)) for each in lost), "a watcher gets a 410"
         lost.append(new)
 
 

@@ -9,8 +9,8 @@ from random import Random
 import pytest
 
 from minicloud.kv.commands import Keyed, Put, Restore, Stage
-from minicloud.kv.history import Position
 from minicloud.kv.revisions import REVISION_GAP
+from minicloud.kv.watch_buffer import Position
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind, HardState, SnapshotMeta
 from minicloud.service.errors import StartError
@@ -90,7 +90,7 @@ def test_clients_of_the_old_cluster_notice_that_writes_were_lost() -> None:
     again.advance(2)
     lost = again.node.store.get("unconfirmed").create_revision + 1_000_000_000
     assert again.put().revision > lost
-    assert not again.node.history.covers(Position(lost)), "the watcher gets a 410"
+    assert not again.node.watch_buffer.covers(Position(lost)), "the watcher gets a 410"
     assert again.node.store.get("b").revision > lost, "a client that waits for the next change gets the older value"
 
 

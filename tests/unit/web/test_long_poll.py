@@ -107,7 +107,7 @@ def test_after_a_revision_an_earlier_change_counts(world, node):
 def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world, node, monkeypatch, limit):
     start = world.revision()
     if limit == "history":
-        monkeypatch.setattr(world.node(node).history, "_max_changes", 1)
+        monkeypatch.setattr(world.node(node).watch_buffer, "_max_changes", 1)
     else:
         monkeypatch.setattr(reads, "MAX_POLL_PARTS", 0)
     world.put("other")
@@ -120,7 +120,7 @@ def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world,
 
 def test_an_unchanged_key_is_waited_for_however_old_it_is(world, monkeypatch):
     revision = world.put("k")
-    monkeypatch.setattr(world.node().history, "_max_changes", 1)
+    monkeypatch.setattr(world.node().watch_buffer, "_max_changes", 1)
     world.fill(["a", "b"])
     assert Poll(world, f"wait=30s&after={revision}").is_waiting
 

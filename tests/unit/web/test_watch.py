@@ -165,7 +165,7 @@ def test_after_a_failover_watchers_resume_elsewhere(world):
 
 def test_a_node_that_no_longer_knows_the_changes_returns_410_and_another_may_know_them(world, node, monkeypatch):
     start = world.revision()
-    monkeypatch.setattr(world.node(node).history, "_max_changes", 1)
+    monkeypatch.setattr(world.node(node).watch_buffer, "_max_changes", 1)
     world.apply(Put("a", b""), Put("b", b""))
     settle(world.cluster)
     response = world.ask("GET", f"/watch?from={start}", node=node)
@@ -230,7 +230,7 @@ def test_a_client_that_pauses_misses_nothing(world, node):
 def test_a_client_that_is_too_slow_is_disconnected_and_learns_why(world, node, monkeypatch):
     watcher = Watcher(world, node=node)
     watcher.stop_reading()
-    monkeypatch.setattr(world.node(node).history, "_max_changes", 2)
+    monkeypatch.setattr(world.node(node).watch_buffer, "_max_changes", 2)
     for _ in range(4):
         world.apply(Put("k", b""))
     settle(world.cluster)

@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from minicloud.kv import history as history_module
-from minicloud.kv.history import History, Position, WatchedKeys
 from minicloud.kv.records import Change, Record
+from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 
 ALL = WatchedKeys("", is_prefix=True)
 
@@ -48,7 +48,7 @@ watched = st.builds(WatchedKeys, st.sampled_from(["", "a", "a/", "b", "c"]), st.
 def test_a_watcher_gets_every_change_of_its_keys_once_and_in_order_or_learns_that_some_are_gone(
     turns, wanted, max_changes, max_bytes, first
 ):
-    history, everything, revision = History(first, max_changes, max_bytes), [], first
+    history, everything, revision = WatchBuffer(first, max_changes, max_bytes), [], first
     for turn in turns:
         changes = []
         for entry in turn:
@@ -77,7 +77,7 @@ def test_a_watcher_gets_every_change_of_its_keys_once_and_in_order_or_learns_tha
 
 
 def test_a_new_history_covers_only_what_follows():
-    history = History(7)
+    history = WatchBuffer(7)
     assert not history.covers(Position(6))
     assert not history.covers(Position(7, 2))
     assert history.covers(Position(7))
@@ -85,7 +85,7 @@ def test_a_new_history_covers_only_what_follows():
 
 
 def test_a_position_without_a_number_is_after_all_changes_of_its_revision():
-    history = History(0)
+    history = WatchBuffer(0)
     history.add([change(3, 1, "a"), change(3, 2, "b"), change(4)])
     assert [each.revision for each in read(history, Position(3))] == [4]
     assert [each.key for each in read(history, Position(3, 1))] == ["b", "k"]
@@ -94,7 +94,7 @@ def test_a_position_without_a_number_is_after_all_changes_of_its_revision():
 
 
 def test_one_part_has_a_few_changes_of_limited_size_or_a_single_large_one():
-    history = History(0)
+    history = WatchBuffer(0)
     large = bytes(history_module.MAX_PART_BYTES)
     history.add([change(n, value=b"") for n in range(1, 2500)] + [change(2500, value=large), change(2501, value=large)])
     sizes, position = [], Position(0)
@@ -107,6 +107,6 @@ def test_one_part_has_a_few_changes_of_limited_size_or_a_single_large_one():
 
 
 def test_the_history_shares_values_with_the_store():
-    history, written = History(0), change(1)
+    history, written = WatchBuffer(0), change(1)
     history.add([written])
     assert read(history, Position(0))[0].record is written.record

@@ -11,14 +11,14 @@ from attrs import define, field, frozen
 from minicloud.kv.records import Change
 
 MAX_CHANGES = 200_000
-"""Limit on the changes in the history. At 30,000 writes a second, the history covers six seconds: long enough for a watcher to resume
-after an election. With small values, the history uses up to 60 MB."""
+"""Limit on the changes in the buffer. At 30,000 writes a second, the buffer covers six seconds: long enough for a watcher to resume
+after an election. With small values, the buffer uses up to 60 MB."""
 
 MAX_BYTES = 64 * 1024 * 1024
-"""Limit on the keys and values in the history, in bytes. A value stays here even after its key is overwritten or deleted."""
+"""Limit on the keys and values in the buffer, in bytes. A value stays here even after its key is overwritten or deleted."""
 
 MAX_PART_CHANGES = 1000
-"""Limit on the changes in one part of the history. Reading or dropping a part takes under 0.1 ms."""
+"""Limit on the changes in one part of the buffer. Reading or dropping a part takes under 0.1 ms."""
 
 MAX_PART_BYTES = 256 * 1024
 """Limit on the keys and values in one part, in bytes. A value above the limit gets its own part. Encoding a part takes a few
@@ -29,7 +29,7 @@ _ALL = 2**31
 
 
 class Position(NamedTuple):
-    """A place in the history, right after one Change. ``revision`` and ``number`` identify that change."""
+    """A place in the buffer, right after one Change. ``revision`` and ``number`` identify that change."""
 
     revision: int
     number: int = _ALL
@@ -73,13 +73,13 @@ def _end_of(part: _Part) -> Position:
     return _position_of(part.changes[-1])
 
 
-class History:
+class WatchBuffer:
     """The newest changes, in order. They are split into small parts, so that no call takes long."""
 
     def __init__(self, revision: int, max_changes: int = MAX_CHANGES, max_bytes: int = MAX_BYTES) -> None:
-        """Begin an empty history. The first change comes after ``revision``."""
+        """Begin an empty buffer. The first change comes after ``revision``."""
         self.start = Position(revision)
-        """The history has every change that comes after this position."""
+        """The buffer has every change that comes after this position."""
         self._max_changes = max_changes
         self._max_bytes = max_bytes
         self._parts: list[_Part] = []
@@ -120,14 +120,14 @@ class History:
             yield
 
     def covers(self, position: Position) -> bool:
-        """Return whether the history has every change after a position."""
+        """Return whether the buffer has every change after a position."""
         return position >= self.start
 
     def after(self, position: Position, keys: WatchedKeys) -> tuple[list[Change], Position | None]:
         """Return the next changes of ``keys`` after ``position``, and the position for the next call.
 
-        The returned position is None at the end of the history. Each call searches only one part, so an empty list does not
-        mean that the history has ended.
+        The returned position is None at the end of the buffer. Each call searches only one part, so an empty list does not
+        mean that the buffer has ended.
         """
         assert self.covers(position), f"{position} is before {self.start}"
         parts = self._parts
