@@ -9,7 +9,7 @@ from typing import Any
 from attrs import Factory, define
 from twisted.logger import globalLogPublisher
 
-from minicloud.kv import history, ordered, store
+from minicloud.kv import ordered, store, watch_buffer
 from minicloud.node import driver, expiry, membership, reads, snapshot_transfer, snapshots, waiters, watches
 from minicloud.peer.links import BAR_S
 from minicloud.raft import log, replication
@@ -59,7 +59,7 @@ PROBE_EVERY_S = 0.05
 
 SMALL_LIMITS = {
     (store, "MAX_DELETED_KEYS"): 3,
-    (history, "MAX_PART_CHANGES"): MAX_PART_CHANGES,
+    (watch_buffer, "MAX_PART_CHANGES"): MAX_PART_CHANGES,
     (watches, "MAX_CHANGES"): MAX_CHANGES,
     (ordered, "MAX_BLOCK_KEYS"): 3,
     (snapshot_transfer, "MAX_CHUNK_BYTES"): 500,

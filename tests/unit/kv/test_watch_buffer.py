@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from minicloud.kv import history as history_module
+from minicloud.kv import watch_buffer as buffer_module
 from minicloud.kv.records import Change, Record
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 
@@ -27,8 +27,8 @@ def read(history, position, keys=ALL):
 
 @pytest.fixture
 def small_parts(monkeypatch):
-    monkeypatch.setattr(history_module, "MAX_PART_CHANGES", 4)
-    monkeypatch.setattr(history_module, "MAX_PART_BYTES", 20)
+    monkeypatch.setattr(buffer_module, "MAX_PART_CHANGES", 4)
+    monkeypatch.setattr(buffer_module, "MAX_PART_BYTES", 20)
 
 
 keys = st.sampled_from(["a", "a/b", "a/c", "b", "ä"])
@@ -95,14 +95,14 @@ def test_a_position_without_a_number_is_after_all_changes_of_its_revision():
 
 def test_one_part_has_a_few_changes_of_limited_size_or_a_single_large_one():
     history = WatchBuffer(0)
-    large = bytes(history_module.MAX_PART_BYTES)
+    large = bytes(buffer_module.MAX_PART_BYTES)
     history.add([change(n, value=b"") for n in range(1, 2500)] + [change(2500, value=large), change(2501, value=large)])
     sizes, position = [], Position(0)
     while position is not None:
         part, position = history.after(position, ALL)
         sizes.append(len(part))
     assert sum(sizes) == 2501
-    assert max(sizes) <= history_module.MAX_PART_CHANGES
+    assert max(sizes) <= buffer_module.MAX_PART_CHANGES
     assert sizes[-2:] == [1, 1]
 
 

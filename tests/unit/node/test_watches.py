@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.logger import capturedLogs
 
-from minicloud.kv import history as history_module
+from minicloud.kv import watch_buffer as buffer_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany, Restore, Stage
 from minicloud.kv.store import Store
 from minicloud.kv.watch_buffer import Position, WatchedKeys
@@ -226,7 +226,7 @@ def test_many_changes_at_once_are_taken_in_parts():
     while watch.has_more:
         sizes.append(len(watch.take()))
     assert sum(sizes) == 5000
-    assert max(sizes) <= history_module.MAX_PART_CHANGES
+    assert max(sizes) <= buffer_module.MAX_PART_CHANGES
 
 
 def test_a_failing_watcher_harms_nobody_else():

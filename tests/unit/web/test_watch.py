@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from minicloud.http.limits import TURN_BUDGET_S
-from minicloud.kv import history as history_module
+from minicloud.kv import watch_buffer as buffer_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS
@@ -251,7 +251,7 @@ def turns(world, monkeypatch):
 
 
 def test_a_large_catch_up_reads_one_part_of_the_history_in_each_turn(world, turns, monkeypatch):
-    monkeypatch.setattr(history_module, "MAX_PART_CHANGES", 10)
+    monkeypatch.setattr(buffer_module, "MAX_PART_CHANGES", 10)
     start = world.revision()
     world.fill(f"k{number}" for number in range(100))
     Watcher(world, f"?from={start}").until(100)
