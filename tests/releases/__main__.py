@@ -47,6 +47,16 @@ def write_keys(node: Node, prefix: str, release: str) -> None:
     node.succeed("DELETE", f"/kv?prefix={prefix}/tree/a")
     line = json.dumps({"key": f"{prefix}/imported", "value": "1"}).encode()
     assert node.ask("POST", "/kv", line, Content_Type="application/x-ndjson").status == 200
+    if release == "0.2":
+        return
+    lease = node.succeed("POST", f"/leases?ttl=1000h&name={prefix}").json()["id"]
+    node.succeed("PUT", f"/kv/{prefix}/leased?lease={lease}", b"1")
+    node.succeed("PUT", f"/v1/kv/{prefix}/flagged?flags=7", b"1")
+    session = node.succeed("PUT", "/v1/session/create").json()["ID"]
+    assert node.succeed("PUT", f"/v1/kv/{prefix}/held?acquire={session}", b"1").json()
+    queue = f"/locks/{prefix}/queued?ttl=1000h&wait=0&ticket="
+    node.succeed("POST", queue + "holder")
+    assert node.ask("POST", queue + "first").json()["queued"]
 
 
 def record_data(release: str, source: Path, folder: Path, kept: Path) -> None:

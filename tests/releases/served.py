@@ -76,7 +76,8 @@ def served(cluster: Cluster, **variables: str) -> set[str]:
 
 def _has_history(node: Node) -> bool:
     document = node.json("/events?format=json")
-    return bool(document["rates"]["samples"]) and all(each["reported"] for each in document["cluster"]["members"])
+    sampled = all(document[name]["samples"] for name in ("rates", "member_rates") if name in document)
+    return sampled and all(each["reported"] for each in document["cluster"]["members"])
 
 
 def _responses(node: Node) -> Iterator[str]:

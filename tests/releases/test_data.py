@@ -22,8 +22,9 @@ def kept_keys(release):
 
 
 def assert_has_keys(node, release, *fields):
-    """Compare these fields of all keys, and whether and when they expire."""
-    found, expected = node.succeed("GET", "/kv").json()["items"], kept_keys(release)
+    """Compare these fields of all keys, and whether and when they expire. Without "lock", no lock may be left."""
+    found = node.succeed("GET", "/kv").json()["items"]
+    expected = [item for item in kept_keys(release) if "lock" in fields or not item.get("lock")]
     names = ("key", "value", "value_base64", *fields)
     assert [[item.get(name) for name in names] for item in found] == [
         [item.get(name) for name in names] for item in expected
@@ -86,9 +87,9 @@ def test_a_backup_begins_a_cluster_and_can_be_restored(release, tmp_path):
     backup = str(KEPT / release / "backup.ndjson")
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("node1", bootstrap=True, bootstrap_from=backup).start().wait_ready()
-        assert_has_keys(node, release)
+        assert_has_keys(node, release, "flags")
         node.succeed("DELETE", "/kv?prefix=log/")
         node.put("new", b"1")
         done = run(tmp_path, CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", "restore", backup, "--yes")
         assert done.returncode == 0, done.stderr
-        assert_has_keys(node, release)
+        assert_has_keys(node, release, "flags")

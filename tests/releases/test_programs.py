@@ -12,7 +12,7 @@ from tests.support.processes import CLOUDCTL, run
 
 pytestmark = pytest.mark.thorough
 
-PRINTED = {"0.1": r"blue, at revision \d+\n", "0.2": r"b'red'\n"}
+PRINTED = {"0.1": r"blue, at revision \d+\n", "0.2": r"b'red'\n", "0.3": ""}
 
 KEYS = 313
 """More than the first page of a listing."""
@@ -20,7 +20,9 @@ KEYS = 313
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_python_example_of_a_readme_runs(release, source_of, tmp_path):
-    (program,) = re.findall(r"```python\n(.*?)```", (source_of(release) / "README.md").read_text("utf-8"), re.DOTALL)
+    (program,) = re.findall(
+        r"```python(?: dev)?\n(.*?)```", (source_of(release) / "README.md").read_text("utf-8"), re.DOTALL
+    )
     with cluster_in(tmp_path) as cluster:
         for number, name in enumerate(NAMES, start=9001):  # Tests run side by side, so each has its own ports.
             program = program.replace(f":{number}", f":{cluster.members[name].http_port}")
