@@ -7,7 +7,7 @@
     with Client("http://127.0.0.1:9001,http://127.0.0.1:9002") as kv:
         kv["greeting"] = b"hello"
 
-The clients use only the HTTP interface of a cluster. They share all code that does no I/O: ``keys`` has the API, ``routing`` chooses the
+The clients use only the HTTP interface of a cluster. They share all code that does no I/O: ``methods`` has the API, ``routing`` chooses the
 server for each request, ``watching`` follows changes, ``locks``, ``leases`` and ``renewals`` hold locks and leases,
 ``requests`` builds requests, and ``responses`` parses responses. ``transport`` explains how the same code runs in all three clients.
 
@@ -21,7 +21,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from minicloud.client.deprecated import old_name
+from minicloud.client.deprecated import OLD_NAMES
 from minicloud.client.errors import (
     ClientClosed,
     ClientError,
@@ -42,6 +42,7 @@ from minicloud.client.errors import (
     StoreFull,
     Unauthorized,
     Unavailable,
+    old_name,
 )
 from minicloud.client.results import (
     AddResult,
@@ -72,7 +73,7 @@ _MODULES = {"AsyncClient": "asynchronous", "Client": "blocking", "TwistedClient"
 def __getattr__(name: str) -> Any:
     """Import a client when it is first used, or return what a name of minicloud 0.1 stands for."""
     if name not in _MODULES:
-        return old_name(__name__, name)
+        return old_name(__name__, name, OLD_NAMES)
     return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import re
+from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.errors import LeaseLost
@@ -15,6 +17,11 @@ from minicloud.limits import MAX_TOKEN_BYTES, is_token
 
 Duration: TypeAlias = float | timedelta | str
 """Seconds, a timedelta, or a text such as ``"30s"``."""
+
+FilePath: TypeAlias = str | os.PathLike[str]
+
+_Arguments = ParamSpec("_Arguments")
+_Client = TypeVar("_Client")
 
 
 def seconds_of(name: str, duration: Duration) -> float:
@@ -92,3 +99,20 @@ def from_environment() -> dict[str, Any]:
         "servers": os.environ.get("MINICLOUD_SERVER") or DEFAULT_SERVER,
         "token": first_of(os.environ.get("AUTH_TOKEN", "").strip()),
     }
+
+
+def reading_environment(
+    init: Callable[Concatenate[_Client, _Arguments], None],
+) -> classmethod[_Client, _Arguments, _Client]:
+    """Return the method ``from_env`` for a client's ``__init__``. Editors and ``help`` show the arguments of ``init`` for it."""
+
+    def from_env(cls: Any, /, *arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Client:
+        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. An argument overrides its variable."""
+        found = from_environment()
+        if arguments:
+            del found["servers"]
+        client: _Client = cls(*arguments, **found | options)
+        return client
+
+    vars(from_env)["__signature__"] = inspect.signature(init).replace(return_annotation="Self")
+    return classmethod(from_env)

@@ -8,18 +8,19 @@ from collections.abc import Iterable
 from copy import copy
 from functools import partial
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Generic, Self, TypeVar
 from weakref import WeakKeyDictionary
 
 import httpx
 
 from minicloud.addresses import DEFAULT_SERVER
-from minicloud.client.arguments import Duration, from_environment
+from minicloud.client.arguments import Duration, FilePath, reading_environment
+from minicloud.client.base_transport import trusting
 from minicloud.client.errors import ClientError, LockTaken
 from minicloud.client.httpx_transport import CLIENT_OPTIONS, AsyncTransport, ConnectionsByLoop, connection_options
-from minicloud.client.keys import Keys
 from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
+from minicloud.client.methods import Methods
 from minicloud.client.renewals import Renewed
 from minicloud.client.requests import ClientRequest
 from minicloud.client.servers import parse_servers
@@ -30,7 +31,7 @@ from minicloud.durations import DEFAULT_TIMEOUT_S
 _State = TypeVar("_State", bound=Renewed)
 
 
-class AsyncClient(Keys):
+class AsyncClient(Methods):
     """A client for the keys of a cluster, with asynchronous versions of the methods of ``Client``.
 
     ::
@@ -50,10 +51,11 @@ class AsyncClient(Keys):
         *,
         token: str = "",
         timeout_s: float = DEFAULT_TIMEOUT_S,
+        ca_file: FilePath | None = None,
         ssl_context: ssl.SSLContext | None = None,
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
-        bases = parse_servers(servers)
+        bases, ssl_context = parse_servers(servers), trusting(ca_file, ssl_context)
         transport = transport or ConnectionsByLoop(
             partial(httpx.AsyncHTTPTransport, **connection_options(bases, ssl_context))
         )
@@ -63,10 +65,7 @@ class AsyncClient(Keys):
         self._turns: WeakKeyDictionary[asyncio.AbstractEventLoop, Turns] | None = WeakKeyDictionary()
         """None in a copy whose calls do not queue."""
 
-    @classmethod
-    def from_env(cls, **options: Any) -> Self:
-        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. ``options``: further arguments."""
-        return cls(**from_environment() | options)
+    from_env = reading_environment(__init__)
 
     async def __aenter__(self) -> Self:
         return self
@@ -112,7 +111,7 @@ class AsyncClient(Keys):
         return urgent
 
 
-class _Block(Generic[_State]):
+class _AsyncBlock(Generic[_State]):
     """Holds a lock or a lease in an ``async with`` block. A task renews it, and cancels the block if it is lost."""
 
     def __init__(self, state: _State) -> None:
@@ -153,6 +152,11 @@ class _Block(Generic[_State]):
         finally:
             self._left()
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether it has ended, or may have expired."""
+        return self._state.is_lost
+
     def _left(self) -> None:
         """Do what follows the end of the block."""
 
@@ -164,7 +168,7 @@ class _Block(Generic[_State]):
             block.cancel()
 
 
-class AsyncClusterLock(_Block[LockState]):
+class AsyncClusterLock(_AsyncBlock[LockState]):
     """A lock that is held in an ``async with`` block. See :meth:`AsyncClient.lock`."""
 
     def __init__(self, state: LockState) -> None:
@@ -194,15 +198,10 @@ class AsyncClusterLock(_Block[LockState]):
         self._in_use.release()
 
 
-class AsyncClusterLease(_Block[LeaseState]):
+class AsyncClusterLease(_AsyncBlock[LeaseState]):
     """A lease that is held in an ``async with`` block. See :meth:`AsyncClient.lease`."""
 
     @property
     def id(self) -> int:
         """The lease's id."""
         return self._state.id
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has ended, or may have expired."""
-        return self._state.is_lost

@@ -12,6 +12,7 @@ from collections.abc import Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
+from minicloud.client.arguments import FilePath
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import MAX_RESPONSE_BYTES
 from minicloud.client.transport import Interruptible, run
@@ -65,6 +66,13 @@ class ThreadTransport(BaseTransport):
     async def pause(self, seconds: float) -> None:
         """Sleep."""
         time.sleep(seconds)
+
+
+def trusting(ca_file: FilePath | None, given: ssl.SSLContext | None) -> ssl.SSLContext | None:
+    """Return the context that a client's arguments ``ca_file`` and ``ssl_context`` ask for, if any."""
+    if ca_file is not None and given is not None:
+        raise ValueError("give either ca_file or ssl_context, not both")
+    return given if ca_file is None else ssl.create_default_context(cafile=ca_file)
 
 
 def tls_context(servers: Iterable[str], given: ssl.SSLContext | None) -> ssl.SSLContext:

@@ -13,15 +13,17 @@ from contextlib import suppress
 from copy import copy
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from minicloud.addresses import DEFAULT_SERVER
-from minicloud.client.arguments import Duration, from_environment
+from minicloud.client.arguments import Duration, FilePath, reading_environment
+from minicloud.client.base_transport import trusting
 from minicloud.client.deprecated import deferred_client
 from minicloud.client.errors import ClientError, LockTaken, NotFound
-from minicloud.client.keys import GetOptions, Keys
+from minicloud.client.keys import GetOptions
 from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
+from minicloud.client.methods import Methods
 from minicloud.client.renewals import Renewed
 from minicloud.client.results import Value, WatchEvent
 from minicloud.client.servers import parse_servers
@@ -41,9 +43,9 @@ _State = TypeVar("_State", bound=Renewed)
 
 
 def _blocking(
-    method: Callable[Concatenate[Keys, _Arguments], Coroutine[Any, Any, _Result]],
+    method: Callable[Concatenate[Methods, _Arguments], Coroutine[Any, Any, _Result]],
 ) -> Callable[Concatenate[Client, _Arguments], _Result]:
-    """Wrap a coroutine method of Keys in a blocking method."""
+    """Wrap a coroutine method of Methods in a blocking method."""
 
     @functools.wraps(method)
     def call(client: Client, /, *args: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
@@ -53,9 +55,9 @@ def _blocking(
 
 
 def _iterating(
-    method: Callable[Concatenate[Keys, _Arguments], AsyncGenerator[_Result, None]],
+    method: Callable[Concatenate[Methods, _Arguments], AsyncGenerator[_Result, None]],
 ) -> Callable[Concatenate[Client, _Arguments], Iterator[_Result]]:
-    """Wrap an async generator method of Keys in a blocking generator."""
+    """Wrap an async generator method of Methods in a blocking generator."""
 
     @functools.wraps(method)
     def iterate(client: Client, /, *args: _Arguments.args, **options: _Arguments.kwargs) -> Iterator[_Result]:
@@ -94,15 +96,10 @@ class Client:
     - ``servers``: base URLs, separated by commas or in a list. The client tries them in order, and keeps using a server that responds.
     - ``token``: sent only to these servers and to the members of their cluster.
     - ``timeout_s``: timeout for one call, in seconds, including all retries.
-    - ``ssl_context``: for HTTPS; by default, the system's certificates are trusted.
+    - ``ca_file``: for HTTPS, a PEM file with the CAs to trust; by default, the system's certificates are trusted.
+    - ``ssl_context``: instead of ``ca_file``, for other settings of TLS.
     - ``transport``: replaces real connections in tests, for example by ``httpx.MockTransport``.
     """
-
-    def __new__(cls, *arguments: Any, **options: Any) -> Self:
-        """Return the client of minicloud 0.1 if an argument is given that only that client has."""
-        if options.keys() & {"reactor", "agent", "random"}:
-            return cast(Self, deferred_client(*arguments, **options))
-        return super().__new__(cls)
 
     def __init__(
         self,
@@ -110,17 +107,24 @@ class Client:
         *,
         token: str = "",
         timeout_s: float = DEFAULT_TIMEOUT_S,
+        ca_file: FilePath | None = None,
         ssl_context: ssl.SSLContext | None = None,
         transport: httpx.BaseTransport | None = None,
     ) -> None:
-        bases = parse_servers(servers)
+        bases, ssl_context = parse_servers(servers), trusting(ca_file, ssl_context)
         self._transport = SocketTransport(bases, ssl_context) if transport is None else _through_httpx(transport)
-        self._keys = Keys(self._transport, bases, token=token, timeout_s=timeout_s)
+        self._keys = Methods(self._transport, bases, token=token, timeout_s=timeout_s)
 
-    @classmethod
-    def from_env(cls, **options: Any) -> Self:
-        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. ``options``: further arguments."""
-        return cls(**from_environment() | options)
+    if not TYPE_CHECKING:  # Editors and ``help`` are to show the arguments of ``__init__``.
+
+        @functools.wraps(__init__, assigned=())
+        def __new__(cls, *arguments: Any, **options: Any) -> Self:
+            """Return the client of minicloud 0.1 if an argument is given that only that client has."""
+            if options.keys() & {"reactor", "agent", "random"}:
+                return deferred_client(*arguments, **options)
+            return super().__new__(cls)
+
+    from_env = reading_environment(__init__)
 
     def __enter__(self) -> Self:
         return self
@@ -138,28 +142,37 @@ class Client:
         other._keys = self._keys.with_timeout(timeout_s)
         return other
 
-    put = _blocking(Keys.put)
-    item = _blocking(Keys.item)
-    head = _blocking(Keys.head)
-    delete = _blocking(Keys.delete)
-    delete_prefix = _blocking(Keys.delete_prefix)
-    add = _blocking(Keys.add)
-    txn = _blocking(Keys.txn)
-    txn_json = _blocking(Keys.txn_json)
-    count = _blocking(Keys.count)
-    page = _blocking(Keys.page)
-    pages = _iterating(Keys.pages)
-    list = _iterating(Keys.list)
-    create_lease = _blocking(Keys.create_lease)
-    renew_lease = _blocking(Keys.renew_lease)
-    revoke_lease = _blocking(Keys.revoke_lease)
-    lease_info = _blocking(Keys.lease_info)
-    leases = _iterating(Keys.leases)
-    members = _blocking(Keys.members)
-    status = _blocking(Keys.status)
-    create_token = _blocking(Keys.create_token)
-    tokens = _blocking(Keys.tokens)
-    revoke_token = _blocking(Keys.revoke_token)
+    put = _blocking(Methods.put)
+    item = _blocking(Methods.item)
+    head = _blocking(Methods.head)
+    delete = _blocking(Methods.delete)
+    delete_prefix = _blocking(Methods.delete_prefix)
+    add = _blocking(Methods.add)
+    txn = _blocking(Methods.txn)
+    txn_json = _blocking(Methods.txn_json)
+    count = _blocking(Methods.count)
+    page = _blocking(Methods.page)
+    pages = _iterating(Methods.pages)
+    list = _iterating(Methods.list)
+    create_lease = _blocking(Methods.create_lease)
+    renew_lease = _blocking(Methods.renew_lease)
+    revoke_lease = _blocking(Methods.revoke_lease)
+    lease_info = _blocking(Methods.lease_info)
+    leases = _iterating(Methods.leases)
+    export = _iterating(Methods.export)
+    import_lines = _blocking(Methods.import_lines)
+    backup = _iterating(Methods.backup)
+    restore = _blocking(Methods.restore)
+    members = _blocking(Methods.members)
+    status = _blocking(Methods.status)
+    join = _blocking(Methods.join)
+    remove = _blocking(Methods.remove)
+    transfer = _blocking(Methods.transfer)
+    dismiss = _blocking(Methods.dismiss)
+    debug = _blocking(Methods.debug)
+    create_token = _blocking(Methods.create_token)
+    tokens = _blocking(Methods.tokens)
+    revoke_token = _blocking(Methods.revoke_token)
 
     if TYPE_CHECKING:  # ``_blocking`` cannot pass on overloads.
 
@@ -168,18 +181,18 @@ class Client:
         @overload
         def get(self, key: str, default: _Result, **options: Unpack[GetOptions]) -> Value | _Result: ...
         def get(self, key: str, default: object = ..., **options: Unpack[GetOptions]) -> object:
-            """See :meth:`Keys.get`."""
+            """See :meth:`Methods.get`."""
 
     else:
-        get = _blocking(Keys.get)
+        get = _blocking(Methods.get)
 
     def watch(
         self, prefix: str = "", *, key: str | None = None, initial: bool = False, after: int | str | None = None
     ) -> Watch:
-        """See :meth:`Keys.watch`."""
+        """See :meth:`Methods.watch`."""
         return Watch(self._keys.watch(prefix, key=key, initial=initial, after=after))
 
-    watch.__doc__ = Keys.watch.__doc__
+    watch.__doc__ = Methods.watch.__doc__
 
     def lock(
         self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None
@@ -319,6 +332,15 @@ class _Block(Generic[_State]):
         finally:
             self._left()
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether it has ended, or may have expired."""
+        return self._state.is_lost
+
+    def wait_lost(self, timeout_s: float | None = None) -> bool:
+        """Wait until it is lost or the block ends. Return False if ``timeout_s`` passes first."""
+        return self._ended.wait(timeout_s)
+
     def _left(self) -> None:
         """Do what follows the end of the block."""
 
@@ -367,12 +389,3 @@ class ClusterLease(_Block[LeaseState]):
     def id(self) -> int:
         """The lease's id."""
         return self._state.id
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has ended, or may have expired."""
-        return self._state.is_lost
-
-    def wait_lost(self, timeout_s: float | None = None) -> bool:
-        """Wait until the lease is lost or the block ends. Return False if ``timeout_s`` passes first."""
-        return self._ended.wait(timeout_s)

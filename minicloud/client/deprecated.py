@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from minicloud.addresses import DEFAULT_SERVER
-from minicloud.client.errors import ErrorResponse, FailedAttempt, InvalidResponse, ProblemDetails
+from minicloud.client.errors import OLD_ERROR_NAMES, warn
 from minicloud.client.results import ClusterMember, ClusterMembers
 from minicloud.durations import DEFAULT_TIMEOUT_S
 
@@ -16,30 +15,13 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 OLD_NAMES: dict[str, tuple[object, str]] = {
-    "BadAnswer": (InvalidResponse, "InvalidResponse"),
+    **OLD_ERROR_NAMES,
     "DEFAULT_SERVER": (DEFAULT_SERVER, repr(DEFAULT_SERVER)),
     "DEFAULT_TIMEOUT_S": (DEFAULT_TIMEOUT_S, repr(DEFAULT_TIMEOUT_S)),
-    "ErrorAnswer": (ErrorResponse, "ErrorResponse"),
     "Member": (ClusterMember, "ClusterMember"),
     "Members": (ClusterMembers, "ClusterMembers"),
-    "Problem": (ProblemDetails, "ProblemDetails"),
-    "Setback": (FailedAttempt, "FailedAttempt"),
 }
 """For each name: what it stands for, and what to write instead."""
-
-
-def warn(old: str, new: str, stacklevel: int = 3) -> None:
-    """Warn that the caller's caller uses an old name."""
-    warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=stacklevel)
-
-
-def old_name(module: str, name: str) -> Any:
-    """Return what an old name stands for. Call this from a module's ``__getattr__``. Raises AttributeError."""
-    if name not in OLD_NAMES:
-        raise AttributeError(f"module {module!r} has no attribute {name!r}")
-    found, new = OLD_NAMES[name]
-    warn(f"{module}.{name}", new, stacklevel=4)
-    return found
 
 
 def deferred_client(*arguments: Any, **options: Any) -> Any:
@@ -71,10 +53,14 @@ def deferred_client_type() -> type:
         __init__.__wrapped__ = Current.__init__  # type: ignore[attr-defined]  # For pydoc.
         list = started(Current.page)
 
+        def close(self) -> Deferred[None]:
+            """Close the idle connections."""
+            return self.current._treq.close_idle()
+
         @wraps(Current.pages)
         def pages(self, *arguments: Any, **options: Any) -> Any:
             return self.current.pages(*arguments, **options)
 
-    for name in ("put", "get", "head", "delete", "count", "members", "status", "join", "remove", "transfer", "close"):
+    for name in ("put", "get", "head", "delete", "count", "members", "status", "join", "remove", "transfer"):
         setattr(DeferredClient, name, started(getattr(Current, name)))
     return DeferredClient

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Mapping
-from importlib import import_module
 from typing import Any
 
 from attrs import define, field, frozen
@@ -49,7 +49,7 @@ class FailedAttempt:
     @property
     def endless(self) -> bool:
         """Deprecated: the name of ``too_long`` in minicloud 0.1."""
-        _deprecated().warn("endless", "too_long")
+        warn("endless", "too_long")
         return self.too_long
 
     def __str__(self) -> str:
@@ -131,7 +131,7 @@ class Unavailable(ClientError):
     @property
     def setbacks(self) -> tuple[FailedAttempt, ...]:
         """Deprecated: the name of ``attempts`` in minicloud 0.1."""
-        _deprecated().warn("Unavailable.setbacks", "attempts")
+        warn("Unavailable.setbacks", "attempts")
         return self.attempts
 
     def __str__(self) -> str:
@@ -203,12 +203,29 @@ class LeaseLost(ClientError):
         return self.reason
 
 
-def _deprecated() -> Any:
-    return import_module("minicloud.client.deprecated")  # It imports this module.
+OLD_ERROR_NAMES: dict[str, tuple[object, str]] = {
+    "BadAnswer": (InvalidResponse, "InvalidResponse"),
+    "ErrorAnswer": (ErrorResponse, "ErrorResponse"),
+    "Problem": (ProblemDetails, "ProblemDetails"),
+    "Setback": (FailedAttempt, "FailedAttempt"),
+}
+"""For each name of minicloud 0.1: what it stands for, and what to write instead."""
+
+
+def warn(old: str, new: str, stacklevel: int = 3) -> None:
+    """Warn that the caller's caller uses an old name."""
+    warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=stacklevel)
+
+
+def old_name(module: str, name: str, known: Mapping[str, tuple[object, str]]) -> Any:
+    """Return what an old name stands for. Call this from a module's ``__getattr__``. Raises AttributeError."""
+    if name not in known:
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
+    found, new = known[name]
+    warn(f"{module}.{name}", new, stacklevel=4)
+    return found
 
 
 def __getattr__(name: str) -> Any:
     """Return an error by its name in minicloud 0.1."""
-    if name.startswith("_"):
-        raise AttributeError(name)
-    return _deprecated().old_name(__name__, name)
+    return old_name(__name__, name, OLD_ERROR_NAMES)

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import ssl
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from math import inf
 from typing import Any, TypeVar
 
@@ -24,7 +24,7 @@ from minicloud.client.base_transport import (
     tls_context,
 )
 from minicloud.client.errors import ClientClosed, FailedAttempt
-from minicloud.client.requests import STREAM_SILENCE_S, ClientRequest
+from minicloud.client.requests import STREAM_SILENCE_S, ClientRequest, Upload
 from minicloud.client.transport import Interruptible, NodeResponse
 from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
@@ -303,13 +303,21 @@ def _build(
 ) -> httpx.Request:
     if http.is_closed:
         raise ClientClosed
+    content: Any = request.body
+    if request.upload is not None:
+        content = iter(request.upload) if isinstance(http, httpx.Client) else _pieces(request.upload)
     return http.build_request(
         request.method,
         server + request.target,
         headers=[*request.all_headers(token), *[OWN_CONNECTION] * request.stays_open],
-        content=request.body,
+        content=content,
         timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, silence_s), pool=timeout_s),
     )
+
+
+async def _pieces(upload: Upload) -> AsyncIterator[bytes]:
+    for piece in upload:
+        yield piece
 
 
 def _failed(server: str, error: Exception, silence_s: float) -> FailedAttempt:

@@ -1,4 +1,4 @@
-"""All methods for keys, written once as coroutines. ``transport`` explains how every client uses them."""
+"""The methods for keys and leases, written once as coroutines. ``methods`` explains how every client uses them."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import json
 import random as random_module
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from copy import copy
-from typing import Any, Protocol, Self, TypeAlias, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Protocol, Self, TypedDict, TypeVar, Unpack, overload
 
 from attrs import evolve
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
 from minicloud.client.arguments import Duration, LeaseName, duration_text, lease_for_put, lease_id
-from minicloud.client.cluster import ClusterQuery
-from minicloud.client.errors import NotFound, OutcomeUnknown
+from minicloud.client.errors import NotFound
 from minicloud.client.requests import (
+    JSON_HEADERS,
     ClientRequest,
     condition,
     create_lease_request,
@@ -23,21 +23,17 @@ from minicloud.client.requests import (
     put_request,
     query,
     renew_lease_request,
-    token_path,
     write_request,
 )
 from minicloud.client.results import (
     AddResult,
-    ClusterMembers,
     DeletePrefixResult,
     DeleteResult,
     Item,
     LeaseInfo,
     LeaseResult,
-    NodeReport,
     Page,
     PutResult,
-    TokenInfo,
     TxnResult,
     Value,
 )
@@ -47,14 +43,9 @@ from minicloud.client.transport import NodeResponse, Transport
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.limits import MAX_PAGE_ITEMS
 
-_JSON = (("Content-Type", "application/json"),)
-
-
 NO_DEFAULT = object()
 
 _Default = TypeVar("_Default")
-_Reports: TypeAlias = list[NodeReport]
-"""An alias, because the method ``list`` shadows the built-in type inside Keys."""
 
 
 class GetOptions(TypedDict, total=False):
@@ -74,8 +65,8 @@ class Fenced(Protocol):
         """The lock's key and ``create_revision``. Raises LockLost if the lock is lost."""
 
 
-class Keys:
-    """The methods for keys, and those that show the members and manage tokens.
+class KeyMethods:
+    """The methods for keys and leases.
 
     Every write accepts a lock as ``fence``. If that lock is lost, nothing is written, and the method raises LockLost.
     ``ttl``: how long until the key expires, as seconds, a timedelta, or a text such as ``"30s"``. A ``str`` value is stored as UTF-8.
@@ -232,7 +223,7 @@ class Keys:
         """Carry out a transaction in the HTTP API's JSON format, with ``if``, ``then`` and ``else``. See :meth:`txn`."""
         target = "/txn" + query({"fence": fence_text(fence)})
         body = json.dumps(document).encode("ascii")
-        request = write_request("POST", target, _JSON, body)
+        request = write_request("POST", target, JSON_HEADERS, body)
         if txn.only_reads(document):  # With an Idempotency-Key, every node would keep the results for a minute.
             request = evolve(request.without_idempotency_key(), only_reads=True)
         if txn.has_lease(document):
@@ -337,6 +328,8 @@ class Keys:
         it lists the keys again, and yields a ``put`` for each key with a new revision and a ``delete`` for each key that is gone. For this
         comparison, it keeps each key's revision in memory. A restore changes all revisions, so every key then gets a ``put``.
         """
+        if prefix and key is not None:
+            raise ValueError("give either a prefix or a key, not both")
         watched = {"key": key} if key is not None else {"prefix": prefix}
         watch = watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after)
         return watching.AsyncWatch(watch)
@@ -367,45 +360,6 @@ class Keys:
             page, cursor = responses.leases(await self._send(ClientRequest("GET", target, waits=True, needs="0.3")))
             for lease in page:
                 yield lease
-
-    async def members(self) -> ClusterMembers:
-        """Return the members as the leader sees them.
-
-        If the leader is unreachable, use the first response from another server. Fields that only the leader knows are then None.
-        """
-        return await ClusterQuery(self._router, self._transport, self._timeout_s).members()
-
-    async def status(self) -> _Reports:
-        """Return the status of each member. For a member that does not respond, the report gives the reason.
-
-        If a member is one of the ``servers``, the client uses that address. Otherwise, it uses the address that the member advertises.
-        """
-        return await ClusterQuery(self._router, self._transport, self._timeout_s).reports()
-
-    async def create_token(
-        self, name: str, *, read_only: bool = False, prefixes: str | Iterable[str] = (), ttl: Duration | None = None
-    ) -> TokenInfo:
-        """Create a token for an application. Only this result has its ``secret``. Needs the administrator's token.
-
-        ``prefixes``: the token reaches only keys that begin with one of them; by default, all keys. Raises Conflict if the name is taken.
-        """
-        listed = [prefixes] if isinstance(prefixes, str) else [*prefixes]
-        fields = {"name": name, "read_only": read_only, "prefixes": listed, "ttl": duration_text("ttl", ttl)}
-        body = json.dumps(fields).encode("ascii")
-        request = ClientRequest("POST", "/tokens", _JSON, body, writes=True, waits=True, needs="0.3")
-        try:
-            return responses.new_token(await self._send(request))
-        except OutcomeUnknown as error:
-            error.add_note("If the token exists, its secret is lost: revoke it, and create it again")
-            raise
-
-    async def tokens(self) -> tuple[TokenInfo, ...]:
-        """Return the tokens of applications, in the order of their names. Needs the administrator's token."""
-        return responses.tokens(await self._send(ClientRequest("GET", "/tokens", waits=True, needs="0.3")))
-
-    async def revoke_token(self, name: str) -> None:
-        """Revoke a token, and end its open requests. Needs the administrator's token. Raises NotFound if the name is unknown."""
-        responses.succeed_or_raise(await self._send(evolve(write_request("DELETE", token_path(name)), needs="0.3")))
 
     async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
         return await self._router.call(request, self._timeout_s + wait_s)

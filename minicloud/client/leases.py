@@ -7,7 +7,7 @@ from attrs import evolve
 from minicloud.client import responses
 from minicloud.client.arguments import Duration
 from minicloud.client.errors import LeaseLost
-from minicloud.client.keys import Keys
+from minicloud.client.keys import KeyMethods
 from minicloud.client.renewals import Renewed
 from minicloud.client.requests import ClientRequest, create_lease_request, renew_lease_request
 from minicloud.client.transport import Transport
@@ -19,17 +19,12 @@ class LeaseState(Renewed):
     loss = LeaseLost
 
     def __init__(
-        self, keys: Keys, transport: Transport, ttl: Duration, name: str = "", *, urgent: Keys | None = None
+        self, keys: KeyMethods, transport: Transport, ttl: Duration, name: str = "", *, urgent: KeyMethods | None = None
     ) -> None:
         super().__init__(keys, transport, ttl, urgent)
         self.name = name
         self.id = 0
         """The lease's id, once it is created."""
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease is not held, or may have expired."""
-        return bool(self._not_held) or self._left_s() <= 0
 
     def _check(self) -> None:
         if self._not_held:
@@ -48,5 +43,5 @@ class LeaseState(Renewed):
     def _renewal(self) -> ClientRequest:
         return renew_lease_request(str(self.id))
 
-    async def _end(self, keys: Keys) -> object:
+    async def _end(self, keys: KeyMethods) -> object:
         return await keys.revoke_lease(self.id)

@@ -29,7 +29,7 @@ from minicloud.client.errors import (
     PreconditionFailed,
     Unavailable,
 )
-from minicloud.client.keys import Keys
+from minicloud.client.keys import KeyMethods
 from minicloud.client.renewals import MIN_SILENCE_S, RENEW_AFTER, Renewed
 from minicloud.client.requests import ClientRequest, condition, key_path, lock_request, put_request, query
 from minicloud.client.routing import LONGEST_PAUSE_S
@@ -54,14 +54,14 @@ class LockState(Renewed):
 
     def __init__(
         self,
-        keys: Keys,
+        keys: KeyMethods,
         transport: Transport,
         name: str,
         ttl: Duration,
         value: bytes | str | None = None,
         timeout_s: float | None = None,
         *,
-        urgent: Keys | None = None,
+        urgent: KeyMethods | None = None,
     ) -> None:
         super().__init__(keys, transport, ttl, urgent)
         self.name = name
@@ -87,7 +87,7 @@ class LockState(Renewed):
     def _renewal(self) -> ClientRequest:
         return put_request(self.name, self._value, self._ttl, (), self._fence)
 
-    async def _end(self, keys: Keys) -> object:
+    async def _end(self, keys: KeyMethods) -> object:
         return await keys.delete(self.name, fence=self._fence)
 
     async def acquire(self) -> None:
@@ -130,7 +130,7 @@ class LockState(Renewed):
         """Return how long the next request may wait. It is short, so that a frozen node is noticed."""
         return max(0.0, min(WAIT_S, until - self._transport.now(), max(self._ttl * RENEW_AFTER, MIN_SILENCE_S)))
 
-    def _keys_until(self, until: float, wait_s: float) -> Keys:
+    def _keys_until(self, until: float, wait_s: float) -> KeyMethods:
         """Return the client for a request that waits ``wait_s``. It gives up soon after ``until``, also during an outage."""
         if self.timeout_s is not None and self.timeout_s <= 0:  # A single try has the timeout of any other call.
             return self._keys

@@ -11,7 +11,7 @@ from attrs import evolve
 from minicloud.client import responses
 from minicloud.client.arguments import Duration, seconds_of
 from minicloud.client.errors import ClientError, LeaseLost, LockLost, OutcomeUnknown, Unavailable
-from minicloud.client.keys import Keys
+from minicloud.client.keys import KeyMethods
 from minicloud.client.requests import ClientRequest
 from minicloud.client.routing import SILENCE_S
 from minicloud.client.transport import Transport
@@ -41,7 +41,7 @@ class Renewed(ABC):
     loss: ClassVar[type[LockLost | LeaseLost]]
     """The error that says that it is lost."""
 
-    def __init__(self, keys: Keys, transport: Transport, ttl: Duration, urgent: Keys | None) -> None:
+    def __init__(self, keys: KeyMethods, transport: Transport, ttl: Duration, urgent: KeyMethods | None) -> None:
         self._ttl = seconds_of("ttl", ttl)
         self._silence_s = min(SILENCE_S, max(self._ttl * SILENT_AFTER, MIN_SILENCE_S))
         self._keys = keys
@@ -51,6 +51,11 @@ class Renewed(ABC):
         """When the last successful renewal was sent. The node starts the ttl later, so it lasts at least ``ttl`` from this time."""
         self._not_held = "it was not acquired yet"
         """Why it is not held; empty if it is."""
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it is not held, or may have expired."""
+        return bool(self._not_held) or self._left_s() <= 0
 
     @abstractmethod
     async def acquire(self) -> None:
@@ -65,7 +70,7 @@ class Renewed(ABC):
         """Return the request that restarts the ttl."""
 
     @abstractmethod
-    async def _end(self, keys: Keys) -> object:
+    async def _end(self, keys: KeyMethods) -> object:
         """Delete the lock, or revoke the lease."""
 
     async def _begin(self, sent_at: float) -> bool:
@@ -78,7 +83,7 @@ class Renewed(ABC):
             self._not_held = ""
         return not self._not_held
 
-    async def _send_renewal(self, keys: Keys) -> None:
+    async def _send_renewal(self, keys: KeyMethods) -> None:
         sent_at = self._transport.now()
         responses.json_object(await keys._send(evolve(self._renewal(), silence_s=self._silence_s)))
         self._renewed_at = sent_at
@@ -126,7 +131,7 @@ class Renewed(ABC):
             raise
 
     @property
-    def _hasty(self) -> Keys:
+    def _hasty(self) -> KeyMethods:
         """The client for cleaning up after a cancellation, which must not take long."""
         return self._urgent.with_timeout(min(self._ttl, SILENCE_S))
 

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from secrets import token_hex
-from typing import Any, Final
+from typing import BinaryIO, Final
 from urllib.parse import quote
 
 from attrs import evolve, frozen
 
 from minicloud import __version__
 from minicloud.client.arguments import Duration, duration_text, value_bytes
+from minicloud.client.errors import ClientError
 
 MAX_RESPONSE_BYTES = 50 * 1024 * 1024
 """Maximum size of a response. A value can have up to 8 MiB. JSON needs six bytes per control character, so the value can grow to 48 MiB."""
 
 SLOWEST_UPLOAD = 125_000
 """Slowest expected upload speed, in bytes per second (1 Mbit/s). Used to allow extra time for large requests."""
+
+PIECE_BYTES = 64 * 1024
+"""The most that is sent or received at a time. The timeout for silence applies to each piece."""
 
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 
@@ -26,10 +30,34 @@ STREAM_SILENCE_S = 10.0
 _ID_BYTES = 16
 """Size of a random Idempotency-Key. A UUID has the same size, so collisions are just as unlikely."""
 
+JSON_HEADERS = (("Content-Type", "application/json"),)
+
 _BINARY = ("Content-Type", "application/octet-stream")
 
 _DOT_SEGMENTS = {".": "%2E", "..": "%2E%2E"}
 """Encodings of the keys ``.`` and ``..``. Unencoded, they would be removed from the path by HTTP clients and proxies."""
+
+
+@frozen
+class Upload:
+    """A file as the body of a request."""
+
+    file: BinaryIO
+    size_bytes: int
+
+    def __iter__(self) -> Iterator[bytes]:
+        """Read the file from its beginning. Raises ClientError."""
+        position = 0
+        while position < self.size_bytes:
+            try:
+                self.file.seek(position)
+                piece = self.file.read(min(PIECE_BYTES, self.size_bytes - position))
+            except OSError as error:
+                raise ClientError(f"the file cannot be read: {error}") from error
+            if not piece:
+                raise ClientError("the file became shorter while it was sent")
+            position += len(piece)
+            yield piece
 
 
 @frozen
@@ -41,8 +69,8 @@ class ClientRequest:
     """Path and query, percent-encoded."""
     headers: tuple[tuple[str, str], ...] = ()
     body: bytes | None = None
-    upload: Callable[[], Any] | None = None
-    """Returns a streamed body (an ArrivingBody) for each attempt. Replaces ``body``. Only TwistedClient supports it."""
+    upload: Upload | None = None
+    """A file to send instead of ``body``."""
     writes: bool = False
     """Whether the request changes anything. Such a request is retried only when safe."""
     waits: bool = False

@@ -25,13 +25,10 @@ from minicloud.client.base_transport import (
     tls_context,
 )
 from minicloud.client.errors import ClientClosed, FailedAttempt
-from minicloud.client.requests import STREAM_SILENCE_S, ClientRequest
+from minicloud.client.requests import PIECE_BYTES, STREAM_SILENCE_S, ClientRequest
 from minicloud.client.transport import Interruptible, NodeResponse
 from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
-
-PIECE_BYTES = 64 * 1024
-"""The most that is sent or received at a time. The timeout for silence applies to each piece."""
 
 MAX_HEAD_BYTES = 100 * 1024
 """How much a server may send before the end of the headers. Those of a node have less than a kilobyte."""
@@ -227,7 +224,7 @@ class SocketTransport(ThreadTransport):
             if monotonic() > until:
                 return failed_attempt(server, TimeoutError(), silence_s, reached=False, timed_out=True)
             connection.socket.settimeout(silence_s)
-            is_sent = connection.send(data)
+            is_sent = connection.send(data) and all(map(connection.send, request.upload or ()))
             response = _Response(server, request.method)
             while not response.is_complete:
                 response.receive(connection)
@@ -276,7 +273,7 @@ def _encode(server: str, request: ClientRequest, token: str) -> bytes:
         *(f"{name}: {value}" for name, value in [*request.all_headers(token), *[OWN_CONNECTION] * request.stays_open]),
     ]
     if body or request.method in ("PUT", "POST"):
-        lines.append(f"Content-Length: {len(body)}")
+        lines.append(f"Content-Length: {request.upload.size_bytes if request.upload else len(body)}")
     text = "".join(lines)
     if not (text.isascii() and text.isprintable()) or " " in request.target:
         raise ValueError("the request has a character that HTTP does not allow")

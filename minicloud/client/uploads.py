@@ -1,4 +1,4 @@
-"""Sends a file as the body of a request."""
+"""Sends a file as the body of a request of ``TwistedClient``."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ from typing import BinaryIO
 
 from twisted.internet.interfaces import IReactorTime
 
+from minicloud.client.requests import PIECE_BYTES
 from minicloud.http.bodies import ArrivingBody
-
-PIECE_BYTES = 64 * 1024
-"""Size of each read."""
 
 
 class FileUpload:

@@ -92,7 +92,7 @@ class _KnownKeys:
 class ResumingWatch:
     """One watch, which may need several connections.
 
-    ``watched``: the query parameter ``key`` or ``prefix``. ``initial`` and ``after`` are as in :meth:`Keys.watch`.
+    ``watched``: the query parameter ``key`` or ``prefix``. ``initial`` and ``after`` are as in :meth:`KeyMethods.watch`.
     """
 
     def __init__(
