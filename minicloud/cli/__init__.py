@@ -1,7 +1,8 @@
 """``cloudctl``, the command line.
 
 ``main`` is the entry point. ``command`` runs one command line, and lists the modules that define commands. ``options`` and ``group`` hold
-the code that commands share. ``session`` runs the client on a reactor.
+the code that commands share. A command is a plain function: ``invocation`` gives it the options and a client, and ``waiting`` lets it
+wait for that client, whose reactor runs in a thread.
 
 ``output`` writes results to stdout, ``screen`` draws tables and progress bars, ``listing`` writes listings page by page, and
 ``status_report`` shows the status of members. ``load`` runs benchmarks, ``import_files`` reads the files of ``import``, and

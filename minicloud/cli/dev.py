@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import socket
 import sys
 import tempfile
@@ -17,6 +18,7 @@ import click
 from minicloud.addresses import MAX_PORT, RAFT_PORT_OFFSET
 from minicloud.cli.group import cli
 from minicloud.cli.options import WholeNumber
+from minicloud.cli.waiting import signals_as_ctrl_c
 
 DEFAULTS = {"nodes": 3, "port": 9001}
 """The same addresses as in ``configs/``, where the other commands look for a server."""
@@ -59,7 +61,9 @@ def dev(nodes: int | None, port: int | None, data: str | None) -> None:
         )
     ports = range(layout["port"], layout["port"] + layout["nodes"])
     _check_free(local_cluster.HOST, [*ports, *(each + RAFT_PORT_OFFSET for each in ports)])
-    with ExitStack() as stack:
+    # Like a node, stop on SIGINT even in the background of a script, where the shell has made us ignore it.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    with signals_as_ctrl_c(once=True), ExitStack() as stack:
         try:
             if data is None:
                 temporary = tempfile.TemporaryDirectory(prefix="minicloud-dev-", ignore_cleanup_errors=True)

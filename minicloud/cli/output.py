@@ -12,8 +12,8 @@ import io
 import json
 import math
 import sys
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any
 
 import click
@@ -135,6 +135,15 @@ def write_message(text: str) -> None:
     """Write a message to stderr. If that fails, for example because the terminal was closed, drop the message."""
     with suppress(OSError):
         click.echo(text, err=True)
+
+
+def progress(hidden: bool = False) -> AbstractContextManager[Callable[[str, float, str], None]]:
+    """Return a progress bar, see ``screen.progress_bar``. It shows nothing if ``hidden`` is set or stderr is not a terminal."""
+    if hidden or not sys.stderr.isatty():
+        return nullcontext(lambda what, fraction, text: None)
+    from minicloud.cli import screen
+
+    return screen.progress_bar()
 
 
 def milliseconds(value: object) -> str:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
-from contextlib import AbstractContextManager, suppress
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import TextIO
 
 import click
 from rich.cells import cell_len
 from rich.console import Console, Group
 from rich.live import Live
-from rich.progress import BarColumn, Progress, TaskID, TextColumn
+from rich.progress import BarColumn, Progress, TextColumn
 from rich.table import Table
 from rich.text import Text
 
@@ -20,6 +21,9 @@ UNLIMITED_WIDTH = 100_000
 
 GAP = 2
 """Spaces between columns."""
+
+PROGRESS_INTERVAL_S = 0.2
+"""Time between two updates of the progress bar, in seconds."""
 
 _STYLES = {"good": "green", "bad": "red", "": ""}
 
@@ -122,33 +126,34 @@ class LiveTable(AbstractContextManager["LiveTable"]):
         self._live.update(Group(drawn, below), refresh=True)
 
 
-class ProgressBar(AbstractContextManager["ProgressBar"]):
-    """A progress bar on stderr. It is redrawn only by ``show``."""
+@contextmanager
+def progress_bar() -> Iterator[Callable[[str, float, str], None]]:
+    """Show a progress bar on stderr during the block. If the terminal is closed, the command continues without it.
 
-    def __init__(self) -> None:
-        self._progress = Progress(
-            TextColumn("{task.description}"),
-            BarColumn(complete_style="green", finished_style="green"),
-            TextColumn("{task.fields[text]}"),
-            console=_console(sys.stderr),
-            auto_refresh=False,
-            transient=True,
-            redirect_stdout=False,
-            redirect_stderr=False,
-        )
-        self._task: TaskID = self._progress.add_task("", total=1.0, text="")
+    The function updates the bar. Its arguments are the label, a fraction from 0 to 1, and the text that follows the bar.
+    """
+    bar = Progress(
+        TextColumn("{task.description}"),
+        BarColumn(complete_style="green", finished_style="green"),
+        TextColumn("{task.fields[text]}"),
+        console=_console(sys.stderr),
+        auto_refresh=False,
+        transient=True,
+        redirect_stdout=False,
+        redirect_stderr=False,
+    )
+    task = bar.add_task("", total=1.0, text="")
+    due_at: dict[str, float] = {}
 
-    def __enter__(self) -> ProgressBar:
-        """Start below the current contents of the terminal."""
-        self._progress.start()
-        return self
+    def show(what: str, fraction: float, text: str) -> None:
+        if time.monotonic() >= due_at.get(what, 0.0):
+            due_at[what] = time.monotonic() + PROGRESS_INTERVAL_S
+            with suppress(OSError):
+                bar.update(task, description=what, completed=min(fraction, 1.0), text=text, refresh=True)
 
-    def __exit__(self, *reason: object) -> None:
-        """Remove the bar. If the terminal was closed, do nothing."""
+    bar.start()
+    try:
+        yield show
+    finally:
         with suppress(OSError):
-            self._progress.stop()
-
-    def show(self, what: str, fraction: float, text: str) -> None:
-        """Update the bar. See ``progress.Display.show``."""
-        self._progress.update(self._task, description=what, completed=min(fraction, 1.0), text=text)
-        self._progress.refresh()
+            bar.stop()

@@ -16,7 +16,7 @@ LEFT = document({"key": "k", "revision": 8, "deleted": True})
 
 @pytest.fixture(autouse=True)
 def _no_program(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def run(running: object, lock: LockState, program: list[str]) -> int:
+    def run(lock: LockState, program: list[str]) -> int:
         return int(lock.fence.removeprefix("k:"))
 
     monkeypatch.setattr(locking, "_run", run)
@@ -39,9 +39,6 @@ def test_an_interrupted_waiter_gives_up_its_ticket(network: Network, cloudctl: C
     taken, queued = problem(409, "lock_taken"), problem(409, "lock_taken", queued=True)
     network.serve(SERVER, taken, queued, silence, LEFT)
     assert cloudctl("lock", "k", *PROGRAM, interrupted_after_s=0.1).status == 130
-    delays = [trigger(*arguments) for trigger, arguments, _options in network.clock.triggers["before"]["shutdown"]]
-    assert not delays[-1].called, "the process must not end before the request is sent"
-    network.result(delays[-1])
     assert network.requests()[-1] == f"DELETE {SERVER}/locks/k"
 
 

@@ -1,0 +1,75 @@
+"""What a command gets: the user's options, a client, and a way to write its result."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext
+from functools import cached_property, wraps
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from minicloud.cli import exits, output, startup, waiting
+from minicloud.cli.options import SharedOptions, collect, shared_options
+
+if TYPE_CHECKING:
+    from minicloud.client import TwistedClient
+
+
+class Invocation:
+    """One run of a command."""
+
+    def __init__(self, options: SharedOptions) -> None:
+        self.options = options
+        self.has_connected = False
+
+    @cached_property
+    def client(self) -> TwistedClient:
+        """Pass its coroutines to ``waiting.wait``, and its iterators to ``waiting.each``."""
+        return self.new_client()
+
+    def new_client(self) -> TwistedClient:
+        """Return a client with the user's options and its own connections. Raises click.UsageError."""
+        try:
+            client = _connect(self.options)
+        except ValueError as error:
+            raise click.UsageError(str(error)) from None
+        self.has_connected = True
+        return client
+
+    def write(self, document: Mapping[str, Any], text: str) -> None:
+        """Write one result: as JSON, as a table with one row, or as a line of text."""
+        if self.options.output == "json":
+            output.write_json(dict(document))
+        elif self.options.output == "table":
+            output.write_rows("table", tuple(document), [tuple(document.values())])
+        else:
+            output.write_line(text)
+
+
+def _connect(options: SharedOptions) -> TwistedClient:
+    # Imported late: Twisted and treq load slowly, and some commands do not need them.
+    startup.import_twisted(options.servers)
+    from minicloud.client import TwistedClient
+
+    return TwistedClient(options.servers, token=options.token, timeout_s=options.timeout_s, reactor=waiting.reactor())
+
+
+def with_invocation(command: Callable[..., int | None]) -> Callable[..., int | None]:
+    """Add the shared options to a command, and pass it an Invocation. The command may return an exit status."""
+
+    @wraps(command)
+    def invoke(**arguments: Any) -> int | None:
+        ctx = click.get_current_context()
+        ctl = Invocation(collect(ctx))
+        try:
+            # In ``shell``, Ctrl+C ends only the command, but SIGTERM must end the process.
+            with nullcontext() if ctx.obj.get("in_shell") else waiting.signals_as_ctrl_c():
+                return command(ctl, **arguments)
+        except KeyboardInterrupt:
+            if not ctl.has_connected:
+                raise
+            output.write_message("cloudctl: Interrupted. A change that was sent may still take effect.")
+            return exits.INTERRUPTED
+
+    return shared_options(invoke)
