@@ -10,7 +10,8 @@ from urllib.parse import unquote_to_bytes
 
 from minicloud.consul.blocking import Reads
 from minicloud.consul.parsing import check_scope
-from minicloud.http.messages import NO_STORE, TEXT_TYPE, Problem, Response
+from minicloud.http.messages import NO_STORE, TEXT_TYPE, Response
+from minicloud.http.problems import Code, Problem
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Declaration, RouteTable, new_app
 from minicloud.web.site import Site
@@ -70,11 +71,11 @@ class ConsulApi:
     def failed(self, request: KvRequest, problem: Problem) -> Response:
         """Return a problem as plain text. Clients look for Consul's words in some of them."""
         status, text, lines = problem.status, problem.detail, problem.header_lines
-        if problem.code == "unknown_path":
+        if problem.code == Code.UNKNOWN_PATH:
             text = self._not_served(request)
-        elif problem.code == "bad_condition":
+        elif problem.code == Code.BAD_CONDITION:
             text = "Consul's API has no conditional headers: use ?cas= to write only if a key is unchanged."
-        elif problem.code in ("no_leader", "not_leader"):
+        elif problem.code in (Code.NO_LEADER, Code.NOT_LEADER):
             text = f"{NO_LEADER} {text}"
         elif status == 401:
             text, lines = f"ACL not found. {text}" if b"authorization" in request.headers else _NO_TOKEN, b""

@@ -8,10 +8,11 @@ from minicloud.consul.api import ConsulApi, route
 from minicloud.consul.blocking import Respond
 from minicloud.consul.documents import Empty, answer, entry, json_text, read_lines, session_problem
 from minicloud.consul.listing import listing
-from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, refused, write_query
+from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, write_query
 from minicloud.consul.transactions import failure_text
 from minicloud.consul.writing import write
-from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result, bad_request
+from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result
+from minicloud.http.problems import Code
 from minicloud.kv.commands import DeletePrefix, Step, Steps
 from minicloud.kv.outcomes import DeletePrefixDone, StepsDone
 from minicloud.kv.tokens import Token
@@ -37,7 +38,7 @@ def _name_keys(request: KvRequest, is_prefix: bool) -> None:
     if request.rest:
         request.key = decode_key(request.rest)
     elif not is_prefix:
-        raise bad_request("Missing key name")
+        raise Code.BAD_REQUEST("Missing key name")
     if is_prefix:
         request.route = _MANY
 
@@ -90,7 +91,7 @@ def put_key(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     if query.verb in ("lock", "unlock"):
         problem = session_problem(query.session)
         if problem is not None and (query.verb == "lock" or not query.session):
-            raise refused(problem)
+            raise Code.REFUSED(problem)
         lease = lease_id(api.node, query.session)
     step = Step(query.verb, request.key, request.body, query.flags, query.cas, lease)
     return write(api, request, Steps((step,)), _written)
@@ -102,14 +103,14 @@ def _written(api: ConsulApi, request: KvRequest[WriteQuery], done: StepsDone) ->
         return Response(200, b"true", JSON_TYPE, b"", api.site.identity_lines(done.revision))
     failure = done.failures[0]
     if failure.problem in ("no_session", "too_many_keys"):
-        raise refused(failure_text(api.node, Step("lock", request.key), request.options.session, failure))
+        raise Code.REFUSED(failure_text(api.node, Step("lock", request.key), request.options.session, failure))
     return Response(200, b"false")
 
 
 def _begin_delete(site: Site, request: KvRequest[WriteQuery]) -> None:
     query = request.options = write_query(request.query)
     if query.recurse and query.verb == "cas":
-        raise bad_request("Conflicting flags: cas and recurse cannot be combined.")
+        raise Code.BAD_REQUEST("Conflicting flags: cas and recurse cannot be combined.")
     _name_keys(request, query.recurse)
 
 

@@ -13,8 +13,9 @@ from twisted.internet.task import deferLater
 from minicloud.consul.documents import Empty, encode, entry, json_text, read_lines
 from minicloud.consul.parsing import ReadQuery
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.messages import LazyResponse, Response, StreamedResponse, overloaded
+from minicloud.http.messages import LazyResponse, Response, StreamedResponse
 from minicloud.http.output import PieceSender
+from minicloud.http.problems import Code
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
 from minicloud.limits import MAX_PAGE_ITEMS
@@ -66,7 +67,9 @@ def long_list(
         )
     query = request.options
     if site.now() >= request.started_at + (query.wait_s if query.index else 0) + DEFAULT_TIMEOUT_S:
-        raise overloaded(f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node.")
+        raise Code.OVERLOADED(
+            f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node."
+        )
     return deferLater(site.reactor, RETRY_S, lambda: None).addCallback(lambda _: again())
 
 

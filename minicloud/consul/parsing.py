@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl
 import msgspec
 from attrs import frozen
 
-from minicloud.http.messages import Problem, bad_request
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Verb
 from minicloud.kv.records import MAX_FLAGS
 from minicloud.web.limits import KEPT_QUERIES
@@ -39,11 +39,6 @@ _NUMBER = re.compile(r"[0-9]{1,40}")
 _UNKNOWN_FIELD = "Object contains unknown field `"
 
 _Body = TypeVar("_Body", bound=msgspec.Struct)
-
-
-def refused(detail: str) -> Problem:
-    """Return a 500, which is Consul's status for many kinds of bad input."""
-    return Problem(500, "refused", "Refused", detail)
 
 
 def duration_ns(text: str) -> int | None:
@@ -90,13 +85,13 @@ def read_query(query: bytes) -> ReadQuery:
     """Parse the query string of a read. Raises Problem."""
     given = _parameters(query)
     if "stale" in given and "consistent" in given:
-        raise bad_request("Cannot specify ?stale with ?consistent, conflicting semantics.")
+        raise Code.BAD_REQUEST("Cannot specify ?stale with ?consistent, conflicting semantics.")
     wait_ns = duration_ns(given.get("wait") or "0")
     if wait_ns is None:
-        raise bad_request("Invalid wait time: expected a duration with a unit, such as 500ms, 10s or 1m30s.")
+        raise Code.BAD_REQUEST("Invalid wait time: expected a duration with a unit, such as 500ms, 10s or 1m30s.")
     index = _unsigned(given.get("index") or "0")
     if index is None:
-        raise bad_request("Invalid index: expected the X-Consul-Index of an earlier response.")
+        raise Code.BAD_REQUEST("Invalid index: expected the X-Consul-Index of an earlier response.")
     return ReadQuery(
         stale="stale" in given,
         index=index,
@@ -116,7 +111,7 @@ def write_query(query: bytes) -> WriteQuery:
     verbs: dict[str, Verb] = {"cas": "cas", "acquire": "lock", "release": "unlock"}
     chosen = [name for name in verbs if name in given]
     if len(chosen) > 1:
-        raise bad_request(f"Conflicting flags: {' and '.join(chosen)} cannot be combined.")
+        raise Code.BAD_REQUEST(f"Conflicting flags: {' and '.join(chosen)} cannot be combined.")
     return WriteQuery(
         verb=verbs[chosen[0]] if chosen else "set",
         flags=_number(given, "flags"),
@@ -140,7 +135,7 @@ def parse_write(site: object, request: KvRequest[WriteQuery]) -> None:
 def _parameters(query: bytes) -> dict[str, str]:
     given = dict(reversed(parse_qsl(query.decode("latin-1"), keep_blank_values=True)))
     if given.get("dc", "") not in ("", DATACENTER):
-        raise refused(f"No path to datacenter: minicloud has only {DATACENTER}.")
+        raise Code.REFUSED(f"No path to datacenter: minicloud has only {DATACENTER}.")
     check_scope(given.get("ns", ""), given.get("partition", ""))
     return given
 
@@ -148,7 +143,7 @@ def _parameters(query: bytes) -> dict[str, str]:
 def check_scope(namespace: str, partition: str) -> None:
     """Raise Problem (400) for a namespace or a partition. If they were ignored, keys that should be apart would be the same."""
     if not {namespace, partition} <= {"", "default"}:
-        raise bad_request("minicloud has no namespaces and no partitions; use a prefix instead.")
+        raise Code.BAD_REQUEST("minicloud has no namespaces and no partitions; use a prefix instead.")
 
 
 def _unsigned(text: str) -> int | None:
@@ -158,7 +153,7 @@ def _unsigned(text: str) -> int | None:
 def _number(given: dict[str, str], name: str) -> int:
     number = _unsigned(given.get(name, "0"))
     if number is None:
-        raise refused(f"Invalid {name}: expected a number from 0 to {MAX_FLAGS}.")
+        raise Code.REFUSED(f"Invalid {name}: expected a number from 0 to {MAX_FLAGS}.")
     return number
 
 
@@ -201,4 +196,4 @@ def _as_written(message: str, names: Iterable[str], place: str) -> str:
 
 def undecodable(reason: str) -> Problem:
     """Return a 400 about the body."""
-    return bad_request(f"Request decode failed: {reason}")
+    return Code.BAD_REQUEST(f"Request decode failed: {reason}")

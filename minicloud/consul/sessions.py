@@ -24,12 +24,12 @@ from minicloud.consul.parsing import (
     json_of,
     parse_read,
     parse_write,
-    refused,
     undecodable,
 )
 from minicloud.consul.writing import write
 from minicloud.durations import format_ttl
-from minicloud.http.messages import LazyResponse, Problem, Response, Result, bad_request
+from minicloud.http.messages import LazyResponse, Response, Result
+from minicloud.http.problems import Code
 from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease, Session
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
@@ -117,11 +117,13 @@ def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     new = fields_of(body, _NewSession)
     check_scope(new.namespace, new.partition)
     if len(new.ttl) > MAX_NAME_CHARACTERS:
-        raise bad_request(f"The TTL of a session has at most {MAX_NAME_CHARACTERS} characters.")
+        raise Code.BAD_REQUEST(f"The TTL of a session has at most {MAX_NAME_CHARACTERS} characters.")
     if new.behavior not in ("", "release", "delete"):
-        raise refused(f"Invalid Behavior setting {new.behavior!r}: expected release or delete.")
+        raise Code.REFUSED(f"Invalid Behavior setting {new.behavior!r}: expected release or delete.")
     if new.servicechecks or not {*new.checks, *new.nodechecks} <= {_NODE_CHECK}:
-        raise refused("Missing check registration: minicloud has no health checks. Give the session a TTL instead.")
+        raise Code.REFUSED(
+            "Missing check registration: minicloud has no health checks. Give the session a TTL instead."
+        )
     names_checks = any(name.lower() in ("checks", "nodechecks") for name in body or ())
     delay_ns = _delay_ns(new.lockdelay)
     session = Session(
@@ -143,9 +145,9 @@ def _whole_ms(duration: int) -> int:
 def _ttl_ns(text: str) -> int:
     ttl_ns = duration_ns(text or "0")
     if ttl_ns is None:
-        raise refused(f"Session TTL {text!r} invalid: expected a duration with a unit, such as 15s.")
+        raise Code.REFUSED(f"Session TTL {text!r} invalid: expected a duration with a unit, such as 15s.")
     if ttl_ns and not MIN_TTL_NS <= ttl_ns <= MAX_TTL_NS:
-        raise refused(f"Invalid Session TTL '{ttl_ns}', must be between [10s=24h0m0s]")  # Patroni reads this
+        raise Code.REFUSED(f"Invalid Session TTL '{ttl_ns}', must be between [10s=24h0m0s]")  # Patroni reads this
     return ttl_ns
 
 
@@ -164,13 +166,13 @@ def _node_name(node: Node, request: KvRequest, given: str | None) -> str:
         asked = request.headers.get(FORWARDED_FROM.lower().encode("ascii"), b"").decode("latin-1")
         return asked if members.get(asked) else node.node_id
     if given != node.node_id and members.get(given) is None:
-        raise refused("Missing node registration: minicloud has no catalog. Leave out Node, or name a member.")
+        raise Code.REFUSED("Missing node registration: minicloud has no catalog. Leave out Node, or name a member.")
     return given
 
 
 def _created(api: ConsulApi, request: KvRequest[WriteQuery], outcome: Outcome) -> Response:
     if not isinstance(outcome, LeaseDone):
-        raise refused(rejected(outcome).detail)
+        raise Code.REFUSED(rejected(outcome).detail)
     return answer({"ID": session_id(api.node, outcome.lease)}, request.options.pretty)
 
 
@@ -181,9 +183,9 @@ def _named(request: KvRequest) -> str:
     """Return the id of the session in the path. Raises Problem."""
     session = unquote(request.rest)
     if not session:
-        raise bad_request("Missing session")
+        raise Code.BAD_REQUEST("Missing session")
     if (problem := session_problem(session)) is not None:
-        raise refused(problem)
+        raise Code.REFUSED(problem)
     return session
 
 
@@ -196,7 +198,7 @@ def renew_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
 def _renewed(api: ConsulApi, request: KvRequest[WriteQuery], outcome: Outcome) -> Response:
     lease = api.node.store.leases.get(outcome.lease) if isinstance(outcome, LeaseDone) else None
     if lease is None:
-        raise Problem(404, "lease_not_found", "Lease not found", f"Session id '{_named(request)}' not found")
+        raise Code.LEASE_NOT_FOUND(f"Session id '{_named(request)}' not found")
     return answer([_document(api.node, lease)], request.options.pretty)
 
 
@@ -236,7 +238,7 @@ def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Show the sessions that were created through a node."""
     node, name = api.node, unquote(request.rest)
     if not name:
-        raise bad_request("Missing node name")
+        raise Code.BAD_REQUEST("Missing node name")
     return _show(api, request, lambda: [each for each in node.store.leases if (each.session or _NATIVE).node == name])
 
 

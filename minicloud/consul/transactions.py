@@ -13,7 +13,8 @@ from minicloud.consul.api import ConsulApi, route
 from minicloud.consul.documents import Entry, encode, entry, json_text, leader_lines, session_problem
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
-from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result
+from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result
+from minicloud.http.problems import Code
 from minicloud.kv.commands import Step, Steps, Verb
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.leases import MAX_LEASE_KEYS
@@ -94,8 +95,7 @@ def _operations(request: KvRequest) -> list[_KeyOperation | None]:
     is_long = request.body.count(b",") > _MAX_COMMAS
     items = None if is_long else json_of(request)
     if is_long or (isinstance(items, list) and len(items) > MAX_STEPS):
-        detail = f"Transaction contains too many operations: the limit is {MAX_STEPS}."
-        raise Problem(413, "body_too_large", "Body too large", detail)
+        raise Code.BODY_TOO_LARGE(f"Transaction contains too many operations: the limit is {MAX_STEPS}.")
     if not isinstance(items, list | None):
         raise undecodable(_EXPECTED)
     operations = [fields_of(item, _Operation, f"$[{number}]") for number, item in enumerate(items or ())]

@@ -10,17 +10,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeAlias
 
-import msgspec
 from twisted.internet.defer import maybeDeferred
 from twisted.python.failure import Failure
 
 from minicloud.consul.api import NO_LEADER, ConsulApi
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.messages import PROBLEM_TYPE, Problem, Response, Result, Uncancellable
+from minicloud.http.messages import PROBLEM_TYPE, Response, Result, Uncancellable
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Command
 from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
-from minicloud.web.openapi import ProblemDocument
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
 
@@ -30,7 +29,7 @@ HOLD_S = 7.0
 RETRY_S = 0.1
 """Time between two attempts."""
 
-_BETWEEN_LEADERS = frozenset(("no_leader", "leader_unreachable", "leader_unconfirmed", "proposal_lost"))
+_BETWEEN_LEADERS = frozenset((Code.NO_LEADER, Code.LEADER_UNREACHABLE, Code.LEADER_UNCONFIRMED, Code.PROPOSAL_LOST))
 """The problems that an election ends. After each, nothing was written."""
 
 _PROPOSED = Uncancellable()
@@ -66,9 +65,8 @@ def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], resul
         may_retry = problem is not None and problem.code in _BETWEEN_LEADERS
     elif result.content_type == PROBLEM_TYPE:
         # The leader has not read the request, because it stops or has no room. Or its version does not know these routes.
-        said = msgspec.json.decode(result.body, type=ProblemDocument)
-        problem = Problem(said.status, said.code, said.title, said.detail)
-        result, may_retry = Failure(UpgradeNeeded() if said.code == "unknown_path" else problem), said.retryable
+        said = Problem.relayed(result.body)
+        result, may_retry = Failure(UpgradeNeeded() if said.code == Code.UNKNOWN_PATH else said), said.retryable
     else:
         may_retry = result.status == 500 and result.body.startswith(NO_LEADER.encode("ascii"))
     if not may_retry:

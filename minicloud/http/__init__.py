@@ -3,6 +3,7 @@
 Read the server in this order:
 
 - ``messages``: request and response types.
+- ``problems``: every kind of error response.
 - ``reader``: parses bytes into requests.
 - ``connection``: serves one client.
 - ``output``: writes to one client.

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IHalfCloseableProtocol, IHandshakeListener, ISSLTransport, ITCPTransport
 from twisted.internet.protocol import Protocol, connectionDone
@@ -20,16 +19,15 @@ from minicloud.http.messages import (
     LazyResponse,
     Pending,
     Postponed,
-    Problem,
     Request,
     Response,
     Result,
     StreamedResponse,
     no_room,
-    overloaded,
     request_timeout,
 )
 from minicloud.http.output import Output, Stream
+from minicloud.http.problems import Code, Problem
 from minicloud.http.reader import Reader
 
 if TYPE_CHECKING:
@@ -93,7 +91,7 @@ class Connection(Protocol):
         self.output = Output(transport, self._output_changed, self._on_room)
         self._enter(self._server.begin_handshake(self) if ISSLTransport.providedBy(transport) else _IDLE)
         if self._server.is_stopping:
-            self.reject(overloaded("This server is stopping; ask another."))
+            self.reject(Code.OVERLOADED("This server is stopping; ask another."))
         elif self.is_refused:
             self.shed()
 
@@ -216,7 +214,7 @@ class Connection(Protocol):
         if request.is_from_member and self._server.admit_member(self):
             self._keeps_alive = self._reader.keeps_alive
         elif not request.is_vital:
-            raise overloaded(
+            raise Code.OVERLOADED(
                 "This node is at its connection limit. It serves only health checks, metrics, renewals and members."
             )
 
@@ -389,7 +387,7 @@ class Connection(Protocol):
             if self._request is None:
                 self._request = Request(b"", b"", {}, False)
                 self._request.request_id, self._request.started_at = self._server.request_id({}), self._server.now()
-            self.send(self._request.failed(evolve(problem, extra={**problem.extra, **self._request.progress})))
+            self.send(self._request.failed(problem.amended(**self._request.progress)))
         if result is not None:
             result.cancel()  # the application is reading a body that will never be complete
         self.close()

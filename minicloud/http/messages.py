@@ -1,4 +1,4 @@
-"""The types that a server and its application exchange: requests, responses and problems (errors)."""
+"""The types that a server and its application exchange: requests and responses."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from twisted.python.failure import Failure
 
 from minicloud.http.limits import MAX_BODY_BYTES
 from minicloud.http.output import Stream, do_nothing
+from minicloud.http.problems import Code, Problem
 
 JSON_TYPE = b"application/json"
 TEXT_TYPE = b"text/plain; charset=utf-8"
@@ -32,16 +33,11 @@ NO_STORE = b"Cache-Control: no-store\r\n"
 REVALIDATE = b"Cache-Control: no-cache\r\n"
 """A browser may keep the response, but must ask each time whether it has changed."""
 
-RETRY_SOON = b"Retry-After: 1\r\n"
-"""Retry after one second, about the length of an election or a brief overload."""
-
 UNMATCHED = "unmatched"
 """Metrics label for a request that matches no route."""
 
 CLIENT_GONE = 499
 """The status that the metrics record if the client disconnects before the response, as in nginx. It is never sent."""
-
-_PROBLEM_TYPE_PREFIX = "urn:minicloud:problem:"
 
 _NO_PROGRESS: Mapping[str, int] = MappingProxyType({})
 
@@ -79,7 +75,7 @@ class Request:
     """After returning a ``Pending``, the application continues the request with ``resume(step, *args)``.
 
     The server calls ``step(*args)`` as a request handler. If it raises, the client gets an error response; ``resume`` never raises."""
-    progress: Mapping[str, int] = _NO_PROGRESS
+    progress: Mapping[str, Any] = _NO_PROGRESS
     """How far the application has got, such as ``{"written": 500}`` for an import. If the server rejects the request partway through
     its body, the error response includes these fields."""
     request_id: bytes = b""
@@ -116,13 +112,11 @@ class Request:
 
     def failed(self, problem: Problem) -> Response:
         """Return the response if the request fails with this problem."""
-        return problem.response()
+        return problem_response(problem)
 
     def too_large(self) -> Problem:
         """Return a 413: the body exceeds the limit."""
-        return Problem(
-            413, "body_too_large", "Body too large", f"The body must not exceed {self.max_body_bytes} bytes."
-        )
+        return Code.BODY_TOO_LARGE(f"The body must not exceed {self.max_body_bytes} bytes.")
 
 
 @define
@@ -212,39 +206,6 @@ Result: TypeAlias = "Response | Failure | Deferred[Response] | Pending"
 
 
 @define(eq=False)
-class Problem(Exception):
-    """An error and the contents of its response (RFC 9457)."""
-
-    status: int
-    code: str
-    """Stable identifier, in snake_case."""
-    title: str
-    """The same for every problem of this code."""
-    detail: str
-    """Describes this occurrence, and how to solve it."""
-    retryable: bool = False
-    """True if the request was not executed and a retry may succeed."""
-    header_lines: bytes = b""
-    extra: Mapping[str, Any] = field(factory=dict)
-    """Extra fields for the JSON body."""
-
-    def response(self) -> Response:
-        """Return the problem as a response."""
-        members = {
-            "type": _PROBLEM_TYPE_PREFIX + self.code,
-            "title": self.title,
-            "status": self.status,
-            "detail": self.detail,
-            "code": self.code,
-            "retryable": self.retryable,
-            **self.extra,
-        }
-        # Without Cache-Control, caches may keep a 404 (RFC 9111, section 4.2.2).
-        lines = self.header_lines if NO_STORE in self.header_lines else self.header_lines + NO_STORE
-        return Response(self.status, json_line(members), PROBLEM_TYPE, lines)
-
-
-@define(eq=False)
 class Postponed(Exception):
     """``Application.begin`` cannot judge the request yet. The server calls it again when ``until`` fires, and reads no body meanwhile."""
 
@@ -261,31 +222,18 @@ def json_response(value: Any, status: int = 200, header_lines: bytes = NO_STORE)
     return Response(status, json_line(value), JSON_TYPE, header_lines)
 
 
-def bad_request(detail: str, code: str = "bad_request", title: str = "Bad request") -> Problem:
-    """Return a 400: the request itself is wrong."""
-    return Problem(400, code, title, detail)
-
-
-def overloaded(detail: str) -> Problem:
-    """Return a 503: a limit is reached."""
-    return Problem(503, "overloaded", "Overloaded", detail, retryable=True, header_lines=RETRY_SOON)
+def problem_response(problem: Problem) -> Response:
+    """Return a problem as a response."""
+    # Without Cache-Control, caches may keep a 404 (RFC 9111, section 4.2.2).
+    lines = problem.header_lines if NO_STORE in problem.header_lines else problem.header_lines + NO_STORE
+    return Response(problem.status, json_line(problem.document()), PROBLEM_TYPE, lines)
 
 
 def no_room() -> Problem:
     """Return a 503 for a connection that is closed to make room for another."""
-    return overloaded("This node has too many connections, and closes this one. Try again, or ask another node.")
+    return Code.OVERLOADED("This node has too many connections, and closes this one. Try again, or ask another node.")
 
 
 def request_timeout() -> Problem:
     """Return a 408 for a client that takes too long to send."""
-    return Problem(408, "request_timeout", "Request timeout", "The request took too long to arrive.", retryable=True)
-
-
-def internal_error() -> Problem:
-    """Return a 500 that shows the client no details, and refers to the node's log."""
-    return Problem(
-        500,
-        "internal_error",
-        "Internal error",
-        "An unexpected error occurred; look for this response's X-Request-ID in the node's log.",
-    )
+    return Code.REQUEST_TIMEOUT("The request took too long to arrive.")

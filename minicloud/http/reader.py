@@ -11,7 +11,7 @@ import re
 from httptools import HttpParserError, HttpParserInvalidMethodError, HttpParserUpgrade, HttpRequestParser
 
 from minicloud.http.limits import FEED_BYTES, MAX_HEAD_BYTES, MAX_HEADER_LINES
-from minicloud.http.messages import Problem, bad_request
+from minicloud.http.problems import Code, Problem
 
 _HEAD_END = b"\r\n\r\n"
 _HEAD_END_BYTES = len(_HEAD_END)
@@ -106,7 +106,7 @@ class Reader:
             head = _in_ascii(head)
             line = _REQUEST_LINE.match(head)
         if line is None:
-            raise bad_request("A request must begin with METHOD TARGET HTTP/1.1 (RFC 9112, section 3).")
+            raise Code.BAD_REQUEST("A request must begin with METHOD TARGET HTTP/1.1 (RFC 9112, section 3).")
         self.method, self.target, self.is_http_1_0 = line[1], line[2], line[3] == b"0"
         self._parse(head, line.end(1))
         options = self.headers.get(b"connection")
@@ -124,7 +124,7 @@ class Reader:
     def _check_unfinished(self, data: bytes) -> None:
         _check_size(data)
         if _BARE_LINE_END.search(data):
-            raise bad_request("Each line of a header must end with CR and LF (RFC 9112, section 2.2).")
+            raise Code.BAD_REQUEST("Each line of a header must end with CR and LF (RFC 9112, section 2.2).")
 
     def _parse(self, head: bytes, method_end: int) -> None:
         try:
@@ -136,7 +136,7 @@ class Reader:
                 # header (RFC 9110, section 7.8), so rename it.
                 self._feed(b"PATCH" + _UPGRADE.sub(b"\r\nx-upgrade:", head[method_end:]))
         except HttpParserError as error:
-            raise bad_request(f"This is not a well-formed HTTP/1.1 request: {error}.") from None
+            raise Code.BAD_REQUEST(f"This is not a well-formed HTTP/1.1 request: {error}.") from None
 
     def _feed(self, head: bytes) -> None:
         self.headers, self.is_complete = {}, False
@@ -149,13 +149,13 @@ class Reader:
         coding, length = self.headers.get(b"transfer-encoding"), self.headers.get(b"content-length", b"")
         if coding is not None:
             if coding.lower() != b"chunked" or self.is_http_1_0:
-                raise bad_request("The only supported transfer encoding is chunked, with HTTP/1.1.")
+                raise Code.BAD_REQUEST("The only supported transfer encoding is chunked, with HTTP/1.1.")
             self.missing_bytes = None
             self._framing_bytes = 0
         elif _LENGTH.fullmatch(length):
             self.missing_bytes = int(length)
         else:
-            raise bad_request("Content-Length must be a decimal number without leading zeros.")
+            raise Code.BAD_REQUEST("Content-Length must be a decimal number without leading zeros.")
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Receive a header line from the parser."""
@@ -186,7 +186,7 @@ class Reader:
         try:
             self._parser.feed_data(memoryview(data)[at:end])
         except HttpParserError as error:
-            raise bad_request(f"The body is not well-formed: {error}.") from None
+            raise Code.BAD_REQUEST(f"The body is not well-formed: {error}.") from None
         body, self._body = self._body, []
         self._framing_bytes = 0 if body else self._framing_bytes + end - at
         if self._framing_bytes > MAX_HEAD_BYTES:
@@ -209,7 +209,7 @@ def _check_size(head: bytes) -> None:
 
 def _too_large() -> Problem:
     detail = f"The headers must not exceed {MAX_HEAD_BYTES} bytes or {MAX_HEADER_LINES} lines."
-    return Problem(431, "header_too_large", "Header too large", detail)
+    return Code.HEADER_TOO_LARGE(detail)
 
 
 def _in_ascii(head: bytes) -> bytes:

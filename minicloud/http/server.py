@@ -20,17 +20,9 @@ from twisted.python.failure import Failure
 from minicloud.http import limits
 from minicloud.http.connection import Connection
 from minicloud.http.counts import RequestCounts
-from minicloud.http.messages import (
-    Headers,
-    Problem,
-    Request,
-    Response,
-    Result,
-    internal_error,
-    overloaded,
-    request_timeout,
-)
+from minicloud.http.messages import Headers, Request, Response, Result, request_timeout
 from minicloud.http.output import Output, do_nothing
+from minicloud.http.problems import Code, Problem
 from minicloud.http.turns import Turns
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
@@ -280,7 +272,7 @@ class Server(protocol.Factory):
             raise request.too_large()
         share = 1 if request.body_bytes + more_bytes <= limits.SMALL_BODY_BYTES else limits.LARGE_BODIES_SHARE
         if self.body_bytes + more_bytes > share * self.max_body_bytes:
-            raise overloaded("Too many request bodies are in memory at the moment.")
+            raise Code.OVERLOADED("Too many request bodies are in memory at the moment.")
 
     def keep_body(self, request: Request, piece: bytes) -> None:
         """Add a piece to the body of a request. Raises Problem if that exceeds a limit."""
@@ -304,7 +296,9 @@ class Server(protocol.Factory):
                 request_id=_text(request.request_id),
                 route=request.route,
             )
-            problem = internal_error()
+            problem = Code.INTERNAL_ERROR(
+                "An unexpected error occurred; look for this response's X-Request-ID in the node's log."
+            )
         return request.failed(problem)
 
     def log_unsent(self, failure: Failure, request: Request) -> None:

@@ -1,165 +1,185 @@
-"""The errors of a node. Each has its own HTTP response, see :mod:`minicloud.web.problems`."""
+"""The errors of a node. Each is a Problem, so a route need not catch it."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from attrs import define
 from twisted.internet.defer import Deferred
 
+from minicloud.http.problems import Code, Problem
 from minicloud.raft.configuration import Member
 
 
-class NodeError(Exception):
-    """Base class of the errors that callers of the node must expect."""
+class NodeError(Problem):
+    """Base class of the errors that callers of the node must expect. Its arguments fill the gaps in ``words``."""
 
-    def __str__(self) -> str:
-        """Return the details, if there are any."""
-        return str(getattr(self, "detail", ""))
+    kind: Code
+    words = "{}"
+
+    def __init__(self, *values: object, **extra: Any) -> None:
+        super().__init__(self.kind, self.words.format(*values), **extra)
 
 
-@define(eq=False)
+def where_to_retry(leader: Member | None) -> dict[str, Any]:
+    """Return the fields of a problem that tell the client where the leader is."""
+    return {} if leader is None else {"leader": leader.node_id, "leader_http": leader.http_addr}
+
+
 class NotLeader(NodeError):
     """Only the leader can do this; nothing was proposed. It is safe to send the request to another node."""
 
-    leader: Member | None
-    """The leader, as far as this node knows."""
+    def __init__(self, leader: Member | None) -> None:
+        self.leader = leader
+        """The leader, as far as this node knows."""
+        self.kind = Code.NO_LEADER if leader is None else Code.NOT_LEADER
+        unknown = "No leader is known at the moment; an election may be under way."
+        super().__init__(unknown if leader is None else "This node does not lead.", **where_to_retry(leader))
 
 
-@define(eq=False)
 class ProposalUnresolved(NodeError):
     """The proposal may or may not be applied. Raised on a timeout, on shutdown, or when a snapshot replaces its log entry."""
 
+    kind, words = Code.OUTCOME_UNKNOWN, "The change was proposed, but this node does not know whether it was committed."
 
-@define(eq=False)
+
 class ProposalLost(NodeError):
     """Another leader's entry replaced the proposal in the log. It will never be applied, so it is safe to retry."""
 
-    leader: Member | None
+    kind, words = Code.PROPOSAL_LOST, "A new leader replaced the proposal: it was not applied, and never will be."
+
+    def __init__(self, leader: Member | None) -> None:
+        self.leader = leader
+        super().__init__(**where_to_retry(leader))
 
 
-@define(eq=False)
 class Overloaded(NodeError):
     """Too many proposals are pending; nothing was proposed."""
 
-    pending: int
+    kind, words = Code.OVERLOADED, "{} proposals are pending; nothing was proposed."
 
 
-@define(eq=False)
 class OutcomesFull(NodeError):
     """The store has no room for another ``Idempotency-Key``; nothing was proposed. Room is freed within about a minute."""
 
+    kind, words = Code.OVERLOADED, "The store has no room for another Idempotency-Key; nothing was proposed."
 
-@define(eq=False)
+
 class ResultsFull(NodeError):
     """The store has no room to remember a transaction's results; nothing was proposed. Room is freed within about a minute."""
 
-    result_bytes: int
+    kind = Code.OVERLOADED
+    words = (
+        "The store has no room to remember the {} bytes that this transaction returns; nothing was proposed. "
+        "Read less, wait a minute, or send it without an Idempotency-Key."
+    )
 
 
-@define(eq=False)
 class StoreFull(NodeError):
-    """The write would take the store beyond ``max_store_bytes``; nothing was proposed."""
+    """The write would take the store beyond ``max_store_bytes``; nothing was proposed.
 
-    store_bytes: int
-    max_store_bytes: int
-    voter: str
-    """Id of the voter with the smallest limit."""
-    is_restore: bool = False
-    """Whether the write is part of a backup that is too large by itself."""
+    ``voter`` is the id of the voter with the smallest limit. ``is_restore`` means that the write is part of a backup that is too
+    large by itself.
+    """
 
-    @property
-    def detail(self) -> str:
-        """The reason and the remedy."""
-        limit = f"{self.max_store_bytes:,} bytes (the limit of node {self.voter})"
+    kind = Code.STORE_FULL
+
+    def __init__(self, store_bytes: int, max_store_bytes: int, voter: str, is_restore: bool = False) -> None:
+        limit = f"{max_store_bytes:,} bytes (the limit of node {voter})"
         remedy = "raise max_store_bytes; if that is auto, give the nodes more memory"
-        if self.is_restore:
-            return f"The backup needs more than {limit}, so nothing was changed. To restore it, {remedy}."
-        return (
-            f"The store has no room for this write: it uses {self.store_bytes:,} of {limit}. Delete keys, or {remedy}."
-        )
+        detail = f"The store has no room for this write: it uses {store_bytes:,} of {limit}. Delete keys, or {remedy}."
+        if is_restore:
+            detail = f"The backup needs more than {limit}, so nothing was changed. To restore it, {remedy}."
+        super().__init__(detail, store_bytes=store_bytes, max_store_bytes=max_store_bytes)
 
 
-@define(eq=False)
 class UpgradeNeeded(NodeError):
     """A member runs an older version, which does not understand the command; nothing was proposed."""
 
+    kind = Code.UPGRADE_NEEDED
+    words = "A member runs an older version that cannot do this; nothing was proposed. It waits for that upgrade."
 
-@define(eq=False)
+
 class ReadTimeout(NodeError):
     """A read timed out while waiting for the leader's confirmation or for a revision."""
 
-    detail: str
+    kind = Code.READ_TIMEOUT
 
 
-@define(eq=False)
 class HistoryCompacted(NodeError):
     """This node no longer has all the changes that the watcher missed."""
 
-    revision: int
-    """The oldest revision from which a watch can continue: the node still has all later changes."""
+    kind = Code.COMPACTED
+    words = "This node knows only the changes after revision {}; resume on another node, or begin again with ?initial."
+
+    def __init__(self, revision: int) -> None:
+        self.revision = revision
+        """The oldest revision from which a watch can continue: the node still has all later changes."""
+        super().__init__(revision, compacted_revision=revision)
 
 
-@define(eq=False)
 class ChangeInProgress(NodeError):
     """The last membership change is not committed yet. Changes are made one at a time (thesis, section 4.1)."""
 
+    kind = Code.CHANGE_IN_PROGRESS
+    words = "The last membership change is not committed yet; only one can be made at a time."
 
-@define(eq=False)
+
 class UnknownMember(NodeError):
     """No member has that id."""
 
-    node_id: str
+    kind, words = Code.UNKNOWN_MEMBER, "No member is called {!r}."
 
 
-@define(eq=False)
 class UnknownCluster(NodeError):
     """This node has not met another cluster with that id."""
 
-    cluster_id: str
+    kind = Code.UNKNOWN_CLUSTER
+    words = "This node has not met another cluster with the id {!r}. 'cloudctl status' shows the ids."
 
 
-@define(eq=False)
 class QuorumAtRisk(NodeError):
     """After the membership change, the healthy voters would not form a majority."""
 
-    detail: str
+    kind, words = Code.QUORUM_AT_RISK, "{} To make the change anyway, set force."
 
 
-@define(eq=False)
 class ChangeRejected(NodeError):
     """The membership change cannot be made, not even with ``force``."""
 
-    detail: str
+    kind = Code.CHANGE_REFUSED
 
 
-@define(eq=False)
 class TransferFailed(NodeError):
     """Leadership was not transferred: either this node still leads, or an election will choose a leader."""
 
-    detail: str
-    has_begun: bool
-    """Whether the transfer had begun before it failed."""
+    kind = Code.TRANSFER_FAILED
+
+    def __init__(self, detail: str, has_begun: bool) -> None:
+        super().__init__(detail)
+        self.has_begun = has_begun
+        """Whether the transfer had begun before it failed."""
+        self.status = 504 if has_begun else self.status
 
 
-@define(eq=False)
 class NodeStopping(NodeError):
     """The node is shutting down, or its disk failed."""
 
+    kind, words = Code.STOPPING, "This node is shutting down; ask another."
 
-@define(eq=False)
+
 class NodeStarting(NodeError):
     """The node does not take part in its cluster yet."""
 
+    kind, words = Code.STARTING, "This node has just been started; ask again in a moment, or ask another."
 
-@define(eq=False)
+
 class Suspended(NodeError):
     """The node serves only stale reads, because its disk is full or it is unsure which cluster it belongs to.
 
     Also raised just after this process was paused: a request that waited through the pause may be too old to apply safely.
     """
 
-    detail: str
+    kind = Code.SUSPENDED
 
 
 def fire(deferred: Deferred[Any], result: object) -> None:

@@ -7,10 +7,11 @@ import re
 import secrets
 from hashlib import sha256
 
-from minicloud.http.messages import Headers, Problem, Request, bad_request
+from minicloud.http.messages import Headers, Request
+from minicloud.http.problems import Code
 from minicloud.kv.tokens import MAX_TOKENS, Token
 from minicloud.node.node import Node
-from minicloud.web.problems import Unconfirmed, unauthorized
+from minicloud.web.problems import Unconfirmed
 from minicloud.web.routing import Access
 from minicloud.web.settings import WebSettings
 
@@ -94,16 +95,13 @@ class AccessControl:
         if value is None and request.is_http_1_0:
             return
         if value is None or b"," in value:
-            raise bad_request("An HTTP/1.1 request must have one Host header (RFC 9112, section 3.2).")
+            raise Code.BAD_REQUEST("An HTTP/1.1 request must have one Host header (RFC 9112, section 3.2).")
         text = value.decode("latin-1")
         host = host_of(text)
         if host is None or not (host in self._names or _is_ip_address(host)):
-            raise Problem(
-                421,
-                "misdirected_request",
-                "Misdirected request",
+            raise Code.MISDIRECTED_REQUEST(
                 f"{text[:_MAX_SHOWN_CHARACTERS]!r} is not a name of this node; "
-                "if it should be, add it to allowed_hosts in the configuration.",
+                "if it should be, add it to allowed_hosts in the configuration."
             )
         if len(self.known_hosts) < _MAX_KNOWN_HOSTS:
             self.known_hosts.add(value)
@@ -112,10 +110,10 @@ class AccessControl:
         """Reject a browser's request if it comes from another site (Fetch Metadata; RFC 6454, section 7)."""
         site = headers.get(b"sec-fetch-site")
         if site is not None and site.lower() not in _OWN_SITES:
-            raise _foreign_origin(f"Sec-Fetch-Site is {site.decode('latin-1')!r}")
+            raise Code.FOREIGN_ORIGIN(f"Sec-Fetch-Site is {site.decode('latin-1')!r}")
         origin = headers.get(b"origin")
         if origin is not None and not _is_own_origin(origin, headers.get(b"host")):
-            raise _foreign_origin("Origin is another site")
+            raise Code.FOREIGN_ORIGIN("Origin is another site")
 
     def is_member_proof(self, proof: bytes) -> bool:
         """Return whether a value of the MEMBER_PROOF header is valid."""
@@ -133,7 +131,7 @@ class AccessControl:
         if access in self._unguarded:
             return None
         if access is Access.CLOSED:
-            raise Problem(403, "closed", "Closed", "This route is closed, because it declares no access level.")
+            raise Code.CLOSED("This route is closed, because it declares no access level.")
         authorization = headers.get(b"authorization", b"")
         if self._digests and (digest := self._digests.get(authorization)) is not None:
             found = self._node.store.tokens.find(digest)
@@ -142,18 +140,20 @@ class AccessControl:
         scheme, _, token = authorization.partition(b" ")
         token = token.strip(b" ")
         if scheme.lower() != b"bearer" or not token:
-            raise unauthorized("This needs the header Authorization: Bearer <token>, with the token of this cluster.")
+            raise Code.UNAUTHORIZED(
+                "This needs the header Authorization: Bearer <token>, with the token of this cluster."
+            )
         return None if self._secrets.has_token(token) else self._find(authorization, token, is_confirmed)
 
     def _find(self, authorization: bytes, token: bytes, is_confirmed: bool) -> Token:
         found = self._node.store.tokens.find(digest_of(token))
         if found is None and not token.startswith(_SECRET_MARK):
-            raise unauthorized("The token is wrong.")
+            raise Code.UNAUTHORIZED("The token is wrong.")
         # This node may not have applied the token's creation yet, or its revocation.
         if (found is None or self._node.is_behind) and not is_confirmed:
-            raise Unconfirmed.of("token")
+            raise Unconfirmed("token")
         if found is None:
-            raise unauthorized("The token is wrong, was revoked, or has expired.")
+            raise Code.UNAUTHORIZED("The token is wrong, was revoked, or has expired.")
         if len(self._digests) >= MAX_TOKENS:
             self._digests.clear()
         self._digests[authorization] = found.digest
@@ -163,7 +163,3 @@ class AccessControl:
 def _is_own_origin(origin: bytes, host: bytes | None) -> bool:
     scheme, _, authority = origin.lower().partition(b"://")
     return host is not None and scheme in (b"http", b"https") and authority == host.lower()
-
-
-def _foreign_origin(detail: str) -> Problem:
-    return Problem(403, "foreign_origin", "Request from another site", detail)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from minicloud.http.messages import NO_STORE, Problem, Response, StreamedResponse, json_line
+from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_line
 from minicloud.http.output import Stream
+from minicloud.http.problems import Problem
 from minicloud.web.limits import STREAM_RETRY_MS
 
 _LINES = NO_STORE + b"X-Accel-Buffering: no\r\n"

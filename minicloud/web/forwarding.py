@@ -14,9 +14,10 @@ from twisted.python.failure import Failure
 
 from minicloud.http.bodies import ArrivingBody
 from minicloud.http.limits import TIMEOUTS_S, Phase
-from minicloud.http.messages import JSON_TYPE, NO_STORE, Response, json_response, overloaded
+from minicloud.http.messages import JSON_TYPE, NO_STORE, Response, json_response
+from minicloud.http.problems import Code
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
-from minicloud.node.errors import NodeError, NotLeader
+from minicloud.node.errors import NotLeader, where_to_retry
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.web.access import MEMBER_PROOF
@@ -26,7 +27,6 @@ from minicloud.web.limits import (
     VITAL_FORWARDS_SHARE,
     WAITING_FORWARDS_SHARE,
 )
-from minicloud.web.problems import explain, no_leader, not_leader, outcome_unknown, unavailable
 from minicloud.web.request import KvRequest, has_body
 from minicloud.web.settings import WebSettings
 
@@ -72,10 +72,9 @@ class Forwarder:
         if not isinstance(failure.value, NotLeader):
             return failure
         leader = failure.value.leader
-        if _FORWARDED_FROM in request.headers:
-            raise not_leader(leader, "This request was already forwarded once, and this node does not lead.")
+        _check_first_hop(request, leader)
         if leader is None or leader.node_id == self._node.node_id or not leader.http_addr:
-            raise no_leader()
+            raise NotLeader(None)
         return self._forward(request, leader, timeout_s) if forward else self._redirect(request, leader)
 
     def forward_stream(self, request: KvRequest, timeout_s: float) -> Deferred[Response] | None:
@@ -86,8 +85,7 @@ class Forwarder:
         leader = self.other_leader()
         if leader is None:
             return None
-        if _FORWARDED_FROM in request.headers:
-            raise not_leader(leader, "This request was already forwarded once, and this node does not lead.")
+        _check_first_hop(request, leader)
         return self._forward(request, leader, timeout_s, is_stream=has_body(request))
 
     def other_leader(self) -> Member | None:
@@ -136,18 +134,13 @@ class Forwarder:
         """Raise Problem if too many requests are being forwarded."""
         limit = self._settings.max_forwards
         if self._in_flight >= limit - (0 if request.is_vital else int(limit * VITAL_FORWARDS_SHARE)):
-            raise overloaded(f"{self._in_flight} requests are already being forwarded to the leader.")
+            raise Code.OVERLOADED(f"{self._in_flight} requests are already being forwarded to the leader.")
         if request.needs_client and self._waiting >= limit * WAITING_FORWARDS_SHARE:
-            raise overloaded(f"{self._waiting} requests wait for locks through this node already; ask the leader.")
+            raise Code.OVERLOADED(f"{self._waiting} requests wait for locks through this node already; ask the leader.")
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
         """Send the next piece of a body to the leader. Raises Problem if this process was paused: the client may have retried elsewhere."""
-        try:
-            self._node.check_age(has_begun=True)
-        except NodeError as error:
-            problem = explain(error)
-            assert problem is not None, "every NodeError has a problem"
-            raise problem from None
+        self._node.check_age(has_begun=True)
         body.add(piece)
 
     async def _relay(
@@ -175,10 +168,10 @@ class Forwarder:
         except NotSent as error:
             self._log_failure(leader, str(error))
             detail = f"The leader could not be reached; nothing was sent ({error})."
-            raise unavailable("leader_unreachable", "Leader unreachable", detail, leader) from None
+            raise Code.LEADER_UNREACHABLE(detail, **where_to_retry(leader)) from None
         except NoResponse as error:
             self._log_failure(leader, str(error))
-            raise outcome_unknown("The request was sent to the leader, and its response did not arrive.") from None
+            raise Code.OUTCOME_UNKNOWN("The request was sent to the leader, and its response did not arrive.") from None
         finally:
             self._in_flight -= 1
             self._waiting -= request.needs_client
@@ -189,8 +182,7 @@ class Forwarder:
         """Raise Problem unless the leader's address is in the committed configuration. The client's token must not go anywhere else."""
         member = self._node.committed_configuration.get(leader.node_id)
         if member is None or member.http_addr != leader.http_addr:
-            detail = "The leader's address is not committed yet, so the token is not sent there."
-            raise unavailable("leader_unconfirmed", "Leader not confirmed", detail)
+            raise Code.LEADER_UNCONFIRMED("The leader's address is not committed yet, so the token is not sent there.")
 
     def _response(self, received: ClientResponse) -> Response:
         by = b"Minicloud-Forwarded-By: %b\r\n" % self._node.node_id.encode("ascii")
@@ -212,6 +204,12 @@ class Forwarder:
                 http_addr=leader.http_addr,
                 reason=reason,
             )
+
+
+def _check_first_hop(request: KvRequest, leader: Member | None) -> None:
+    if _FORWARDED_FROM in request.headers:
+        detail = "This request was already forwarded once, and this node does not lead."
+        raise Code.NOT_LEADER(detail, **where_to_retry(leader))
 
 
 def _target(request: KvRequest) -> str:

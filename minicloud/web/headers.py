@@ -10,10 +10,10 @@ import re
 
 from werkzeug.http import parse_accept_header
 
-from minicloud.http.messages import JSON_TYPE, Headers, Problem, bad_request
+from minicloud.http.messages import JSON_TYPE, Headers
+from minicloud.http.problems import Code
 from minicloud.kv.commands import ALWAYS, Precondition
 from minicloud.web.limits import MAX_CONDITION_TAGS
-from minicloud.web.problems import bad_condition
 from minicloud.web.request import KvRequest, has_body
 from minicloud.web.routing import Declaration, Header
 from minicloud.wire.limits import MAX_INT
@@ -43,10 +43,10 @@ def check_headers(request: KvRequest, declared: Declaration) -> None:
     """Raise Problem if the request has a header that its route cannot honour."""
     headers = request.headers
     if _items(headers, b"expect") - {b"100-continue"}:
-        raise Problem(417, "expectation_failed", "Expectation failed", "Expect can only be 100-continue.")
+        raise Code.EXPECTATION_FAILED("Expect can only be 100-continue.")
     for name in _OVERRIDES:
         if headers.get(name, request.method).upper() != request.method:
-            raise bad_request(f"{name.decode('ascii')} is not supported: send the request with the method itself.")
+            raise Code.BAD_REQUEST(f"{name.decode('ascii')} is not supported: send the request with the method itself.")
     _check_conditions(request, declared)
     if not request.only_reads:
         _check_write(request, declared)
@@ -58,26 +58,22 @@ def _check_conditions(request: KvRequest, declared: Declaration) -> None:
         # A read without an ETag matches no tag, so a full response honours its If-None-Match.
         has_none_match = b"if-none-match" in headers and not request.only_reads
         if b"if-match" in headers or has_none_match:
-            raise bad_condition("only GET, PUT and DELETE of a single key support If-Match and If-None-Match")
+            raise Code.BAD_CONDITION("only GET, PUT and DELETE of a single key support If-Match and If-None-Match")
     # If-Match takes precedence over a date (RFC 9110, section 13.1.4).
     if b"if-unmodified-since" in headers and b"if-match" not in headers and not request.only_reads:
-        raise bad_condition("keys have no date: instead of If-Unmodified-Since, send a revision as If-Match")
+        raise Code.BAD_CONDITION("keys have no date: instead of If-Unmodified-Since, send a revision as If-Match")
 
 
 def _check_write(request: KvRequest, declared: Declaration) -> None:
     headers = request.headers
     if b"content-range" in headers:  # RFC 9110, section 14.5
-        raise bad_request("Content-Range is not supported: send the whole body in one request.")
+        raise Code.BAD_REQUEST("Content-Range is not supported: send the whole body in one request.")
     if _items(headers, b"content-encoding") - _NO_CODING and has_body(request):  # RFC 9110, section 12.5.3
-        raise Problem(
-            415,
-            "unsupported_encoding",
-            "Unsupported encoding",
-            "A node does not decompress a body. To store compressed bytes as they are, leave out Content-Encoding.",
-            header_lines=b"Accept-Encoding: identity\r\n",
+        raise Code.UNSUPPORTED_ENCODING(
+            "A node does not decompress a body. To store compressed bytes as they are, leave out Content-Encoding."
         )
     if b"idempotency-key" in headers and b"idempotency-key" not in declared.header_names:
-        raise bad_request(
+        raise Code.BAD_REQUEST(
             f"{declared.method} {declared.template} takes no Idempotency-Key: to repeat the request, send it again."
         )
 
@@ -107,7 +103,7 @@ _ENTITY_TAG = re.compile(rb'[ \t]*(?:(W/)?"([!#-~\x80-\xff]*)"[ \t]*)?(?:,|$)')
 """One element of a list of tags, possibly an empty one (RFC 9110, sections 5.6.1 and 8.8.3). The trailing whitespace must stay inside
 the optional group. Otherwise, the regex would backtrack for seconds on a header full of spaces."""
 
-_HEADER = r'\*|"(0|[1-9][0-9]{0,18})"|0|[1-9][0-9]{0,18}', ("400 bad_condition", "412 precondition_failed")
+_HEADER = r'\*|"(0|[1-9][0-9]{0,18})"|0|[1-9][0-9]{0,18}', (Code.BAD_CONDITION, Code.PRECONDITION_FAILED)
 
 CONDITIONS = (
     Header("If-Match", "Only if the key is at this revision; `*`: only if it exists.", *_HEADER),
@@ -132,10 +128,10 @@ def write_precondition(headers: Headers) -> Precondition:
     if match is None and none_match is None:
         return ALWAYS
     if match is not None and none_match is not None:
-        raise bad_condition("If-Match and If-None-Match cannot be combined on a write")
+        raise Code.BAD_CONDITION("If-Match and If-None-Match cannot be combined on a write")
     if none_match is not None:
         if none_match != b"*":
-            raise bad_condition("If-None-Match on a write can only be *: the key must not exist")
+            raise Code.BAD_CONDITION("If-None-Match on a write can only be *: the key must not exist")
         return _MUST_NOT_EXIST
     assert match is not None
     if match == b"*":
@@ -176,7 +172,7 @@ def _revisions(text: bytes) -> tuple[int, ...]:
     for part in _quoted(text).split(b",", MAX_CONDITION_TAGS - 1):
         tag = _REVISION_TAG.fullmatch(part.strip(b" \t"))
         if tag is None or int(tag[1]) > MAX_INT:
-            raise bad_condition(
+            raise Code.BAD_CONDITION(
                 f'expected * or up to {MAX_CONDITION_TAGS} revisions, separated by commas ("7", "9"); weak tags never match'
             )
         revisions.append(int(tag[1]))
@@ -191,7 +187,7 @@ def _matches(text: bytes, revision: int, allow_weak: bool) -> bool:
     while position < len(text):
         element = _ENTITY_TAG.match(text, position)
         if element is None or element.end() == position:
-            raise bad_condition('expected * or entity tags, separated by commas ("7", "9")')
+            raise Code.BAD_CONDITION('expected * or entity tags, separated by commas ("7", "9")')
         found = found or (element[2] == wanted and (allow_weak or not element[1]))
         position = element.end()
     return found

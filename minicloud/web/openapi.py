@@ -13,7 +13,9 @@ from attrs import NOTHING
 
 from minicloud import __version__
 from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
+from minicloud.http.problems import Code, ProblemDocument
 from minicloud.web.options import KEY, LEASE, matching, options_of
+from minicloud.web.problems import Answer
 from minicloud.web.routing import Access, Declaration, RouteTable, app
 
 _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
@@ -26,28 +28,17 @@ _BINARY = {"type": "string", "format": "binary"}
 """OpenAPI 3.1 needs no schema for raw bytes. But without this one, generators leave out the body or the whole operation."""
 
 _ALWAYS = (
-    "400 bad_condition",
-    "400 bad_request",
-    "408 request_timeout",
-    "413 body_too_large",
-    "417 expectation_failed",
-    "421 misdirected_request",
-    "431 header_too_large",
-    "500 internal_error",
-    "503 overloaded",
+    Code.BAD_CONDITION,
+    Code.BAD_REQUEST,
+    Code.REQUEST_TIMEOUT,
+    Code.BODY_TOO_LARGE,
+    Code.EXPECTATION_FAILED,
+    Code.MISDIRECTED_REQUEST,
+    Code.HEADER_TOO_LARGE,
+    Code.INTERNAL_ERROR,
+    Code.OVERLOADED,
 )
 """The errors that every route can return."""
-
-
-class ProblemDocument(msgspec.Struct):
-    """An error (RFC 9457). Some errors have additional fields."""
-
-    type: str
-    title: str
-    status: int
-    detail: str
-    code: str
-    retryable: bool
 
 
 def _parameters(declared: Declaration) -> Iterator[dict[str, Any]]:
@@ -89,6 +80,12 @@ def _for_generators(part: Any) -> Any:
         if part.get("default") == "":
             del part["default"]  # it stands for a missing field, and need not match
     return part
+
+
+def _status_and_code(answer: Answer) -> tuple[str, str]:
+    if isinstance(answer, tuple):
+        return str(answer[0]), answer[1]
+    return (str(answer.status), answer) if isinstance(answer, Code) else (str(answer), "")
 
 
 def _schema_of_type(content_type: bytes) -> dict[str, str]:
@@ -155,8 +152,7 @@ class Description:
             responses["204"] = {"description": "Done"}
         elif returned:
             responses["200"] = {"description": "OK", "content": self._content(returned)}
-        for each in sorted({*declared.otherwise, *self._implied(declared)}):
-            status, _, code = each.partition(" ")
+        for status, code in sorted(set(map(_status_and_code, (*declared.otherwise, *self._implied(declared))))):
             if not code:
                 responses[status] = {"description": HTTPStatus(int(status)).phrase}
             elif status in responses:
@@ -165,24 +161,24 @@ class Description:
                 responses[status] = {"$ref": _PROBLEM, "description": f"`{code}`"}
         return responses
 
-    def _implied(self, declared: Declaration) -> Iterator[str]:
+    def _implied(self, declared: Declaration) -> Iterator[Answer]:
         """Yield the errors that a route can return without listing them in ``otherwise``."""
         yield from _ALWAYS
         if declared.access in self._guarded:
-            yield from ("401 unauthorized", "403 forbidden", "503 not_caught_up")
+            yield from (Code.UNAUTHORIZED, Code.FORBIDDEN, Code.NOT_CAUGHT_UP)
         if declared.method != "GET":
-            yield "403 foreign_origin"
-            yield "415 unsupported_encoding"
+            yield Code.FOREIGN_ORIGIN
+            yield Code.UNSUPPORTED_ENCODING
         if declared.options is not None:
-            yield "400 bad_parameter"
+            yield Code.BAD_PARAMETER
             yield from declared.options.problems
         for header in declared.headers:
             yield from header.problems
         if declared.template.endswith("{key}"):
-            yield "400 invalid_key"
+            yield Code.INVALID_KEY
         if declared.body is not None and not isinstance(declared.body, bytes):
-            yield "400 bad_body"
-            yield "415 unsupported_media_type"
+            yield Code.BAD_BODY
+            yield Code.UNSUPPORTED_MEDIA_TYPE
 
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
         """Return OpenAPI's ``content`` map, with one entry per content type."""

@@ -15,9 +15,10 @@ from urllib.parse import unquote_to_bytes
 from attrs import NOTHING, Attribute, field, fields, frozen
 
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, PATTERN, parse_seconds, parse_ttl_ms
+from minicloud.http.problems import Code
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.web.limits import KEPT_QUERIES, MAX_QUERY_BYTES
-from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter
+from minicloud.web.problems import CLUSTER_PROBLEMS, Answer
 from minicloud.web.session_ids import SESSION_ID
 from minicloud.wire.limits import MAX_INT
 
@@ -60,21 +61,21 @@ def parse_options(declared: type[QueryOptions], query: bytes) -> Any:
     Raises Problem (400) for a badly encoded query, and for unknown, repeated, missing or invalid parameters.
     """
     if len(query) > MAX_QUERY_BYTES:
-        raise bad_parameter(f"a query string has at most {MAX_QUERY_BYTES} bytes")
+        raise Code.BAD_PARAMETER(f"a query string has at most {MAX_QUERY_BYTES} bytes")
     known = options_of(declared)
     values: dict[str, Any] = {}
     for part in filter(None, query.split(b"&")):
         raw_name, _, raw_value = part.partition(b"=")
         name = _decode(raw_name, "a query string")
         if name not in known:
-            raise bad_parameter(f"unknown parameter {name!r}; known here: {', '.join(sorted(known))}")
+            raise Code.BAD_PARAMETER(f"unknown parameter {name!r}; known here: {', '.join(sorted(known))}")
         if known[name].name in values:
-            raise bad_parameter(f"parameter {name!r} is given more than once")
+            raise Code.BAD_PARAMETER(f"parameter {name!r} is given more than once")
         values[known[name].name] = convert(name, known[name].metadata["kind"], _decode(raw_value, name))
     for name, each in known.items():
         if each.default is NOTHING and each.name not in values:
             advice = each.metadata["if_missing"] or f"expected {each.metadata['kind'].expected}"
-            raise bad_parameter(f"the parameter {name!r} is missing: {advice}")
+            raise Code.BAD_PARAMETER(f"the parameter {name!r} is missing: {advice}")
     return declared(**values)
 
 
@@ -83,20 +84,20 @@ def convert(name: str, kind: OptionKind, text: str) -> Any:
     try:
         value = kind.parse(text)
     except ValueError as error:
-        raise bad_parameter(f"{name}: {error}") from None
+        raise Code.BAD_PARAMETER(f"{name}: {error}") from None
     if value is None:
-        raise bad_parameter(f"{name}: expected {kind.expected}, not {text!r}")
+        raise Code.BAD_PARAMETER(f"{name}: expected {kind.expected}, not {text!r}")
     return value
 
 
 def _decode(raw: bytes, name: str) -> str:
     decoded = percent_decode(raw.replace(b"+", b" "))
     if decoded is None:
-        raise bad_parameter(f"{name}: a percent sign must be followed by two hexadecimal digits")
+        raise Code.BAD_PARAMETER(f"{name}: a percent sign must be followed by two hexadecimal digits")
     try:
         return decoded.decode("utf-8")
     except UnicodeDecodeError:
-        raise bad_parameter(f"{name}: expected UTF-8, percent-encoded") from None
+        raise Code.BAD_PARAMETER(f"{name}: expected UTF-8, percent-encoded") from None
 
 
 # Kinds
@@ -166,7 +167,7 @@ TTL = OptionKind("a duration such as 500ms, 30s or 5m", parse_ttl_ms, _DURATION)
 class QueryOptions:
     """Base class for the options of a route."""
 
-    problems: ClassVar[tuple[str, ...]] = ()
+    problems: ClassVar[tuple[Answer, ...]] = ()
     """The errors that a route with these options can return, see ``Declaration.otherwise``."""
 
 
@@ -174,7 +175,7 @@ class QueryOptions:
 class ClusterOptions(QueryOptions):
     """The options of every request that needs the cluster."""
 
-    problems: ClassVar = CLUSTER_PROBLEMS
+    problems: ClassVar[tuple[Answer, ...]] = CLUSTER_PROBLEMS
 
     timeout_s: float = option(
         TIMEOUT, "How long to wait for the cluster. By default 10 seconds.", DEFAULT_TIMEOUT_S, name="timeout"

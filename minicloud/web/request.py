@@ -11,7 +11,8 @@ import msgspec
 from attrs import define, field
 from typing_extensions import TypeVar
 
-from minicloud.http.messages import Headers, Problem, Request, Response, bad_request
+from minicloud.http.messages import Headers, Request, Response, problem_response
+from minicloud.http.problems import Code, Problem
 from minicloud.inputs.text import BadInput, Recoder, reject_garbled, to_utf8
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.tokens import Token
@@ -78,7 +79,7 @@ class KvRequest(Request, Generic[_Options]):
             return self.dialect.failed(self, problem)
         if self.route == "/watch" and problem.status in (503, 504) and _is_event_source(self.headers):
             return retry_later(problem)
-        return problem.response()
+        return problem_response(problem)
 
     def too_large(self) -> Problem:
         """Return a 413: the body exceeds the limit."""
@@ -94,7 +95,7 @@ def _is_event_source(headers: Headers) -> bool:
 def value_too_large(limit_bytes: int) -> Problem:
     """Return a 413: a value exceeds ``max_value_bytes``."""
     detail = f"A value must not exceed {limit_bytes} bytes. To change that, set max_value_bytes in the configuration."
-    return Problem(413, "value_too_large", "Value too large", detail, extra={"max_value_bytes": limit_bytes})
+    return Code.VALUE_TOO_LARGE(detail, max_value_bytes=limit_bytes)
 
 
 # Decodes request targets: they are percent-decoded once, and not changed otherwise (RFC 3986, section 2).
@@ -114,15 +115,11 @@ def decode_key(raw: bytes) -> str:
         return raw.decode()
     key = percent_decode(raw)
     if key is None:
-        raise _invalid_key("a percent sign in a path must be followed by two hexadecimal digits")
+        raise Code.INVALID_KEY("a percent sign in a path must be followed by two hexadecimal digits")
     problem = key_problem(key)
     if problem is not None:
-        raise _invalid_key(problem if key else "the key is empty; to list keys, GET /kv")
+        raise Code.INVALID_KEY(problem if key else "the key is empty; to list keys, GET /kv")
     return key.decode("utf-8")
-
-
-def _invalid_key(detail: str) -> Problem:
-    return bad_request(detail, "invalid_key", "Invalid key")
 
 
 # Checks the content type of request bodies, and decodes JSON.
@@ -167,8 +164,7 @@ def require_type(request: KvRequest, content_type: str) -> None:
     """Raise Problem (415) unless the request has ``content_type``. This prevents CSRF: an HTML form cannot send a JSON content type."""
     sent = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
     if sent != content_type.encode("ascii"):
-        detail = f"This needs Content-Type: {content_type}."
-        raise Problem(415, "unsupported_media_type", "Unsupported media type", detail)
+        raise Code.UNSUPPORTED_MEDIA_TYPE(f"This needs Content-Type: {content_type}.")
 
 
 def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = False) -> Body:
@@ -182,7 +178,7 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
         reject_repeated_fields(text)
         return body
     except BAD_JSON as error:
-        raise bad_body(json_fault(request.body, error)) from None
+        raise Code.BAD_BODY(json_fault(request.body, error)) from None
 
 
 def json_fault(body: bytes, error: Exception) -> str:
@@ -217,13 +213,8 @@ def _check_names(fields: list[tuple[str, object]]) -> None:
     names = set()
     for name, _ in fields:
         if name in names:
-            raise bad_body(f"the field `{name}` is given more than once")
+            raise Code.BAD_BODY(f"the field `{name}` is given more than once")
         names.add(name)
-
-
-def bad_body(detail: str) -> Problem:
-    """Return a 400 about the body."""
-    return bad_request(detail, "bad_body", "Bad body")
 
 
 def in_utf8(body: bytes) -> bytes:
@@ -234,5 +225,5 @@ def in_utf8(body: bytes) -> bytes:
         if recoder.is_reencoded:
             reject_garbled(text)
     except BadInput as error:
-        raise bad_body(error.reason) from None
+        raise Code.BAD_BODY(error.reason) from None
     return text

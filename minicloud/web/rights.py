@@ -10,7 +10,7 @@ from typing import Any, Literal, TypeVar
 
 from msgspec.structs import replace
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import (
     Acquire,
     Add,
@@ -42,8 +42,10 @@ _READING_VERBS = frozenset(("get", "get-or-empty", "get-tree", "check-index", "c
 
 def forbidden(token: Token, right: Literal["read", "write", "lease", "admin"], what: str, why: str) -> Problem:
     """Return a 403. It also has the token's rights, so that a client can tell where to go instead."""
-    extra = {"right": right, "token_name": token.name, "read_only": token.read_only, "prefixes": token.prefixes}
-    return Problem(403, "forbidden", "Forbidden", f"The token {token.name!r} may not {what}: {why}.", extra=extra)
+    detail = f"The token {token.name!r} may not {what}: {why}."
+    return Code.FORBIDDEN(
+        detail, right=right, token_name=token.name, read_only=token.read_only, prefixes=token.prefixes
+    )
 
 
 # Keys
@@ -200,4 +202,4 @@ def _check_lease(store: Store, request: KvRequest[Any], token: Token, lease_id: 
     if lease is not None:
         check_owner(token, lease)
     elif store.revision < lease_id < MAX_INT:  # Consul's routes use MAX_INT for a session that never exists
-        raise rejected(NoLease(lease_id)) if request.is_confirmed else Unconfirmed.of("lease")
+        raise rejected(NoLease(lease_id)) if request.is_confirmed else Unconfirmed("lease")

@@ -14,9 +14,11 @@ from klein import Klein
 from werkzeug.exceptions import NotFound
 from werkzeug.routing import BaseConverter, Rule
 
-from minicloud.http.messages import Problem, Response, Result
+from minicloud.http.messages import Response, Result
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.tokens import Token
 from minicloud.web.options import QueryOptions, options_of
+from minicloud.web.problems import Answer
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import only_administrator
 
@@ -66,7 +68,7 @@ class Header:
     description: str
     pattern: str
     """The regular expression that valid values match."""
-    problems: tuple[str, ...]
+    problems: tuple[Answer, ...]
     """The errors that this header can cause, see ``Declaration.otherwise``."""
 
 
@@ -89,9 +91,8 @@ class Declaration:
     """The request body: its Python type if it is JSON, otherwise its content type. ``X | None`` means that the body is optional."""
     returns: Any = None
     """The body of a successful response, declared like ``body``. A tuple lists alternatives; None means a 204."""
-    otherwise: tuple[str, ...] = ()
-    """The other responses. Each is a status (``304``), or a status and a problem code (``404 key_not_found``). Omit responses that other
-    fields imply, such as ``401 unauthorized``."""
+    otherwise: tuple[Answer, ...] = ()
+    """The other responses. Omit those that other fields imply, such as ``Code.UNAUTHORIZED``."""
     is_vital: bool = False
     """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics, joins
     and renewals."""
@@ -195,4 +196,4 @@ def _declaration(method: str, rule: Rule) -> Declaration:
 
 def unknown_path() -> Problem:
     """Return a 404 for a path without a route."""
-    return Problem(404, "unknown_path", "Unknown path", "Nothing is served here.")
+    return Code.UNKNOWN_PATH("Nothing is served here.")

@@ -12,10 +12,11 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
-from minicloud.http.messages import Postponed, Problem, Response, Result, bad_request
+from minicloud.http.messages import Postponed, Response, Result
+from minicloud.http.problems import Code, Problem
 from minicloud.http.sender import Sender
 from minicloud.kv.records import Change
-from minicloud.node.errors import NodeError, NodeStopping
+from minicloud.node.errors import NodeStopping
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.web.access import MEMBER_PROOF, AccessControl
@@ -26,7 +27,7 @@ from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.limits import CATCH_UP_TIMEOUT_S
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
-from minicloud.web.problems import Unconfirmed, explain, removed, token_gone, unauthorized
+from minicloud.web.problems import Unconfirmed, token_gone
 from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
 from minicloud.web.rights import only_administrator
 from minicloud.web.routing import RouteTable, app, unknown_path
@@ -157,7 +158,7 @@ class Site:
             if not request.is_confirmed:  # otherwise, this is the second call
                 dialect.adopt(request)
         if _HASH in request.target:
-            raise bad_request("A request target must not have a fragment (RFC 9112, section 3.2).")
+            raise Code.BAD_REQUEST("A request target must not have a fragment (RFC 9112, section 3.2).")
         path, _, request.query = request.target.partition(b"?")
         headers, access_control = request.headers, self.access_control
         if headers.get(b"host") not in access_control.known_hosts:
@@ -200,7 +201,7 @@ class Site:
         _, declared, _ = self._routes_for(request).find(request.method, request.target.partition(b"?")[0])
         if declared.access not in self.access_control.guarded or self.access_control.is_administrator(request.headers):
             return None
-        return unauthorized("The token is no longer in this node's auth_token.")
+        return Code.UNAUTHORIZED("The token is no longer in this node's auth_token.")
 
     def _catch_up(self, request: KvRequest, what: str) -> Deferred[None]:
         """Fire when the store has all that was committed before the request arrived. Fails with Unconfirmed."""
@@ -211,7 +212,7 @@ class Site:
                 caught_up.callback(None)
             else:
                 reason = self.explain(error)
-                caught_up.errback(error if reason is None else Unconfirmed.of(what, reason.detail))
+                caught_up.errback(error if reason is None else Unconfirmed(what, reason.detail))
 
         caught_up: Deferred[None] = Deferred(lambda _: read.cancel())
         read = self.node.begin_read(CATCH_UP_TIMEOUT_S, end)
@@ -243,12 +244,11 @@ class Site:
 
     def explain(self, error: BaseException) -> Problem | None:
         """Return the problem for an exception, or None if the exception is unexpected."""
-        problem = error if isinstance(error, Problem) else self._handle(error, None)
-        if problem is not None and problem.code == "no_leader" and self.node.status().state == "Removed":
-            return removed()
-        return problem
+        if isinstance(error, Problem) and error.code == Code.NO_LEADER and self.node.status().state == "Removed":
+            return Code.REMOVED("This node was removed from its cluster; ask a member.")
+        return error if isinstance(error, Problem) else None
 
-    def _handle(self, error: BaseException, request: KvRequest | None) -> Problem | None:
+    def _handle(self, error: BaseException, request: KvRequest) -> Problem | None:
         """Return the result of Klein's first error handler for an exception. Klein runs its handlers only under ``twisted.web``."""
         klein: Any = self._klein
         for types, handler in klein._error_handlers:
@@ -268,13 +268,7 @@ class Site:
         _, declared, _ = self._routes_for(request).find(methods[0].encode("ascii"), request.target.partition(b"?")[0])
         request.route = declared.template
         allow = ", ".join(methods)
-        detail, line = f"{declared.template} supports {allow}.", f"Allow: {allow}\r\n".encode("ascii")
-        return Problem(405, "method_not_allowed", "Method not allowed", detail, header_lines=line)
-
-    @_handles(NodeError)
-    def _node_error(self, request: None, failure: Failure) -> Problem | None:
-        assert failure.value is not None
-        return explain(failure.value)
+        return Code.METHOD_NOT_ALLOWED(f"{declared.template} supports {allow}.", f"Allow: {allow}\r\n".encode("ascii"))
 
 
 def _use_origin_form(request: KvRequest) -> None:

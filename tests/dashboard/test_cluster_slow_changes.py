@@ -9,7 +9,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.protocols.portforward import ProxyFactory, ProxyServer
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Code
 from minicloud.node.errors import ChangeRejected, QuorumAtRisk
 from minicloud.raft.configuration import Configuration
 from tests.dashboard.browser import Browser, Page
@@ -137,7 +137,7 @@ async def test_a_late_request_for_the_token_does_not_move_the_focus(browser: Bro
     page = await open_cluster(browser, nodes)
     response = await begin_in_background(page, nodes, "Remove node2 from the cluster")
     await page.evaluate("document.getElementById('to-keys').focus()")
-    response.errback(Problem(401, "unauthorized", "Unauthorized", "A token is needed."))
+    response.errback(Code.UNAUTHORIZED("A token is needed."))
     await page.until_text("members-message", "Remove node2: This needs the cluster's token")
     assert await page.focused() == "to-keys"
     page.expect_errors("status of 401")

@@ -4,10 +4,10 @@ import pytest
 import pytest_twisted
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.messages import internal_error
+from minicloud.http.messages import problem_response
+from minicloud.http.problems import Code
 from minicloud.node import errors
 from minicloud.web.limits import FORWARD_MARGIN_S
-from minicloud.web.problems import explain
 from tests.dashboard.browser import GONE, Browser, Page
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.held_responses import HeldCall
@@ -86,12 +86,9 @@ async def test_the_rule_fits_all_errors_of_the_node(browser: Browser, nodes: Fak
         errors.NodeError.__subclasses__()
     )
     for error in WITHOUT_EFFECT:
-        problem = explain(error)
-        assert problem is not None
-        assert await _is_unknown(page, problem.status, problem.response().body) is False, error
-    for problem in (explain(errors.ProposalUnresolved()), internal_error()):
-        assert problem is not None
-        assert await _is_unknown(page, problem.status, problem.response().body) is True, problem.code
+        assert await _is_unknown(page, error.status, problem_response(error).body) is False, error
+    for problem in (errors.ProposalUnresolved(), Code.INTERNAL_ERROR("a bug")):
+        assert await _is_unknown(page, problem.status, problem_response(problem).body) is True, problem.code
 
 
 async def _is_unknown(page: Page, status: int, body: bytes) -> bool:

@@ -13,11 +13,12 @@ from twisted.python.failure import Failure
 from twisted.web.http_headers import Headers
 
 from minicloud.client.requests import ClientRequest
+from minicloud.http.messages import problem_response
+from minicloud.http.problems import Problem
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent
 from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.node.errors import NotLeader
 from minicloud.node.status import JoinRequest
-from minicloud.web.problems import explain
 from minicloud.web.routes.status import cluster_status
 from minicloud.web.settings import WebSettings
 
@@ -97,9 +98,8 @@ class _SimRequest:
             self._hops += 1
             self.travel(process.world.machine_at(error.leader.http_addr.partition(":")[0]))
             return
-        problem = explain(error)
-        assert problem is not None, failure
-        self._respond(process, problem.status, problem.response().body)
+        assert isinstance(error, Problem), failure
+        self._respond(process, error.status, problem_response(error).body)
 
     def _respond(self, process: Process, status: int, body: bytes) -> None:
         response = ClientResponse(process.machine.http_addr, status, Headers(), body)

@@ -4,7 +4,8 @@ from attrs import define, field
 from twisted.internet import reactor
 from twisted.internet.defer import maybeDeferred
 
-from minicloud.http.messages import Problem, Request, Response
+from minicloud.http.messages import Request, Response
+from minicloud.http.problems import Problem
 from minicloud.http.server import Server
 from minicloud.http.sockets import listen
 from minicloud.service.https import HttpsAcceptor

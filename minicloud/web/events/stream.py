@@ -15,8 +15,9 @@ from typing import Any
 
 from attrs import define, frozen
 
-from minicloud.http.messages import Response, overloaded
+from minicloud.http.messages import Response
 from minicloud.http.output import Stream
+from minicloud.http.problems import Code
 from minicloud.http.sender import Sender
 from minicloud.node.node import Node
 from minicloud.web.event_stream import RETRY_LINE, encode_event, event_stream
@@ -31,7 +32,6 @@ from minicloud.web.limits import (
     SAMPLE_INTERVAL_S,
 )
 from minicloud.web.options import QueryOptions, integer, one_of, option
-from minicloud.web.problems import bad_parameter
 from minicloud.web.status import RaftStatusDocument
 
 _NUMBER = integer(0, 10**12 - 1)
@@ -108,7 +108,7 @@ class Events:
     def stream(self) -> Response:
         """Return a stream of events. Raises Problem (503)."""
         if len(self._watchers) >= MAX_STREAMS:
-            raise overloaded(f"{MAX_STREAMS} event streams are open; close a page, or use format=json.")
+            raise Code.OVERLOADED(f"{MAX_STREAMS} event streams are open; close a page, or use format=json.")
         return event_stream(self._begin)
 
     def document(self, options: EventsOptions, is_for_member: bool) -> dict[str, Any]:
@@ -223,10 +223,10 @@ class EventsOptions(QueryOptions):
 
     def __attrs_post_init__(self) -> None:
         if None not in (self.changes_after, self.news_after):
-            raise bad_parameter("changes_after and news_after are the same: send only one")
+            raise Code.BAD_PARAMETER("changes_after and news_after are the same: send only one")
         for name in ("samples_after", "changes_after", "member_samples_after", "news_after"):
             if not self.as_json and getattr(self, name) is not None:
-                raise bad_parameter(
+                raise Code.BAD_PARAMETER(
                     f"{name} needs format=json: a stream always starts with all stored samples and changes"
                 )
 

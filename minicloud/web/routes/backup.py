@@ -22,7 +22,8 @@ from minicloud.backups import (
     BadBackup,
     end_document,
 )
-from minicloud.http.messages import Problem, Response, Result, json_line, json_response, overloaded
+from minicloud.http.messages import Response, Result, json_line, json_response
+from minicloud.http.problems import Code, Problem
 from minicloud.inputs.entries import Entry
 from minicloud.kv.commands import Abandon, Restore, Stage
 from minicloud.kv.outcomes import RestoreDone, StageDone
@@ -212,7 +213,7 @@ class _RestoreRequest:
         detail = f"The backup is damaged at {error}. Nothing was changed."
         if self._lines.recoder.is_resaved:
             detail += f" {IF_RESAVED}"
-        return Problem(400, "bad_backup", "Damaged backup", detail, extra={"line": error.line})
+        return Code.BAD_BACKUP(detail, line=error.line)
 
     async def _stage(self, entries: list[Entry]) -> None:
         puts, flags = puts_of(entries)
@@ -230,7 +231,7 @@ def _ignore_node_error(failure: Failure) -> None:
 def _begin(site: Site, request: KvRequest) -> None:
     require_type(request, NDJSON_TYPE.decode("ascii"))
     if site.imports >= MAX_IMPORTS:
-        raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
+        raise Code.OVERLOADED(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
     # If this process was just paused, the request may be old and could overwrite newer writes.
     site.node.check_age()
     request.streams_body = True
@@ -244,11 +245,11 @@ def _begin(site: Site, request: KvRequest) -> None:
     body=NDJSON_TYPE,
     returns=RestoreDocument,
     otherwise=(
-        "400 bad_backup",
-        "409 restore_lost",
-        "415 unsupported_media_type",
+        Code.BAD_BACKUP,
+        Code.RESTORE_LOST,
+        Code.UNSUPPORTED_MEDIA_TYPE,
         *CHANGE_PROBLEMS,
-        "507 store_full",
+        Code.STORE_FULL,
     ),
     begin=_begin,
 )

@@ -12,15 +12,15 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import NO_STORE, Problem, Response, StreamedResponse, json_response, overloaded
+from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_response
 from minicloud.http.output import Pieces, PieceSender, Stream
+from minicloud.http.problems import Code, Problem
 from minicloud.inputs.entries import Entry, from_line
 from minicloud.inputs.text import BadInput, GarbledText, Recoder, reject_garbled
 from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import PutManyDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.views import FrozenView
-from minicloud.node.errors import NodeError
 from minicloud.web.limits import (
     LONGEST_ESCAPE,
     MAX_EXPORTS,
@@ -30,7 +30,7 @@ from minicloud.web.limits import (
     MAX_LINE_FRAME_BYTES,
     MAX_LINES_AHEAD_BYTES,
 )
-from minicloud.web.problems import rejected, with_progress
+from minicloud.web.problems import rejected
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest, has_body, require_type, value_too_large
 from minicloud.web.rights import authorize, writes
 from minicloud.web.routes.items import item, item_without_value
@@ -58,7 +58,7 @@ def stream_lines(site: Site, freeze: Callable[[], Pieces], header_lines: bytes) 
     header, so the lines match the header's ``Minicloud-Revision``.
     """
     if site.exports >= MAX_EXPORTS:
-        raise overloaded(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")
+        raise Code.OVERLOADED(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")
 
     def begin(stream: Stream) -> None:
         PieceSender(freeze(), stream)
@@ -240,8 +240,8 @@ class _Import:
                 response = await self._write(batch)
                 if response is not None:
                     return response
-        except (Problem, NodeError) as error:
-            raise with_progress(error, written=self._written) from None
+        except Problem as problem:
+            raise problem.amended(written=self._written) from None
         finally:
             self._lines.close()
             self._site.imports -= 1
@@ -286,21 +286,21 @@ class _Import:
                     reject_garbled(text)
                 yield self._key_lines.parse(text)
             except (BadLine, GarbledText) as error:
-                raise Problem(400, "bad_line", "Bad line", str(error), extra={"line": number}) from None
+                raise Code.BAD_LINE(str(error), line=number) from None
 
     def _leaders_response(self, lines: int, response: Response) -> Response | None:
         """Return ``response`` if it is a redirect. Otherwise, count the keys that the leader wrote. Raises Problem."""
         if response.status == HTTPStatus.TEMPORARY_REDIRECT:
             return response
-        document = msgspec.json.decode(response.body)
         if response.status == HTTPStatus.OK:
-            self._count(lines, document["written"], document["revision"])
+            done = msgspec.json.decode(response.body, type=ImportDocument)
+            self._count(lines, done.written, done.revision)
             return None
-        self._written += document.pop("written", 0)
-        if "line" in document:
-            document["line"] += self._read
-        code, title, detail, retryable = (document.pop(name) for name in ("code", "title", "detail", "retryable"))
-        raise Problem(response.status, code, title, detail, retryable, response.header_lines, document)
+        raise self._as_our_own(Problem.relayed(response.body, response.header_lines))
+
+    def _as_our_own(self, problem: Problem) -> Problem:
+        self._written += problem.extra.pop("written", 0)
+        return problem.amended(line=problem.extra["line"] + self._read) if "line" in problem.extra else problem
 
 
 def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
@@ -310,7 +310,7 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     request.streams_body = True
     response = begin_write(site, request)
     if response is None and site.imports >= MAX_IMPORTS:
-        raise overloaded(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
+        raise Code.OVERLOADED(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
     return response
 
 
@@ -321,7 +321,7 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     options=WriteOptions,
     body=NDJSON_TYPE,
     returns=ImportDocument,
-    otherwise=("400 bad_line", "415 unsupported_media_type", "507 store_full"),
+    otherwise=(Code.BAD_LINE, Code.UNSUPPORTED_MEDIA_TYPE, Code.STORE_FULL),
     begin=_begin,
     rights=writes,
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from minicloud.http.messages import Response, json_response
+from minicloud.http.problems import Code
 from minicloud.node.errors import NodeStopping
 from minicloud.web.event_stream import EVENTS_TYPE
 from minicloud.web.events.polling import POLLED_BY
@@ -22,7 +23,7 @@ _POLLED_BY = POLLED_BY.lower().encode("ascii")
     Access.OPEN,
     options=EventsOptions,
     returns=(EVENTS_TYPE, dict[str, Any]),
-    otherwise=("503 stopping",),
+    otherwise=(Code.STOPPING,),
 )
 def get_events(site: Site, request: KvRequest[EventsOptions]) -> Response:
     """Return a stream of events, or a single document with ``format=json``."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 from msgspec import UNSET, Struct, UnsetType
 
 from minicloud.durations import format_ttl, parse_ttl_ms
+from minicloud.http.problems import Code
 from minicloud.kv.records import ExtraRecord, Record
 from minicloud.node.node import Node
-from minicloud.web.request import bad_body, value_too_large
+from minicloud.web.request import value_too_large
 from minicloud.web.session_ids import lease_id
 from minicloud.wire import commands as wire
 from minicloud.wire.errors import WireError
@@ -72,13 +73,13 @@ def check_key(key: str) -> None:
     try:
         wire.check_key(key)
     except WireError as error:
-        raise bad_body(str(error)) from None
+        raise Code.BAD_BODY(str(error)) from None
 
 
 def value_bytes(text: str | None, raw: bytes | None, max_value_bytes: int) -> bytes:
     """Return the value from ``value`` or ``value_base64``, exactly one of which must be set. Raises Problem (400 or 413)."""
     if (text is None) == (raw is None):
-        raise bad_body("expected either value or value_base64")
+        raise Code.BAD_BODY("expected either value or value_base64")
     value = text.encode("utf-8") if text is not None else raw or b""
     if len(value) > max_value_bytes:
         raise value_too_large(max_value_bytes)
@@ -96,5 +97,5 @@ def ttl_ms(text: str | None) -> int:
         return 0
     parsed = parse_ttl_ms(text)
     if parsed is None:
-        raise bad_body(f"ttl: expected a duration such as 500ms, 30s or 5m, not {text!r}")
+        raise Code.BAD_BODY(f"ttl: expected a duration such as 500ms, 30s or 5m, not {text!r}")
     return parsed

@@ -8,7 +8,8 @@ import msgspec
 from attrs import frozen
 
 from minicloud.durations import format_ttl
-from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, bad_request, json_line, json_response
+from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line, json_response
+from minicloud.http.problems import Code
 from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease
 from minicloud.kv.leases import Lease
 from minicloud.kv.outcomes import LeaseDone, NoLease, Outcome
@@ -29,7 +30,7 @@ from minicloud.wire.limits import MAX_NAME_CHARACTERS
 
 LEASE_TEMPLATE = "/leases/{lease}"
 
-_NO_LEASE = ("400 invalid_lease", "404 lease_not_found")
+_NO_LEASE = (Code.INVALID_LEASE, Code.LEASE_NOT_FOUND)
 
 
 class LeaseChangeDocument(msgspec.Struct):
@@ -66,7 +67,7 @@ def lease_of(site: Site, request: KvRequest) -> int:
     """Return the id in the path of a request. Raises Problem (400)."""
     lease = LEASE.parse(request.rest.decode("latin-1"))
     if lease is None:
-        raise bad_request(f"After /leases/, expected {LEASE.expected}.", "invalid_lease", "Invalid lease id")
+        raise Code.INVALID_LEASE(f"After /leases/, expected {LEASE.expected}.")
     return lease_number(site.node, lease)
 
 
@@ -95,7 +96,7 @@ def _begin_change(site: Site, request: KvRequest[LeaderOptions]) -> Response | N
     if request.route == LEASE_TEMPLATE:
         lease_of(site, request)
     if has_body(request):  # It may hold a ttl or a name, which must not be ignored.
-        raise bad_request(f"{request.method.decode('ascii')} {request.route} takes no body.")
+        raise Code.BAD_REQUEST(f"{request.method.decode('ascii')} {request.route} takes no body.")
     return begin_write(site, request)
 
 
@@ -106,7 +107,7 @@ def _begin_change(site: Site, request: KvRequest[LeaderOptions]) -> Response | N
     options=CreateLeaseOptions,
     headers=(IDEMPOTENCY_KEY,),
     returns=LeaseChangeDocument,
-    otherwise=("409 too_many", "507 store_full"),
+    otherwise=(Code.TOO_MANY, Code.STORE_FULL),
     begin=_begin_change,
     rights=writes,
 )

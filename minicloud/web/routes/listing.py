@@ -16,7 +16,8 @@ from zlib import crc32
 import msgspec
 from attrs import evolve, frozen
 
-from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result, json_line
+from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.keys import key_problem
 from minicloud.kv.ranges import KeyRange, end_of_prefix
 from minicloud.kv.records import Record
@@ -32,7 +33,6 @@ from minicloud.web.limits import (
     MAX_SHORT_VALUE_BYTES,
 )
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
-from minicloud.web.problems import bad_parameter
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routes.bulk import NDJSON_TYPE, export
@@ -83,7 +83,7 @@ def place_of_cursor(cursor: str, prefix: str) -> Place:
     if key_problem(place.name.encode("utf-8")) is not None or make_cursor(own_prefix, place) != cursor:
         raise _invalid_cursor()
     if own_prefix != prefix:
-        raise bad_parameter("cursor: it comes from a listing of another prefix")
+        raise Code.BAD_PARAMETER("cursor: it comes from a listing of another prefix")
     return place
 
 
@@ -99,7 +99,7 @@ def _decode(cursor: str) -> tuple[str, Place]:
 
 
 def _invalid_cursor() -> Problem:
-    return bad_parameter("cursor: expected the next_cursor of the page before")
+    return Code.BAD_PARAMETER("cursor: expected the next_cursor of the page before")
 
 
 # Listings with a delimiter: keys are rolled up into the prefix that they share, like files into folders.
@@ -212,16 +212,16 @@ class ListOptions(ReadOptions):
         if self.counts:
             self.reject("count", "limit", "keys_only", "cursor", "delimiter", "contains")
         if self.values_up_to is not None and not self.keys_only:
-            raise bad_parameter("values_up_to needs keys_only: without it, a listing has all values")
+            raise Code.BAD_PARAMETER("values_up_to needs keys_only: without it, a listing has all values")
         if self.contains and self.delimiter:
-            raise bad_parameter("contains and delimiter cannot be combined")
+            raise Code.BAD_PARAMETER("contains and delimiter cannot be combined")
 
     def reject(self, wanted: str, *names: str) -> None:
         """Raise Problem (400) if a parameter in ``names`` is set."""
         declared = options_of(ListOptions)
         conflicting = [name for name in names if getattr(self, declared[name].name) != declared[name].default]
         if conflicting:
-            raise bad_parameter(f"{wanted} cannot be combined with {' and '.join(conflicting)}")
+            raise Code.BAD_PARAMETER(f"{wanted} cannot be combined with {' and '.join(conflicting)}")
 
     @property
     def keys(self) -> KeyRange:
@@ -235,7 +235,9 @@ class ListOptions(ReadOptions):
             return evolve(keys, after=place.name)
         rest = beyond(keys, place.name)
         if rest is None:
-            raise bad_parameter("cursor: no key can follow this cursor; expected the next_cursor of the page before")
+            raise Code.BAD_PARAMETER(
+                "cursor: no key can follow this cursor; expected the next_cursor of the page before"
+            )
         return rest
 
 

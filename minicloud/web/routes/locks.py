@@ -16,13 +16,14 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from minicloud.durations import MAX_TIMEOUT_S, format_ttl, parse_seconds
-from minicloud.http.messages import Problem, Response, Result, bad_request, json_line, overloaded
+from minicloud.http.messages import Response, Result, json_line
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Acquire, Leave
 from minicloud.kv.outcomes import Acquired, DeleteDone, NotAcquired, Outcome
 from minicloud.node.errors import NodeError, NodeStopping
 from minicloud.web.limits import MAX_WAITER_SHARE
 from minicloud.web.options import TIMEOUT, TTL, OptionKind, matching, one_of, option, percent_decode
-from minicloud.web.problems import bad_parameter, rejected
+from minicloud.web.problems import rejected
 from minicloud.web.request import LOCK_TEMPLATE, WAITING_FOR_LOCK, KvRequest, decode_key
 from minicloud.web.rights import authorize, writes_key
 from minicloud.web.routes.items import VALUE_TYPE
@@ -70,7 +71,7 @@ class AcquireOptions(LeaderOptions):
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
         if self.mode == "resume" and not self.ticket:
-            raise bad_parameter("mode=resume needs a ticket")
+            raise Code.BAD_PARAMETER("mode=resume needs a ticket")
 
 
 @frozen
@@ -97,7 +98,7 @@ def _begin(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
     options=AcquireOptions,
     body=VALUE_TYPE,
     returns=LockDocument,
-    otherwise=("409 lock_taken", "409 too_many", "507 store_full"),
+    otherwise=(Code.LOCK_TAKEN, Code.TOO_MANY, Code.STORE_FULL),
     begin=_begin,
     rights=writes_key,
 )
@@ -120,7 +121,7 @@ def _end_wait(site: Site, waiting: Deferred[Response], result: Response | Failur
         return result
     if site.is_stopping:
         raise NodeStopping
-    raise bad_request("The client has closed its side of the connection. Keep it open while you wait for a lock.")
+    raise Code.BAD_REQUEST("The client has closed its side of the connection. Keep it open while you wait for a lock.")
 
 
 async def _acquire(site: Site, request: KvRequest[AcquireOptions], wait_s: float) -> Response:
@@ -175,7 +176,7 @@ async def _take_turn(site: Site, request: KvRequest[AcquireOptions], wait_s: flo
 def _check_room(site: Site) -> None:
     limit = int(site.settings.max_connections * MAX_WAITER_SHARE)
     if len(site.lock_waits) >= limit:
-        raise overloaded(f"{limit} requests wait for locks already.")
+        raise Code.OVERLOADED(f"{limit} requests wait for locks already.")
 
 
 def _lock_taken(key: str, outcome: NotAcquired, is_queued: bool) -> Problem:
@@ -183,8 +184,9 @@ def _lock_taken(key: str, outcome: NotAcquired, is_queued: bool) -> Problem:
         detail = f"The key {key!r} never expires, so it is not a lock. Use another name, or delete the key."
     else:
         detail = "Another client holds the lock, or comes first."
-    extra = {"queued": is_queued, "permanent": outcome.is_permanent, "current_revision": outcome.current_revision}
-    return Problem(409, "lock_taken", "Lock is taken", detail, extra=extra)
+    return Code.LOCK_TAKEN(
+        detail, queued=is_queued, permanent=outcome.is_permanent, current_revision=outcome.current_revision
+    )
 
 
 async def _try_leader(site: Site, request: KvRequest[LeaderOptions], error: NodeError, wait_s: float = 0.0) -> Response:

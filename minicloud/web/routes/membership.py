@@ -13,10 +13,11 @@ from twisted.python.failure import Failure
 
 from minicloud.addresses import RAFT_PORT_OFFSET, parse_address
 from minicloud.http.messages import Response
+from minicloud.http.problems import Code
 from minicloud.node.status import JoinLimit, JoinRequest
 from minicloud.web.options import FLAG, ClusterOptions, matching, option
 from minicloud.web.problems import CHANGE_PROBLEMS
-from minicloud.web.request import KvRequest, bad_body, decode_json
+from minicloud.web.request import KvRequest, decode_json
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.fields import ID_PATTERN
@@ -26,7 +27,7 @@ from minicloud.wire.fields import ID_PATTERN
 class ChangeOptions(ClusterOptions):
     """The options of a membership change."""
 
-    problems: ClassVar = ("409 change_in_progress", "409 change_refused", *CHANGE_PROBLEMS)
+    problems: ClassVar = (Code.CHANGE_IN_PROGRESS, Code.CHANGE_REFUSED, *CHANGE_PROBLEMS)
 
     forward: bool = option(FLAG, "Ignored: these requests are always forwarded to the leader.", False)
     """Has no effect. It exists so that a client that always adds ``?forward`` does not get a 400 here."""
@@ -99,7 +100,7 @@ def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respons
     Access.WRITER,
     options=ChangeOptions,
     body=RemoveBody,
-    otherwise=("404 unknown_member", "409 quorum_at_risk"),
+    otherwise=(Code.UNKNOWN_MEMBER, Code.QUORUM_AT_RISK),
 )
 def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Remove a member."""
@@ -115,7 +116,7 @@ def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respo
     Access.WRITER,
     options=ChangeOptions,
     body=TransferBody | None,
-    otherwise=("404 unknown_member", "409 transfer_failed", "504 transfer_failed"),
+    otherwise=(Code.UNKNOWN_MEMBER, Code.TRANSFER_FAILED, (504, Code.TRANSFER_FAILED)),
 )
 def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
     """Transfer leadership."""
@@ -129,7 +130,7 @@ def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Res
     "/cluster/dismiss",
     Access.WRITER,
     body=DismissBody,
-    otherwise=("404 unknown_cluster", "503 stopping", "503 suspended"),
+    otherwise=(Code.UNKNOWN_CLUSTER, Code.STOPPING, Code.SUSPENDED),
     is_vital=True,
 )
 def cluster_dismiss(site: Site, request: KvRequest) -> Response:
@@ -162,9 +163,9 @@ def _address(name: str, text: str) -> str:
     try:
         address = parse_address(text)
     except ValueError as error:
-        raise bad_body(f"expected {error} - at `$.{name}`") from None
+        raise Code.BAD_BODY(f"expected {error} - at `$.{name}`") from None
     if address.is_wildcard:
-        raise bad_body(f"expected an address that others can reach, not a wildcard - at `$.{name}`")
+        raise Code.BAD_BODY(f"expected an address that others can reach, not a wildcard - at `$.{name}`")
     return str(address)
 
 

@@ -6,13 +6,8 @@ import re
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from minicloud.http.messages import (
-    NO_STORE,
-    REVALIDATE,
-    TEXT_TYPE,
-    LazyResponse,
-    Response,
-)
+from minicloud.http.messages import NO_STORE, REVALIDATE, TEXT_TYPE, LazyResponse, Response
+from minicloud.http.problems import Code
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route, unknown_path
 from minicloud.web.site import Site
@@ -33,13 +28,13 @@ _ACCEPTS_GZIP = re.compile(rb"(?:^|,)\s*gzip\s*(?:$|,|;\s*q=(?:1|0\.0*[1-9]))", 
 """Matches an ``Accept-Encoding`` that names gzip with a weight above 0 (RFC 9110, section 12.5.3)."""
 
 
-@route("GET", "/", Access.OPEN, returns=(), otherwise=("302",))
+@route("GET", "/", Access.OPEN, returns=(), otherwise=(302,))
 def home(site: Site, request: KvRequest) -> Response:
     """Redirect a browser to the dashboard."""
     return Response(302, b"", TEXT_TYPE, b"Location: dashboard\r\n")
 
 
-@route("GET", "/dashboard", Access.OPEN, returns=CONTENT_TYPES[".html"], otherwise=("304", "404 unknown_path"))
+@route("GET", "/dashboard", Access.OPEN, returns=CONTENT_TYPES[".html"], otherwise=(304, Code.UNKNOWN_PATH))
 def dashboard(site: Site, request: KvRequest) -> Response:
     """Show the dashboard."""
     return _send(site.pages.dashboard, request, REVALIDATE)
@@ -50,7 +45,7 @@ def dashboard(site: Site, request: KvRequest) -> Response:
     "/static/{name}",
     Access.OPEN,
     returns=tuple(CONTENT_TYPES.values()),
-    otherwise=("304", "404 unknown_path"),
+    otherwise=(304, Code.UNKNOWN_PATH),
 )
 def static(site: Site, request: KvRequest) -> Response:
     """Return one of the dashboard's files."""

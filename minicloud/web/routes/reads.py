@@ -14,15 +14,8 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.durations import format_ttl
-from minicloud.http.messages import (
-    REVALIDATE,
-    LazyResponse,
-    Problem,
-    Request,
-    Response,
-    Result,
-    json_line,
-)
+from minicloud.http.messages import REVALIDATE, LazyResponse, Request, Response, Result, json_line
+from minicloud.http.problems import Code
 from minicloud.kv.records import ExtraRecord
 from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import NodeStopping
@@ -37,7 +30,7 @@ from minicloud.web.options import (
     one_of,
     option,
 )
-from minicloud.web.problems import CLUSTER_PROBLEMS, bad_parameter, condition_failed
+from minicloud.web.problems import CLUSTER_PROBLEMS, condition_failed
 from minicloud.web.request import KEY_TEMPLATE, KvRequest
 from minicloud.web.rights import reads_key
 from minicloud.web.routes.items import VALUE_TYPE, KeyDocument, item
@@ -51,7 +44,7 @@ from minicloud.web.site import Site
 class ReadOptions(ClusterOptions):
     """The options of all reads: how new the state must be. By default, a read is linearizable."""
 
-    problems: ClassVar = (*CLUSTER_PROBLEMS, "504 read_timeout")
+    problems: ClassVar = (*CLUSTER_PROBLEMS, Code.READ_TIMEOUT)
 
     stale: bool = option(FLAG, "Read this node's local state, which may be outdated.", False)
     consistency: bool | None = option(
@@ -65,9 +58,9 @@ class ReadOptions(ClusterOptions):
 
     def __attrs_post_init__(self) -> None:
         if self.stale and self.consistency is False:
-            raise bad_parameter("stale and consistency=linearizable cannot be combined")
+            raise Code.BAD_PARAMETER("stale and consistency=linearizable cannot be combined")
         if self.min_revision is not None and (self.stale or self.consistency is not None):
-            raise bad_parameter("min_revision cannot be combined with stale or consistency")
+            raise Code.BAD_PARAMETER("min_revision cannot be combined with stale or consistency")
         if self.consistency:
             object.__setattr__(self, "stale", True)  # the instance is already frozen
 
@@ -134,7 +127,7 @@ class GetOptions(ReadOptions):
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
         if self.after is not None and not self.wait_s:
-            raise bad_parameter("after needs wait, such as wait=30s")
+            raise Code.BAD_PARAMETER("after needs wait, such as wait=30s")
 
 
 _NOT_HERE_YET = "The key was not found, but it may exist: this node has not heard from a leader since it started."
@@ -149,7 +142,7 @@ So the key may be in an entry that the node has not applied yet."""
     options=GetOptions,
     headers=CONDITIONS,
     returns=(VALUE_TYPE, KeyDocument),
-    otherwise=("304", "404 key_not_found"),
+    otherwise=(304, Code.KEY_NOT_FOUND),
     rights=reads_key,
 )
 def get_key(site: Site, request: KvRequest[GetOptions]) -> Result:
@@ -168,9 +161,9 @@ def _respond(site: Site, request: KvRequest, options: GetOptions, header_lines: 
     if record is None:
         if mismatched(headers, None):
             raise condition_failed(None)
-        is_unsure = options.stale and site.node.last_contact_ms is None
-        detail = _NOT_HERE_YET if is_unsure else "There is no such key."
-        raise Problem(404, "key_not_found", "Key not found", detail, retryable=is_unsure, header_lines=header_lines)
+        if options.stale and site.node.last_contact_ms is None:
+            raise Code.KEY_NOT_FOUND(_NOT_HERE_YET, header_lines).amended(retryable=True)
+        raise Code.KEY_NOT_FOUND("There is no such key.", header_lines)
     revision = record.revision
     lines, identity = b'ETag: "%d"\r\n%b%b' % (revision, REVALIDATE, header_lines), site.identity_lines(revision)
     if (record.ttl_ms or type(record) is ExtraRecord) and (

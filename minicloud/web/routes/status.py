@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from minicloud.http.messages import NO_STORE, RETRY_SOON, TEXT_TYPE, Problem, Response, Result, json_response
+from minicloud.http.messages import NO_STORE, TEXT_TYPE, Response, Result, json_response
+from minicloud.http.problems import Code
 from minicloud.node.status import NodeStatus, failure_tolerance
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route
@@ -67,7 +68,7 @@ def alive(site: Site, request: KvRequest) -> Response:
     return Response(200, b"OK", TEXT_TYPE, NO_STORE)
 
 
-@route("GET", "/readyz", Access.OPEN, returns=ReadyDocument, otherwise=("503 not_ready",), is_vital=True)
+@route("GET", "/readyz", Access.OPEN, returns=ReadyDocument, otherwise=(Code.NOT_READY,), is_vital=True)
 def ready(site: Site, request: KvRequest) -> Response:
     """Return a 200 if this node is ready for requests, otherwise a 503 with the failed checks."""
     status = site.node.status()
@@ -75,15 +76,8 @@ def ready(site: Site, request: KvRequest) -> Response:
     if all(checks.values()):
         return json_response(ReadyDocument(True, checks))
     failed = ", ".join(name for name, passed in checks.items() if not passed)
-    raise Problem(
-        503,
-        "not_ready",
-        "Not ready",
-        status.problem or status.leader_problem or f"Failed checks: {failed}.",
-        retryable=True,
-        header_lines=RETRY_SOON,
-        extra={"ready": False, "checks": checks},
-    )
+    detail = status.problem or status.leader_problem or f"Failed checks: {failed}."
+    raise Code.NOT_READY(detail, ready=False, checks=checks)
 
 
 @route("GET", "/raft/status", Access.OPEN, returns=RaftStatusDocument, is_vital=True)

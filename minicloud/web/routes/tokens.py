@@ -11,7 +11,8 @@ from attrs import frozen
 from twisted.python.failure import Failure
 
 from minicloud.durations import format_ttl
-from minicloud.http.messages import NO_STORE, Problem, Response, Result, json_response
+from minicloud.http.messages import NO_STORE, Response, Result, json_response
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import CreateToken, RevokeToken
 from minicloud.kv.keys import prefix_problem
 from minicloud.kv.outcomes import Outcome, TokenDone
@@ -19,7 +20,7 @@ from minicloud.kv.tokens import Token
 from minicloud.web.access import digest_of, new_secret
 from minicloud.web.options import FLAG, KEY, ClusterOptions, option, percent_decode
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
-from minicloud.web.request import KvRequest, bad_body, decode_json
+from minicloud.web.request import KvRequest, decode_json
 from minicloud.web.routes.items import ttl_ms
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routes.transactions import Ttl, text_of
@@ -32,14 +33,12 @@ from minicloud.wire.limits import MAX_PREFIXES
 _NAME = re.compile(r"(?=[A-Za-z0-9])" + ID_PATTERN)
 """A name that began with a dash would look like an option to cloudctl, and clients remove ``..`` from a path."""
 
-_NO_AUTH_TOKEN = "409 no_auth_token"
-
 
 @frozen
 class TokenOptions(ClusterOptions):
     """The options of a change of tokens."""
 
-    problems: ClassVar = (_NO_AUTH_TOKEN, *CHANGE_PROBLEMS)
+    problems: ClassVar = (Code.NO_AUTH_TOKEN, *CHANGE_PROBLEMS)
 
     forward: bool = option(FLAG, "Ignored: these requests are always forwarded to the leader.", False)
 
@@ -90,7 +89,7 @@ class RevokedTokenDocument(msgspec.Struct):
 def _begin(site: Site, request: KvRequest) -> None:
     if not site.settings.auth_token:
         detail = "This cluster has no auth_token, so everybody may do everything. Set auth_token on all nodes first."
-        raise Problem(409, "no_auth_token", "Nothing to guard", detail)
+        raise Code.NO_AUTH_TOKEN(detail)
 
 
 @route(
@@ -100,18 +99,20 @@ def _begin(site: Site, request: KvRequest) -> None:
     options=TokenOptions,
     body=TokenBody,
     returns=NewTokenDocument,
-    otherwise=("409 token_exists", "409 too_many"),
+    otherwise=(Code.TOKEN_EXISTS, Code.TOO_MANY),
     begin=_begin,
 )
 def create_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
     """Create a token for an application. Only this response has its secret."""
     body, secret = decode_json(request, TokenBody), new_secret()
     if not _NAME.fullmatch(body.name):
-        raise bad_body("name: expected 1 to 64 letters, digits, dots, dashes and underscores; first a letter or digit")
+        raise Code.BAD_BODY(
+            "name: expected 1 to 64 letters, digits, dots, dashes and underscores; first a letter or digit"
+        )
     for prefix in body.prefixes:
         # An empty prefix usually comes from an unset variable. It would open all keys.
         if problem := prefix_problem("a prefix", prefix) if prefix else "a prefix is empty; for all keys, give none":
-            raise bad_body(f"prefixes: {problem}")
+            raise Code.BAD_BODY(f"prefixes: {problem}")
     prefixes, lasts_ms = tuple(dict.fromkeys(body.prefixes)), ttl_ms(text_of("ttl", body.ttl))
     command = CreateToken(body.name, digest_of(secret.encode("ascii")), body.read_only, prefixes, lasts_ms)
     # If this process was just paused, the request may be old and could bring back a name that was revoked since.
@@ -125,7 +126,7 @@ def _created(site: Site, request: KvRequest, command: CreateToken, secret: str, 
         raise rejected(outcome)
     if not outcome.changed:
         detail = f"A token is called {command.name!r} already. Choose another name, or revoke that token first."
-        raise Problem(409, "token_exists", "Token exists", detail)
+        raise Code.TOKEN_EXISTS(detail)
     expires_in = format_ttl(command.ttl_ms / 1000) if command.ttl_ms else None
     keys = " and ".join(map(repr, command.prefixes)) or "all keys"
     rights = f"{'read-only' if command.read_only else 'read and write'}, {keys}, ttl {expires_in or 'none'}"
@@ -146,7 +147,7 @@ def _to_leader(site: Site, request: KvRequest[TokenOptions], failure: Failure) -
     Access.WRITER,
     options=ReadOptions,
     returns=TokensDocument,
-    otherwise=(_NO_AUTH_TOKEN,),
+    otherwise=(Code.NO_AUTH_TOKEN,),
     begin=_begin,
 )
 def list_tokens(site: Site, request: KvRequest[ReadOptions]) -> Result:
@@ -173,7 +174,7 @@ def _document(site: Site, token: Token) -> TokenDocument:
     options=TokenOptions,
     headers=(IDEMPOTENCY_KEY,),
     returns=RevokedTokenDocument,
-    otherwise=("404 token_not_found",),
+    otherwise=(Code.TOKEN_NOT_FOUND,),
     begin=_begin,
 )
 def revoke_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
@@ -195,4 +196,4 @@ def revoke_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
 
 
 def _not_found() -> Problem:
-    return Problem(404, "token_not_found", "Token not found", "No token has this name. It may have expired.")
+    return Code.TOKEN_NOT_FOUND("No token has this name. It may have expired.")

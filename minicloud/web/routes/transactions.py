@@ -7,16 +7,16 @@ from functools import partial
 from typing import Annotated, Any, TypeAlias, TypeVar
 
 import msgspec
-from attrs import evolve
 
-from minicloud.http.messages import NO_STORE, LazyResponse, Problem, Response, Result, json_line
+from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import MAX_OPERATIONS, Add, Condition, Delete, Get, Operation, Put, Transaction
 from minicloud.kv.outcomes import AddDone, DeleteDone, GetDone, Outcome, PutDone, TransactionDone, TransactionFailed
 from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.options import KEY, LEASE, REVISION, TTL
 from minicloud.web.problems import rejected
-from minicloud.web.request import BAD_JSON, KvRequest, bad_body, decode_json, json_fault
+from minicloud.web.request import BAD_JSON, KvRequest, decode_json, json_fault
 from minicloud.web.rights import any_token, authorize
 from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, lease_number, ttl_ms, value_bytes
 from minicloud.web.routes.reads import ReadOptions, read
@@ -124,13 +124,13 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     body=TransactionBody,
     returns=TransactionDocument,
     otherwise=(
-        "409 lease_not_found",
-        "409 not_a_number",
-        "409 results_too_large",
-        "409 too_many",
-        "413 value_too_large",
-        "504 read_timeout",
-        "507 store_full",
+        (409, Code.LEASE_NOT_FOUND),
+        Code.NOT_A_NUMBER,
+        Code.RESULTS_TOO_LARGE,
+        Code.TOO_MANY,
+        Code.VALUE_TOO_LARGE,
+        Code.READ_TIMEOUT,
+        Code.STORE_FULL,
     ),
     begin=_begin,
     rights=any_token,
@@ -168,7 +168,7 @@ def _convert(
         try:
             parts.append(convert(body, max_value_bytes))
         except Problem as problem:
-            raise evolve(problem, detail=f"{problem.detail} - at `$.{name}[{number}]`") from None
+            raise problem.amended(f"{problem.detail} - at `$.{name}[{number}]`") from None
     return tuple(parts)
 
 
@@ -178,11 +178,11 @@ def text_of(name: str, raw: msgspec.Raw) -> str | None:
     if written in (b"", b"null"):
         return None
     if written.startswith((b"[", b"{")):
-        raise bad_body(f"{name}: expected text, a number, true or false")
+        raise Code.BAD_BODY(f"{name}: expected text, a number, true or false")
     try:
         return msgspec.json.decode(written, type=str) if written.startswith(b'"') else written.decode("ascii")
     except BAD_JSON as error:
-        raise bad_body(f"{name}: {json_fault(written, error)}") from None
+        raise Code.BAD_BODY(f"{name}: {json_fault(written, error)}") from None
 
 
 def _condition(body: ConditionBody, max_value_bytes: int) -> Condition:
@@ -192,14 +192,14 @@ def _condition(body: ConditionBody, max_value_bytes: int) -> Condition:
     value = value_bytes(text, body.value_base64, max_value_bytes) if has_value else None
     condition = Condition(body.key, body.exists, body.revision, body.create_revision, value)
     if condition == Condition(body.key):
-        raise bad_body("expected exists, revision, create_revision, value or value_base64")
+        raise Code.BAD_BODY("expected exists, revision, create_revision, value or value_base64")
     return condition
 
 
 def _operation(node: Node, body: OperationBody, max_value_bytes: int) -> Operation:
     named = [each for each in (body.put, body.delete, body.add, body.get) if each is not None]
     if len(named) != 1:
-        raise bad_body("expected one of put, delete, add and get")
+        raise Code.BAD_BODY("expected one of put, delete, add and get")
     check_key(named[0].key)
     if body.put is not None:
         return _put(node, body.put, max_value_bytes)
@@ -213,9 +213,9 @@ def _put(node: Node, body: PutBody, max_value_bytes: int) -> Put:
     own_ttl_ms, lease_text = ttl_ms(text_of("ttl", body.ttl)), text_of("lease", body.lease)
     lease = 0 if lease_text is None else LEASE.parse(lease_text)
     if lease is None:
-        raise bad_body(f"lease: expected {LEASE.expected}, not {lease_text!r}")
+        raise Code.BAD_BODY(f"lease: expected {LEASE.expected}, not {lease_text!r}")
     if lease and own_ttl_ms:
-        raise bad_body(TTL_WITH_LEASE)
+        raise Code.BAD_BODY(TTL_WITH_LEASE)
     return Put(body.key, value, ttl_ms=own_ttl_ms, lease=lease_number(node, lease))
 
 
@@ -259,5 +259,4 @@ def _failed(command: Transaction, outcome: TransactionFailed) -> Problem:
     branch, operations = ("then", command.then) if outcome.succeeded else ("else", command.otherwise)
     problem, key = rejected(outcome.reason), operations[outcome.operation].key
     detail = f"{branch}[{outcome.operation}] failed on the key {key!r}, so nothing was done. {problem.detail}"
-    place = {"branch": branch, "operation": outcome.operation, "key": key}
-    return evolve(problem, status=409, detail=detail, extra={**problem.extra, **place})
+    return problem.amended(detail, 409, branch=branch, operation=outcome.operation, key=key)

@@ -13,8 +13,9 @@ from functools import partial
 from attrs import frozen
 from msgspec import to_builtins
 
-from minicloud.http.messages import Headers, Response, Result, overloaded
+from minicloud.http.messages import Headers, Response, Result
 from minicloud.http.output import PieceSender, Stream
+from minicloud.http.problems import Code
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change, Record
@@ -26,7 +27,6 @@ from minicloud.node.node import Node
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS, MAX_WATCHER_SHARE
 from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, convert, matching, option
-from minicloud.web.problems import bad_parameter, explain
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routes.items import item
@@ -100,9 +100,9 @@ class WatchOptions(ReadOptions):
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
         if self.key is not None and self.prefix is not None:
-            raise bad_parameter("key and prefix cannot be combined")
+            raise Code.BAD_PARAMETER("key and prefix cannot be combined")
         if self.position is not None and self.initial:
-            raise bad_parameter("from and initial cannot be combined")
+            raise Code.BAD_PARAMETER("from and initial cannot be combined")
 
     @property
     def keys(self) -> WatchedKeys:
@@ -117,11 +117,11 @@ class WatchOptions(ReadOptions):
     options=WatchOptions,
     headers=(
         Header(
-            "Last-Event-ID", "Like `from`. If both are given, this header is used.", ID_PATTERN, ("400 bad_parameter",)
+            "Last-Event-ID", "Like `from`. If both are given, this header is used.", ID_PATTERN, (Code.BAD_PARAMETER,)
         ),
     ),
     returns=EVENTS_TYPE,
-    otherwise=("410 compacted",),
+    otherwise=(Code.COMPACTED,),
     rights=lambda token, request: check_read(token, request.options.keys.name, request.options.keys.is_prefix),
 )
 def watch_keys(site: Site, request: KvRequest[WatchOptions]) -> Result:
@@ -158,14 +158,16 @@ def _begin(site: Site, keys: WatchedKeys, initial: bool, header_lines: bytes) ->
     if not initial:
         return event_stream(partial(_send_changes, site, keys, None), header_lines)
     if site.exports >= MAX_EXPORTS and _few_records(site.node.store, keys) is None:
-        raise overloaded(f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node.")
+        raise Code.OVERLOADED(
+            f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node."
+        )
     return event_stream(partial(_send_current, site, keys), header_lines)
 
 
 def _check_room(site: Site) -> None:
     limit = int(site.settings.max_connections * MAX_WATCHER_SHARE)
     if site.watch_streams >= limit:
-        raise overloaded(f"{limit} clients watch keys on this node; ask another node.")
+        raise Code.OVERLOADED(f"{limit} clients watch keys on this node; ask another node.")
 
 
 def _id_block(position: Position) -> bytes:
@@ -220,9 +222,7 @@ class _ChangeSender:
         self._stream.turns.do_costly(self._send)
 
     def _disconnect(self, error: NodeError) -> None:
-        problem = explain(error)
-        assert problem is not None, "every NodeError has a problem"
-        self._stream.write(f": {problem.code}: {problem.detail}\n\n".encode())
+        self._stream.write(f": {error.code}: {error.detail}\n\n".encode())
         self._stream.end()
 
     def _beat(self) -> None:

@@ -14,7 +14,8 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import JSON_TYPE, Problem, Response, Result, Uncancellable, bad_request, json_response
+from minicloud.http.messages import JSON_TYPE, Response, Result, Uncancellable, json_response
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Add, Delete, DeletePrefix, Fence, Keyed, Once, Put, RenewLease
 from minicloud.kv.outcomes import AddDone, DeleteDone, DeletePrefixDone, Outcome, PutDone
 from minicloud.node.errors import NodeError
@@ -32,7 +33,7 @@ from minicloud.web.options import (
     matching,
     option,
 )
-from minicloud.web.problems import CHANGE_PROBLEMS, bad_parameter, rejected, with_progress
+from minicloud.web.problems import CHANGE_PROBLEMS, Answer, rejected
 from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import authorize, writes, writes_key
 from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE, lease_number
@@ -48,7 +49,7 @@ IDEMPOTENCY_KEY = Header(
     "Idempotency-Key",
     "The same request with the same `Idempotency-Key` is applied only once.",
     _IDEMPOTENCY_KEY_PATTERN.pattern.decode("ascii"),
-    ("422 idempotency_key_reused",),
+    (Code.IDEMPOTENCY_KEY_REUSED,),
 )
 """Each route that calls ``propose`` declares this header."""
 
@@ -79,21 +80,21 @@ _FENCE = OptionKind(
 class LeaderOptions(ClusterOptions):
     """The options of all writes."""
 
-    problems: ClassVar[tuple[str, ...]] = ("307", *CHANGE_PROBLEMS)
+    problems: ClassVar[tuple[Answer, ...]] = (307, *CHANGE_PROBLEMS)
 
     forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
     redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)
 
     def __attrs_post_init__(self) -> None:
         if self.forward and self.redirect:
-            raise bad_parameter("forward and redirect cannot be combined")
+            raise Code.BAD_PARAMETER("forward and redirect cannot be combined")
 
 
 @frozen
 class WriteOptions(LeaderOptions):
     """The options of all writes of keys."""
 
-    problems: ClassVar = (*LeaderOptions.problems, "412 fence_lost")
+    problems: ClassVar = (*LeaderOptions.problems, Code.FENCE_LOST)
 
     fence: Fence | None = option(_FENCE, "Only if this lock is still held. The format is `key:create_revision`.", None)
 
@@ -159,7 +160,7 @@ def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -
         return command
     idempotency_key = request.headers[b"idempotency-key"]
     if not _IDEMPOTENCY_KEY_PATTERN.fullmatch(idempotency_key):
-        raise bad_request("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
+        raise Code.BAD_REQUEST("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
     # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
     # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
@@ -208,7 +209,7 @@ class PutOptions(WriteOptions):
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
         if self.ttl_ms and self.lease:
-            raise bad_parameter(TTL_WITH_LEASE)
+            raise Code.BAD_PARAMETER(TTL_WITH_LEASE)
 
 
 @route(
@@ -219,7 +220,7 @@ class PutOptions(WriteOptions):
     headers=(*CONDITIONS, IDEMPOTENCY_KEY),
     body=VALUE_TYPE,
     returns=PutDocument,
-    otherwise=("404 lease_not_found", "409 too_many", "413 value_too_large", "507 store_full"),
+    otherwise=(Code.LEASE_NOT_FOUND, Code.TOO_MANY, Code.VALUE_TOO_LARGE, Code.STORE_FULL),
     begin=_begin_key,
     rights=writes_key,
 )
@@ -268,7 +269,7 @@ class AddOptions(WriteOptions):
     options=AddOptions,
     headers=(IDEMPOTENCY_KEY,),
     returns=AddDocument,
-    otherwise=("409 not_a_number", "507 store_full"),
+    otherwise=(Code.NOT_A_NUMBER, Code.STORE_FULL),
     begin=begin_write,
     rights=writes_key,
 )
@@ -358,7 +359,7 @@ async def _delete_rest(
     deleted = 0
     for number in itertools.count(1):
         if not isinstance(outcome, DeletePrefixDone):
-            raise with_progress(rejected(outcome), deleted=deleted)
+            raise rejected(outcome).amended(deleted=deleted)
         if number == 1:
             site.log_change(request, f"deleted the keys that begin with {command.prefix!r}")
         deleted += outcome.deleted
@@ -368,6 +369,6 @@ async def _delete_rest(
         try:
             proposed = only_once(request, authorize(site.node.store, request, command), number)
             outcome = await site.node.propose(proposed, max(0.0, until_s - site.now()))
-        except (NodeError, Problem) as error:
-            raise with_progress(error, deleted=deleted) from None
+        except Problem as problem:
+            raise problem.amended(deleted=deleted) from None
     raise AssertionError("the loop has no end")

@@ -1,10 +1,8 @@
 """The guides are complete, their links work, and their examples are valid."""
 
-import ast
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -13,6 +11,7 @@ from minicloud.cli import command, exits
 from minicloud.cli.completion import SHELLS
 from minicloud.client import errors
 from minicloud.config import load_settings, settings
+from minicloud.http.problems import Code
 from minicloud.metrics import Metrics
 from minicloud.web.app import Site
 from tests.shipped.guides.session import ELSEWHERE
@@ -153,19 +152,9 @@ def test_every_route_is_described() -> None:
             assert f"{method} {path}" in described, f"{method} {rule.rule} is missing in {HTTP}"
 
 
-def error_codes(source: str) -> Iterator[str]:
-    """Yield the codes of all errors in a module: the second argument of each call."""
-    for node in ast.walk(ast.parse(source)):
-        match node:
-            case ast.Call(func=ast.Name("Problem" | "bad_request"), args=[_, ast.Constant(str(code)), *_]):
-                yield code
-
-
 def test_every_error_code_is_described() -> None:
-    sources = [path for package in ("http", "web") for path in (TOP / "minicloud" / package).rglob("*.py")]
-    codes = {code for path in sources for code in error_codes(path.read_text(encoding="utf-8"))}
-    assert {"outcome_unknown", "invalid_key"} <= codes
-    assert {code for code in codes if f"`{code}`" not in document.read(HTTP)} == set()
+    missing = {code for code in Code if f"`{code}`" not in document.read(HTTP)}
+    assert missing == {Code.REFUSED}  # Consul's API shows no codes
 
 
 def test_every_command_and_exit_status_of_cloudctl_is_described() -> None:

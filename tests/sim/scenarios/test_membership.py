@@ -13,7 +13,6 @@ from minicloud.node.errors import ChangeInProgress, NotLeader, ProposalLost, Quo
 from minicloud.node.status import failure_tolerance
 from minicloud.raft.entries import EntryKind
 from minicloud.raft.messages import AppendEntries, AppendReply, TimeoutNow, VoteReply
-from minicloud.web.problems import explain
 from tests.sim.process import Process
 from tests.sim.stage import (
     ELECTION_S,
@@ -121,9 +120,7 @@ def test_a_second_change_while_one_is_pending_is_refused():
     second = join(world, "n4")
     world.until(lambda: second.is_there, ELECTION_S, "the response to the second change")
     assert isinstance(second.error, ChangeInProgress)
-    problem = explain(second.error)
-    assert problem is not None
-    assert problem.status == 409
+    assert second.error.status == 409
     assert not first.is_there
     assert pending(leader) == [leader.raft.configuration_index]
     assert leader.raft.configuration.get("n4") is None

@@ -6,8 +6,9 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.http.limits import MAX_UNREAD_BYTES, TIMEOUTS_S, Phase
-from minicloud.http.messages import Response, StreamedResponse, bad_request
+from minicloud.http.messages import Response, StreamedResponse
 from minicloud.http.output import PieceSender
+from minicloud.http.problems import Code
 from tests.support.memory_http import encode_request
 
 CHUNKED = {"Transfer-Encoding": "chunked"}
@@ -130,7 +131,7 @@ def test_an_application_can_reject_a_request_in_the_middle_of_its_body(importing
 
     def receive(piece):
         if piece == b"bad":
-            raise bad_request("line 1 is bad")
+            raise Code.BAD_REQUEST("line 1 is bad")
 
     importing.done = Deferred(lambda _: importing.pieces.append("cancelled"))
     importing.echo.begins[b"/import"] = begin

@@ -111,7 +111,8 @@ def test_writes_that_grow_a_full_store_are_rejected_without_a_log_entry(full):
     for command in GROWING:
         (error,) = run(full, command)
         assert isinstance(error, StoreFull), command
-        assert (error.store_bytes, error.max_store_bytes, error.voter) == (LIMIT, LIMIT, "n1")
+        assert error.extra == {"store_bytes": LIMIT, "max_store_bytes": LIMIT}
+        assert "node n1" in error.detail
     assert leader_of(full).raft.log.last_index == last_index
 
 

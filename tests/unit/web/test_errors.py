@@ -3,10 +3,11 @@ import gc
 import pytest
 from twisted.internet.defer import Deferred
 
+from minicloud.http.messages import json_line
+from minicloud.http.problems import Code, Problem
 from minicloud.kv.outcomes import PutDone
 from minicloud.node import errors
 from minicloud.node.errors import NodeStopping, Overloaded, ProposalUnresolved
-from minicloud.web.problems import explain
 from minicloud.web.request import KvRequest
 from minicloud.web.settings import Operations
 
@@ -28,18 +29,18 @@ def test_errors_of_a_write_have_their_own_responses(scripted, error, code, probl
         assert response["Retry-After"] == "1"
 
 
-def test_every_error_of_the_node_has_an_explanation():
-    kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, errors.NodeError)]
-    kinds.remove(errors.NodeError)
-    for kind in kinds:
-        arguments = {"leader": None, "pending": 1, "detail": "d", "node_id": "n", "has_begun": True, "revision": 7}
-        arguments |= {"result_bytes": 9, "store_bytes": 9, "max_store_bytes": 9, "voter": "n", "is_restore": False}
-        arguments |= {"cluster_id": "c"}
-        names = [attribute.name for attribute in kind.__attrs_attrs__]
-        problem = explain(kind(**{name: arguments[name] for name in names}))
-        assert problem is not None, kind
-        assert problem.status >= 400
-    assert explain(ValueError()) is None
+def test_every_error_of_the_node_has_a_code_and_an_explanation():
+    special = {errors.NotLeader: [None], errors.ProposalLost: [None], errors.StoreFull: [9, 9, "n"]}
+    special[errors.TransferFailed] = ["d", True]
+    for kind in errors.NodeError.__subclasses__():
+        document = kind(*special.get(kind, ["d"])).document()
+        assert document["code"] in list(Code), kind
+        assert document["detail"], kind
+
+
+def test_a_problem_of_a_newer_node_is_relayed_whole():
+    said = Code.BAD_LINE("It is bad.", line=3).document() | {"code": "new", "type": "urn:minicloud:problem:new"}
+    assert Problem.relayed(json_line(said)).amended(written=2).document() == said | {"written": 2}
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])

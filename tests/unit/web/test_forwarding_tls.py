@@ -9,7 +9,7 @@ from twisted.internet import reactor, ssl
 from twisted.internet.protocol import Factory, Protocol
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Problem
 from minicloud.http.sender import Sender
 from minicloud.node.errors import NotLeader
 from minicloud.raft.configuration import Member

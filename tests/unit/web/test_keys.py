@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Problem
 from minicloud.web.request import decode_key
 
 STRANGE_KEYS = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Problem
 from minicloud.web.limits import MAX_DELIMITER_BYTES, MAX_QUERY_BYTES
 from minicloud.web.routes.listing import Place, make_cursor, place_of_cursor
 

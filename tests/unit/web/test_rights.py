@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from minicloud.consul import ConsulApi
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Problem
 from minicloud.kv.commands import Abandon, Expire, PutMany, RevokeToken
 from minicloud.kv.ranges import KeyRange
 from minicloud.web.request import KvRequest

@@ -7,7 +7,7 @@ from klein import Klein
 from werkzeug.exceptions import NotFound
 from werkzeug.routing import MapAdapter
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Problem
 from minicloud.web.access import AccessControl
 from minicloud.web.app import Site
 from minicloud.web.routing import Access, RouteTable

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from minicloud.http.messages import Problem
+from minicloud.http.problems import Problem
 from minicloud.kv.commands import ALWAYS, Delete, Put
 from minicloud.web.headers import mismatched, not_modified
 from minicloud.web.limits import MAX_CONDITION_TAGS
