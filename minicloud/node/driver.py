@@ -17,6 +17,7 @@ from twisted.logger import Logger
 
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.store import Store
+from minicloud.node.conditions import Condition, Conditions, Effect
 from minicloud.node.contact import LeaderContact, RoundTrips
 from minicloud.node.errors import NodeError, NodeStarting, NodeStopping, Suspended
 from minicloud.node.gate import Gate
@@ -106,15 +107,7 @@ class Driver:
         """Last log index at startup. The metrics do not count entries up to this index: nearly all were counted before the restart."""
         self.network: Network | None = None
         self.is_running = False
-        self.suspension = ""
-        """The reason that was passed to Node.suspend. Empty if this node is not suspended."""
-        self.exclusion = ""
-        """Why this data folder takes no part in the cluster, see :meth:`exclude`; empty if it does."""
-        self.displacement = ""
-        """Set if a peer says that another data folder has this node's id. It counts while ``raft.is_removal_claimed``."""
-        self.disk_problem = ""
-        """An error message while the disk is full, otherwise empty. While it is set, this node takes no part in the cluster and serves only
-        stale reads."""
+        self.conditions = Conditions()
         self.respond_together: Callable[[Callable[[], None]], object] = operator.call
         """See Node.respond_together."""
         self.on_tokens_removed: Callable[[], object] = lambda: None
@@ -180,7 +173,7 @@ class Driver:
 
     def rejection(self) -> NodeError | None:
         """Return why this node rejects requests, or None if it accepts them."""
-        if problem := self.exclusion or self.suspension or self.disk_problem:
+        if problem := self.conditions.rejection:
             return Suspended(problem)
         if self.is_running:
             return None
@@ -195,18 +188,24 @@ class Driver:
         replayed_index = min(self._recovered_index, self.raft.log.last_index)
         return index is not None and self.store.applied_index >= max(index, replayed_index)
 
-    def exclude(self, problem: str) -> None:
-        """Take no more part in the cluster: close all links, neither vote nor lead, and serve only stale reads."""
-        self.exclusion = problem
-        self.gate.tell(self.raft.step_down)
+    def suspend(self, condition: Condition, problem: str) -> None:
+        """Serve only stale reads from now on. If the condition halts the node, also close all links, and neither vote nor lead."""
+        self.conditions.set(condition, problem)
+        if condition.effect is Effect.HALTS:
+            self.gate.tell(self.raft.step_down)
         self.proposals.stop(partial(Suspended, problem))
         self.reads.stop(partial(Suspended, problem))
-        if self.network is not None:
+        if self._is_out and self.network is not None:
             self._update_links()
+
+    @property
+    def _is_out(self) -> bool:
+        """Whether this data folder takes no more part in the cluster. A full disk halts the node, too, but only for a while."""
+        return self.conditions.is_halted and bool(self.conditions.problem(Condition.COPY))
 
     def wake(self) -> None:
         """Schedule a drain for the next turn of the reactor."""
-        if self._call is None and self.is_running and not self.disk_problem and not self.exclusion:
+        if self._call is None and self.is_running and not self.conditions.is_halted:
             self._call = self._call_soon(self._drain)
 
     def leader(self) -> Member | None:
@@ -235,7 +234,7 @@ class Driver:
 
     def _drain(self) -> None:
         self._call = None
-        if self.exclusion:
+        if self._is_out:
             return
         self._guard(self._drain_or_wait)
         if self.watches.notify():
@@ -249,9 +248,10 @@ class Driver:
 
     def _wait_for_room(self, error: DiskFull) -> None:
         """Step down if leading, stop draining, and retry the write later."""
-        if not self.disk_problem:
-            self.disk_problem = f"The disk of this node is full ({error}). The node will continue when there is space."
-            _log.error("{problem}", problem=self.disk_problem)
+        if not (problem := self.conditions.problem(Condition.DISK_FULL)):
+            problem = f"The disk of this node is full ({error}). The node will continue when there is space."
+            self.conditions.set(Condition.DISK_FULL, problem)
+            _log.error("{problem}", problem=problem)
         if self._call is not None:  # a drain was scheduled meanwhile
             self._call.cancel()
             self._call = None
@@ -261,7 +261,7 @@ class Driver:
         if ready is None or ready.snapshot is None:
             self.receiver.stop()  # discard any partly received snapshot, to free disk space
         self._send(self.gate.tell(self.raft.step_down))
-        self.reads.stop(partial(Suspended, self.disk_problem))
+        self.reads.stop(partial(Suspended, problem))
         self._room_check = self._reactor.callLater(ROOM_CHECK_S, self._try_again)
 
     def _try_again(self) -> None:
@@ -269,7 +269,7 @@ class Driver:
         self._drain()
         if self._room_check is None and self.is_running:
             _log.info("there is space on the disk again")
-            self.disk_problem = ""
+            self.conditions.set(Condition.DISK_FULL, "")
             self.wake()
 
     def _run_rounds(self) -> None:
@@ -431,11 +431,9 @@ class Driver:
         self._refused_s[member.node_id] = self._reactor.seconds()
 
     @property
-    def refused_ids(self) -> tuple[str, ...]:
+    def refused_ids(self) -> list[str]:
         """See NodeStatus.refused_ids."""
-        return tuple(
-            sorted(name for name, at_s in self._refused_s.items() if self._reactor.seconds() < at_s + REFUSAL_S)
-        )
+        return sorted(name for name, at_s in self._refused_s.items() if self._reactor.seconds() < at_s + REFUSAL_S)
 
     def record_failed_link(self, node_id: str, cause: str) -> None:
         """See PeerEvents.dialling_failed."""
@@ -477,7 +475,7 @@ class Driver:
     def _update_links(self) -> None:
         """Tell the network which peers to connect to, if the configuration has changed."""
         assert self.network is not None, "started"
-        if self.exclusion:
+        if self._is_out:
             self.network.set_peers({}, 0)
             return
         committed_index, _configuration = self.raft.committed_configuration

@@ -21,8 +21,9 @@ from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Token
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 from minicloud.node.admission import Lobby, Pauses, too_old
+from minicloud.node.conditions import Condition, Conditions
 from minicloud.node.driver import Driver
-from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, Suspended, fire
+from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, fire
 from minicloud.node.expiry import Expiry, UnfinishedRestore
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.membership import Membership
@@ -107,8 +108,6 @@ class Node:
         peer's node id, its cluster id, and what it says about that cluster."""
         self.on_tokens_removed: Callable[[], object] = lambda: None
         """Called when tokens may have left the store, before any reader or watcher sees what was applied with or after that."""
-        self.unreachable_leader: tuple[Member, str] | None = None
-        """A leader that this node's writes cannot reach, and the explanation for the operator."""
         self._together: Callable[[Callable[[], None]], object] = operator.call
         self.presence = NodePresence(process_id or secrets.token_hex(16), self.rivals)
         self.load()
@@ -156,18 +155,14 @@ class Node:
         self.stop()
         self._on_failed(cast(Exception, failure.value))
 
-    def suspend(self, problem: str) -> None:
-        """Reject writes, linearizable reads and membership changes from now on; stale reads still work.
+    @property
+    def conditions(self) -> Conditions:
+        """Why this node does not serve. :meth:`load` replaces this object."""
+        return self._driver.conditions
 
-        ``problem`` tells the operator the reason and the remedy.
-        """
-        self._driver.suspension = problem
-        self._driver.proposals.stop(partial(Suspended, problem))
-        self._driver.reads.stop(partial(Suspended, problem))
-
-    def resume(self) -> None:
-        """Undo :meth:`suspend`."""
-        self._driver.suspension = ""
+    def suspend(self, condition: Condition, problem: str) -> None:
+        """See Driver.suspend."""
+        self._driver.suspend(condition, problem)
 
     def tell_verdicts(self) -> None:
         """Tell the other members that :attr:`rivals` has changed."""
@@ -209,7 +204,7 @@ class Node:
         driver.reads.sweep()
         driver.proposals.sweep()
         self._waiters.tick()
-        if driver.disk_problem or driver.exclusion:
+        if driver.conditions.is_halted:
             return
         driver.gate.tell(driver.raft.tick, missed)
         driver.contact.update()
@@ -299,7 +294,7 @@ class Node:
 
     @property
     def committed_configuration(self) -> Configuration:
-        """As in :meth:`status`, which costs too much for each request."""
+        """The newest configuration that is known to be committed. At first, it has no members."""
         return self._driver.raft.committed_configuration[1]
 
     @property
@@ -426,9 +421,10 @@ class Node:
 
     def status(self) -> NodeStatus:
         """Return the status of this node."""
-        return status_of(
-            self._driver, self.node_id, self.rivals, self.is_founding, self.bootstrap_expect, self.unreachable_leader
-        )
+        status = status_of(self._driver, self.node_id)
+        status.is_founding, status.bootstrap_expect = self.is_founding, self.bootstrap_expect
+        status.suspended_for, status.other_clusters = tuple(self.rivals.known.suspended_for), dict(self.rivals.warnings)
+        return status
 
     def claim(self, http_addr: str) -> Claim:
         """Return what this node says about its cluster when it dials. ``http_addr`` is its advertised address."""
@@ -477,7 +473,7 @@ class Node:
     def message_received(self, sender: str, message: Message) -> None:
         """See PeerEvents."""
         driver = self._driver
-        if not driver.is_running or driver.disk_problem or driver.exclusion:
+        if not driver.is_running or driver.conditions.is_halted:
             return
         driver.take_message(sender, message)
         if isinstance(message, InstallSnapshotReply):

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from twisted.logger import Logger
 
+from minicloud.node.conditions import Condition
 from minicloud.node.driver import Driver
 from minicloud.node.membership import Membership
 from minicloud.node.rivals import Rivals
@@ -57,7 +58,7 @@ class NodePresence:
         is_same_cluster = record is not None and record.cluster_id == driver.storage.identity.cluster_id
         if record is not None and is_same_cluster and self._position <= record.position:
             _log.warn("{problem}", problem=record.problem)
-            driver.exclude(record.problem)
+            driver.suspend(Condition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
         """Have the leader list this node with this Raft address and HTTP address. Call this before the node starts."""
@@ -66,7 +67,7 @@ class NodePresence:
     @property
     def is_excluded(self) -> bool:
         """Whether the data folder must be replaced before this node takes part again."""
-        return bool(self._driver.exclusion)
+        return bool(self._driver.conditions.problem(Condition.COPY))
 
     @property
     def has_been_member(self) -> bool:
@@ -107,7 +108,7 @@ class NodePresence:
                 f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
                 f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
             )
-        return self._driver.exclusion.removesuffix(self._advice)
+        return self._driver.conditions.problem(Condition.COPY).removesuffix(self._advice)
 
     def refused_as_copy(self, node_id: str) -> None:
         """See Presence."""
@@ -124,8 +125,9 @@ class NodePresence:
             f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. To add it again, "
             f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
         )
-        if driver.gate.tell(raft.removal_claimed, configuration_index) or not driver.displacement:
-            driver.displacement = problem
+        is_known = driver.conditions.problem(Condition.DISPLACED)
+        if driver.gate.tell(raft.removal_claimed, configuration_index) or not is_known:
+            driver.conditions.set(Condition.DISPLACED, problem, lambda: raft.is_removal_claimed)
             _log.warn("{problem}", problem=problem)
 
     @property
@@ -134,11 +136,11 @@ class NodePresence:
 
     def _exclude(self, reason: str) -> None:
         driver = self._driver
-        if driver.exclusion or not driver.is_running:
+        if self.is_excluded or not driver.is_running:
             return
         record = Exclusion(reason + self._advice, driver.storage.identity.cluster_id, self._position)
         _log.warn("{problem}", problem=record.problem)
-        driver.exclude(record.problem)
+        driver.suspend(Condition.COPY, record.problem)
         try:
             driver.storage.write_record(_RECORD, record)
         except DiskFull as error:

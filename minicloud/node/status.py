@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Literal, TypeAlias
 
-from attrs import field, frozen
+from attrs import asdict, frozen
 
+from minicloud import __version__
 from minicloud.kv.sizes import store_bytes
+from minicloud.node.conditions import Condition, Effect
 from minicloud.node.driver import Driver
-from minicloud.node.rivals import Rivals
 from minicloud.node.settings import TICK_MS
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.progress import Mode
 from minicloud.raft.role import Role
+from minicloud.status import MemberDocument, RaftStatusDocument
 
 _STATES = {
     Role.LEADER: "Leader",
@@ -23,71 +24,39 @@ _STATES = {
 }
 
 
-@frozen
-class NodeStatus:
-    """The status of one node at one moment."""
+class NodeStatus(RaftStatusDocument, kw_only=True):
+    """The status of one node at one moment: what it tells others, and what only its own process reads."""
 
-    node_id: str
-    state: str
-    """``Leader``, ``Follower``, ``Candidate``, ``Learner`` or ``Removed``."""
-    leader: Member | None
-    term: int
-    commit_index: int
-    applied_index: int
-    last_log_index: int
-    snapshot_index: int
     log_entries: int
     """Entries in the log, including those before the snapshot that are kept for followers."""
-    last_contact_ms: int | None
-    """Time since the last contact with a leader, even if no leader is known now. See LeaderContact.age_ms."""
+    log_bytes: int = 0
+    """Size of the entries that ``log_entries`` counts."""
     pending_proposals: int
     caught_up: bool
     """Whether this node knows a leader and has applied all entries that a leader has announced as committed."""
-    cluster_id: str
     instance_id: str
     configuration: Configuration
     """The newest configuration in the log, committed or not."""
     configuration_index: int
-    committed_configuration: Configuration
-    """The newest configuration that is known to be committed. At first, it has no members."""
-    problem: str = ""
-    """Why this node rejects requests, and what the operator can do. Empty if it accepts them."""
-    problem_code: str = ""
-    """The kind of ``problem``: ``copy``, ``two_clusters``, ``waiting``, ``disk_full`` or ``displaced``."""
-    is_founding: bool = False
-    """Whether this node is looking for an existing cluster, and will create one if there is none."""
-    store_bytes: int = 0
-    """Size of this node's store, as ``max_store_bytes`` counts it."""
-    max_store_bytes: int | None = None
-    """The smallest limit of the voters that this node has heard from; None if none reports one."""
-    memory_limit_bytes: int | None = None
-    """How much memory this process may use; None if that is unknown."""
-    log_bytes: int = 0
-    """Size of the entries that ``log_entries`` counts."""
-    refused_ids: tuple[str, ...] = ()
-    """Ids of running members that another machine has just tried to use: a copy, or a machine that has lost the id."""
-    failed_links: Mapping[str, str] = field(factory=dict)
-    """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
-    unlinked_ids: tuple[str, ...] = ()
-    """The other members with which this node has no link."""
+    refusal: str = ""
+    """The ``problem`` if it keeps this node from working as a member; otherwise empty."""
     leader_problem: str = ""
     """Why writes that this node forwards or redirects cannot reach the leader; empty if they can."""
+    is_founding: bool = False
+    """Whether this node is looking for an existing cluster, and will create one if there is none."""
     bootstrap_expect: int = 0
     """How many empty nodes this node waits for, to create a cluster with them; 0 if it does not wait for any."""
     suspended_for: tuple[str, ...] = ()
     """Ids of the other clusters that this cluster gives way to. ``problem`` explains it."""
-    rival_warnings: Mapping[str, str] = field(factory=dict)
-    """Messages about the other clusters that this cluster does not give way to, by their ids."""
 
     @property
     def has_quorum(self) -> bool:
         """Whether this node knows that its cluster can acknowledge writes, and knows its current members."""
-        return self.caught_up and not self.problem
+        return self.caught_up and not self.refusal
 
-    @property
-    def is_leader(self) -> bool:
-        """Whether this node leads."""
-        return self.state == "Leader"
+    def document(self) -> RaftStatusDocument:
+        """Return what this node tells others."""
+        return RaftStatusDocument(**{name: getattr(self, name) for name in RaftStatusDocument.__struct_fields__})
 
 
 @frozen
@@ -104,6 +73,11 @@ class MemberStatus:
     last_contact_ms: int | None
     round_trip_seconds: float | None
     """Round-trip time of the newest heartbeat that was acknowledged."""
+
+    def document(self) -> MemberDocument:
+        """Return the member's entry in ``GET /cluster/members``."""
+        fields = asdict(self.member) | asdict(self) | {"suffrage": self.member.suffrage.value}
+        return MemberDocument(**{name: fields[name] for name in MemberDocument.__struct_fields__})
 
 
 def failure_tolerance(members: list[MemberStatus]) -> int | None:
@@ -150,26 +124,24 @@ def state_of(driver: Driver, node_id: str) -> str:
     return "Learner"
 
 
-def status_of(
-    driver: Driver,
-    node_id: str,
-    rivals: Rivals,
-    is_founding: bool,
-    bootstrap_expect: int,
-    unreachable: tuple[Member, str] | None,
-) -> NodeStatus:
-    """Return the node's status. For ``unreachable``, see Node.unreachable_leader."""
-    raft, applied_index = driver.raft, driver.store.applied_index
-    identity, catch_up_index = driver.storage.identity, raft.catch_up_index
-    problem_code, problem = _problem(driver, rivals)
-    others = [member.node_id for member in raft.log.configuration.members if member.node_id != node_id]
+def status_of(driver: Driver, node_id: str) -> NodeStatus:
+    """Return the node's status, as far as the driver knows it."""
+    raft, applied_index, leader = driver.raft, driver.store.applied_index, driver.leader()
+    identity, catch_up_index, state = driver.storage.identity, raft.catch_up_index, state_of(driver, node_id)
+    problem_code, problem = driver.conditions.first(Effect.SHOWN)
+    members = members_of(driver, node_id)
+    others = [each.member.node_id for each in members if each.member.node_id != node_id]
     return NodeStatus(
         node_id=node_id,
-        state=state_of(driver, node_id),
-        leader=driver.leader(),
+        state=state,
+        is_leader=state == "Leader",
+        leader=None if leader is None else leader.raft_addr,
+        leader_id=None if leader is None else leader.node_id,
+        leader_http=None if leader is None else leader.http_addr,
         term=raft.current_term,
         commit_index=raft.commit_index,
         applied_index=applied_index,
+        revision=driver.store.revision,
         last_log_index=raft.log.last_index,
         snapshot_index=raft.snapshot.index if raft.snapshot is not None else 0,
         log_entries=raft.log.last_index - raft.log.base_index,
@@ -177,38 +149,23 @@ def status_of(
         last_contact_ms=driver.contact.age_ms,
         pending_proposals=driver.proposals.pending,
         caught_up=catch_up_index is not None and applied_index >= catch_up_index,
+        version=__version__,
         cluster_id=identity.cluster_id,
         instance_id=identity.instance_id,
         configuration=raft.log.configuration,
         configuration_index=raft.log.configuration_index,
-        committed_configuration=raft.committed_configuration[1],
-        problem=problem,
-        problem_code=problem_code,
-        is_founding=is_founding,
+        problem=problem or None,
+        problem_code=problem_code or None,
+        refusal=driver.conditions.first(Effect.UNREADY)[1],
+        leader_problem=driver.conditions.problem(Condition.LEADER_UNREACHABLE),
         store_bytes=store_bytes(driver.store),
         max_store_bytes=driver.quota.limit()[0] or None,
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
         refused_ids=driver.refused_ids,
         failed_links=driver.failed_links,
-        unlinked_ids=tuple(name for name in others if driver.network is None or driver.network.linked(name) is None),
-        leader_problem=unreachable[1] if unreachable is not None and unreachable[0] == driver.leader() else "",
-        bootstrap_expect=bootstrap_expect,
-        suspended_for=tuple(rivals.known.suspended_for),
-        rival_warnings=rivals.warnings,
+        unlinked_ids=[name for name in others if driver.network is None or driver.network.linked(name) is None],
+        lag_entries={each.member.node_id: each.lag_entries for each in members if each.lag_entries is not None},
     )
-
-
-def _problem(driver: Driver, rivals: Rivals) -> tuple[str, str]:
-    """Return the code and the text of the node's problem, or two empty strings."""
-    if driver.exclusion:
-        return "copy", driver.exclusion
-    if driver.suspension:
-        return "two_clusters" if rivals.known.suspended_for else "waiting", driver.suspension
-    if driver.disk_problem:
-        return "disk_full", driver.disk_problem
-    if driver.displacement and driver.raft.is_removal_claimed:
-        return "displaced", driver.displacement
-    return "", ""
 
 
 def members_of(driver: Driver, node_id: str) -> list[MemberStatus]:

@@ -13,7 +13,6 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
-from minicloud.client.exchange import Exchange
 from minicloud.config import Settings
 from minicloud.config.sources import describe
 from minicloud.consul import ConsulApi
@@ -34,13 +33,14 @@ from minicloud.service.leader_reach import LeaderReach
 from minicloud.service.participation import Participation
 from minicloud.service.resources import ReactorLag, ResourceMeter, allowance, memory_limit
 from minicloud.service.shipped import static_folder
+from minicloud.status import RaftStatusDocument
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from minicloud.web.access import is_host
 from minicloud.web.app import make_server
 from minicloud.web.events.rates import Rates
-from minicloud.web.settings import Resources, WebSettings, both
+from minicloud.web.settings import WebSettings, both
 
 ID_BYTES = 16
 """Number of random bytes in a cluster id or instance id: enough to make every id unique."""
@@ -70,13 +70,12 @@ class Assembly:
         self._random = random.Random(os.urandom(ID_BYTES))
         self._memory = _memory_budget(settings)
         self._files = RealFiles(settings.data_dir)
+        self._meter = ResourceMeter(settings.data_dir, reactor.seconds)
         self._credentials = credentials
         warn_of_useless_hosts(settings)
         self._web_settings = _web_settings(settings, credentials)
         self._sender = Sender(reactor, authority=self._web_settings.tls_ca)
-        members = MemberClient(
-            settings.join_url, str(settings.advertise_addr), credentials.tokens, Exchange(self._sender)
-        )
+        members = MemberClient(settings.join_url, str(settings.advertise_addr), credentials.tokens, self._sender)
         self._dependencies = Dependencies(members, reactor, self._random, _new_id)
         self.is_open = False
         """Whether the data folder is open and all parts exist."""
@@ -126,7 +125,7 @@ class Assembly:
         self.server.max_body_bytes = self._memory.in_flight_bytes(self.server.max_body_bytes)
         self.server.max_unsent_bytes = self._memory.unsent_bytes(self.server.max_unsent_bytes)
         self._metrics.register(ConnectionCounters(self.server))
-        self._reach = LeaderReach(self.node, Exchange(self._sender), reactor, self._web_settings.scheme)
+        self._reach = LeaderReach(self.node, self._sender, reactor, self._web_settings.scheme)
         self._participation = Participation(
             settings, self._storage, self.node, self._links, self._dependencies, self._on_failed
         )
@@ -140,14 +139,11 @@ class Assembly:
         self._dependencies.members.tokens = credentials.tokens
         self._sender.trust(credentials.authority)
 
-    def _resources(self, meter: ResourceMeter) -> Resources:
+    def _describe_process(self, status: RaftStatusDocument) -> None:
+        self._meter.describe(status)
         left_s = min(self._credentials.seconds_left().values(), default=None)
-        return evolve(
-            meter.read(),
-            certificate_expires_in_seconds=None if left_s is None else round(left_s),
-            refused_files=tuple(name for name, has_failed in self._credentials.failures().items() if has_failed),
-            is_token_refused=self._dependencies.members.is_token_refused,
-        )
+        status.certificate_expires_in_seconds = None if left_s is None else round(left_s)
+        status.refused_files = [name for name, has_failed in self._credentials.failures().items() if has_failed]
 
     def _make_node(self, on_failed: Callable[[Exception], None]) -> Node:
         settings = self._settings
@@ -179,7 +175,7 @@ class Assembly:
                 operations=self._metrics.operations,
                 on_requests=self._metrics.requests.finished,
                 rates=self._rates,
-                resources=partial(self._resources, ResourceMeter(self._settings.data_dir, self._reactor.seconds)),
+                describe_process=self._describe_process,
                 sender=self._sender,
                 dialect=ConsulApi,
                 debug=partial(debug_document, self._settings),

@@ -59,7 +59,7 @@ SHOWN_FIELDS = {
     "minicloud.service.participation": "seconds count cluster_id id warning problem",
     "minicloud.service.ports": "addr host ip",
     "minicloud.service.process": "signal path reason",
-    "minicloud.web.events.polling": "name failures",
+    "minicloud.tasks": "name failures",
     "minicloud.web.forwarding": "leader http_addr",
     "minicloud.web.routes.backup": "warning",
     "minicloud.web.site": "route",

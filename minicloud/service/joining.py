@@ -12,30 +12,31 @@ from contextlib import suppress
 from random import Random
 from urllib.parse import urlsplit
 
-import msgspec
 from attrs import asdict, evolve, frozen
-from msgspec import Struct
+from msgspec import UNSET, Struct
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from minicloud.client.exchange import Exchange
-from minicloud.client.requests import ClientRequest
+from minicloud import __version__
 from minicloud.client.servers import member_server, origin_of
 from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.sender import NoResponse, NotSent, found_no_server
+from minicloud.http.asking import MAX_DOCUMENT_BYTES, WrongResponse, ask
+from minicloud.http.sender import RequestFailed, Sender, found_no_server
+from minicloud.node.conditions import Condition
 from minicloud.node.node import Node
 from minicloud.node.status import JoinRequest
 from minicloud.service.cluster_choice import Action, MemberReport, OwnState, decide
 from minicloud.service.errors import StartError
+from minicloud.status import ClusterStatusDocument
 from minicloud.storage.errors import Damaged, DiskFull, StorageError
 from minicloud.storage.files import Files
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity, is_recovered_from, read_identity
 from minicloud.storage.storage import Storage
-from minicloud.wire.fields import Id, OptionalId
+from minicloud.wire.fields import is_id
 
 STATUS_TIMEOUT_S = 1.0
 """Timeout of a request for a member's status. A member responds at once, and a restart must not wait long for members that are
@@ -47,8 +48,7 @@ JOIN_TIMEOUT_S = DEFAULT_TIMEOUT_S + 5.0
 MAX_DETAIL_CHARACTERS = 300
 """Longest rejection reason that we log."""
 
-_STATUS = ClientRequest("GET", "/cluster/status")
-
+_HEADERS = (("User-Agent", f"minicloud-client/{__version__}"),)
 
 FIRST_DELAY_S = 0.2
 """First pause before we ask the members again. It is short, so that nodes find each other quickly at startup."""
@@ -76,20 +76,6 @@ _RECORD = "joining"
 _log = Logger()
 
 
-class _Status(msgspec.Struct):
-    """The body of ``GET /cluster/status``. Older versions lack the fields that have a default."""
-
-    node_id: Id
-    cluster_id: OptionalId
-    peers: list[str]
-    founding: bool = False
-    bootstrap_expect: int = 0
-    members: tuple[Id, ...] = ()
-    has_quorum: bool = False
-    has_stored: bool | None = None
-    suspended_for: tuple[Id, ...] = ()
-
-
 class MemberClient:
     """Sends requests to members on behalf of a node.
 
@@ -98,14 +84,14 @@ class MemberClient:
     to the members that it lists.
     """
 
-    def __init__(self, bases: Sequence[str], http_addr: str, tokens: Sequence[str], exchange: Exchange) -> None:
+    def __init__(self, bases: Sequence[str], http_addr: str, tokens: Sequence[str], sender: Sender) -> None:
         self._bases = bases
         self._preferred: tuple[str, ...] = ()
         self._http_addr = http_addr
         self.tokens = tokens
         self.is_token_refused = False
         """Whether the last attempt to join has failed, and a member has responded to it with 401."""
-        self._exchange = exchange
+        self._sender = sender
         self._logged: dict[str, str] = {}
         """The last result that was logged for each URL."""
 
@@ -116,16 +102,14 @@ class MemberClient:
 
     async def _ask(self, base: str) -> MemberReport:
         try:
-            response = await self._exchange.send(base, _STATUS, "", STATUS_TIMEOUT_S)
-        except (NotSent, NoResponse) as error:
-            return MemberReport(base, silence=str(error), is_absent=found_no_server(error))
-        if response.status != 200:
+            status = await self._status_of(base)
+        except WrongResponse as error:
             # This text gets into the status. A proxy may expect a secret in the path, and an error may quote the path.
-            detail = "" if urlsplit(base).path else _detail(response.body)
-            return MemberReport(base, silence=f"status {response.status}{detail}")
-        try:
-            status = msgspec.json.decode(response.body, type=_Status)
-        except (ValueError, RecursionError):
+            detail = "" if urlsplit(base).path or error.response.status == 200 else _detail(error.response.body)
+            return MemberReport(base, silence=f"{error}{detail}")
+        except RequestFailed as error:
+            return MemberReport(base, silence=str(error), is_absent=found_no_server(error))
+        if not all(map(is_id, (status.node_id, status.cluster_id or "none", *status.members, *status.suspended_for))):
             return MemberReport(base, silence="it does not respond like a minicloud node")
         return MemberReport(
             base,
@@ -136,10 +120,13 @@ class MemberClient:
             bootstrap_expect=status.bootstrap_expect,
             first_member=min(status.members, default=status.node_id),
             has_quorum=status.has_quorum,
-            has_stored=status.has_stored,
+            has_stored=None if status.has_stored is UNSET else status.has_stored,
             is_suspended=bool(status.suspended_for),
             is_in_join_url=base in self._bases,
         )
+
+    async def _status_of(self, base: str) -> ClusterStatusDocument:
+        return await ask(self._sender, f"{base}/cluster/status", ClusterStatusDocument, STATUS_TIMEOUT_S, "", _HEADERS)
 
     def prefer(self, base: str) -> None:
         """Send join requests to this member first. It is in join_url, or has proved the cluster secret."""
@@ -174,9 +161,8 @@ class MemberClient:
     async def _peers_of(self, base: str) -> tuple[str, ...]:
         """Return the base URLs of the other members that a node lists. It may itself be unable to add us: it may have been removed."""
         try:
-            response = await self._exchange.send(base, _STATUS, "", STATUS_TIMEOUT_S)
-            peers = msgspec.json.decode(response.body, type=_Status).peers
-        except (NotSent, NoResponse, ValueError, RecursionError):
+            peers = (await self._status_of(base)).peers
+        except RequestFailed:
             return ()
         found = (member_server(peer, base) for peer in peers if peer != self._http_addr)
         return tuple(each for each in found if each is not None and each != base)
@@ -186,13 +172,16 @@ class MemberClient:
         # A leader with version 0.1 rejects the field cluster_id, so a node without a cluster leaves it out.
         fields = asdict(join, filter=lambda _, value: value != "")
         body = json.dumps(fields).encode("ascii")
-        request = ClientRequest("POST", "/raft/join", (("Content-Type", "application/json"),), body)
         try:
             for token in self.tokens or ("",):  # during a rotation, the member may have only one of them
-                response = await self._exchange.send(base, request, token, JOIN_TIMEOUT_S)
+                headers = [*_HEADERS, ("Content-Type", "application/json")]
+                headers += [("Authorization", f"Bearer {token}")] if token else []
+                response = await self._sender.fetch(
+                    "POST", f"{base}/raft/join", headers, body, timeout_s=JOIN_TIMEOUT_S, max_bytes=MAX_DOCUMENT_BYTES
+                )
                 if response.status != 401:
                     break
-        except (NotSent, NoResponse) as error:
+        except RequestFailed as error:
             return 0, str(error)
         return response.status, f"status {response.status}{_detail(response.body)}"
 
@@ -347,6 +336,10 @@ class Joining:
         request = evolve(join_request(self._settings, self._storage.identity), only="" if may_add else "move")
         # A node that hears from a leader has not been removed.
         is_granted = await self._members.request_join(request, may_drop_limit=status.leader is not None)
+        problem = "This node cannot join: a node in its join_url rejects its auth_token (401)."
+        self._node.conditions.set(
+            Condition.WRONG_TOKEN, problem if self._members.is_token_refused else "", lambda: not self._node.cluster_id
+        )
         if is_granted and self._stage is Stage.JOINING and self._uses(request.instance_id):
             self._reach(Stage.ADDED)
         return is_granted
@@ -370,7 +363,7 @@ class Joining:
         # removes itself and restarts: it forgets its commit index, so its state is not "Removed".
         if status.state == "Removed" or status.configuration.get(self._settings.node_id) is None:
             return True
-        configuration = status.committed_configuration if has_asked else status.configuration
+        configuration = self._node.committed_configuration if has_asked else status.configuration
         member = configuration.get(self._settings.node_id)
         return member is not None and member.addresses == self._addresses
 

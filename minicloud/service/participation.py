@@ -15,6 +15,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.config import Settings
+from minicloud.node.conditions import Condition
 from minicloud.node.node import Node
 from minicloud.peer.dialling import RETRY_MAX_S
 from minicloud.peer.links import PeerLinks
@@ -37,6 +38,7 @@ from minicloud.service.first_content import FIRST_TERM, FirstContent
 from minicloud.service.joining import MAX_SETTLING_DELAY_S, Dependencies, Joining
 from minicloud.storage.errors import StorageError
 from minicloud.storage.storage import Storage
+from minicloud.tasks import NamedTasks
 from minicloud.wire.handshake import FORMAT, Claim
 
 FRESH_S = 0.1
@@ -94,7 +96,7 @@ class Participation:
         self._joining = Joining(settings, storage, node, dependencies, lambda: bool(self._suspension))
         self._pauses, self._new_id = dependencies.pauses, dependencies.new_id
         self._on_failed = on_failed
-        self._running: dict[str, Deferred[None]] = {}
+        self._tasks = NamedTasks(self._work_failed)
         """The work in progress: ``start``, then ``join`` and ``watch``."""
         self._is_stopped = False
         self._may_found = True
@@ -119,27 +121,15 @@ class Participation:
     def stop(self) -> None:
         """Stop asking other members. Stopping twice does nothing."""
         self._is_stopped = True
-        for name in list(self._running):
-            self._cancel(name)
+        self._tasks.cancel()
         self._node.lobby.close()
 
     def _begin(self, name: str, work: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
         """Begin some work, unless it is in progress."""
-        if name not in self._running and not self._is_stopped:
-            running = self._running[name] = Deferred()
-            running.addCallback(lambda _: Deferred.fromCoroutine(work())).addBoth(self._ended, name, running)
-            running.callback(None)
+        if not self._is_stopped:
+            self._tasks.begin(name, work)
 
-    def _cancel(self, name: str) -> None:
-        if (running := self._running.pop(name, None)) is not None:
-            running.cancel()
-
-    def _ended(self, failure: Failure | None, name: str, running: Deferred[None]) -> None:
-        if running is not self._running.get(name):
-            return  # it was stopped
-        del self._running[name]
-        if failure is None:
-            return
+    def _work_failed(self, failure: Failure) -> None:
         if isinstance(failure.value, StartError | StorageError):
             self._fail(failure.value)
         else:
@@ -199,7 +189,7 @@ class Participation:
                 break
             if node.is_founding and not has_announced:
                 continue
-            self._suspend(decision.reason)
+            self._suspend(Condition.WAITING, decision.reason)
             if decision.action is Action.EXPECT:
                 self._take_part()
             await next(pauses)
@@ -336,12 +326,12 @@ class Participation:
     def _follow_verdicts(self) -> None:
         """Suspend or resume the node, as its record of rivals demands."""
         if findings := self._node.rivals.known.suspended_for:
-            self._suspend(suspension(self._own(), findings))
+            self._suspend(Condition.TWO_CLUSTERS, suspension(self._own(), findings))
         elif self._suspension:
             if self._node.rivals.known.dismissed:
                 _log.info("this node serves again: the other cluster was dismissed")
             self._suspension = ""
-            self._node.resume()
+            self._resume()
 
     # Decisions
 
@@ -411,15 +401,20 @@ class Participation:
         if rival.server:
             self._members.prefer(rival.server)
         self._take_part()
-        self._cancel("join")
+        self._tasks.cancel("join")
         self._begin("join", self._joining.run)
 
-    def _suspend(self, problem: str) -> None:
+    def _suspend(self, condition: Condition, problem: str) -> None:
         if self._suspension != problem:
             _log.warn("{problem}", problem=problem)
         self._suspension = problem
-        self._node.suspend(problem)
+        self._resume()
+        self._node.suspend(condition, problem)
         self._node.lobby.close()
+
+    def _resume(self) -> None:
+        for condition in (Condition.TWO_CLUSTERS, Condition.WAITING):
+            self._node.conditions.set(condition, "")
 
 
 def _why_not_new(reports: Sequence[MemberReport]) -> str:

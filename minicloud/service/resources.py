@@ -22,7 +22,8 @@ from types import ModuleType
 from attrs import frozen
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from minicloud.web.settings import MAX_FORWARDS, Resources
+from minicloud.status import RaftStatusDocument
+from minicloud.web.settings import MAX_FORWARDS
 
 resource: ModuleType | None
 try:
@@ -213,22 +214,22 @@ class ResourceMeter:
     def __init__(self, data_dir: Path, now: Callable[[], float]) -> None:
         self._data_dir = data_dir
         self._now = now
-        self._last: tuple[float, Resources] | None = None
+        self._measured_s: float | None = None
 
-    def read(self) -> Resources:
-        """Return a recent measurement. What cannot be measured, for example for lack of file descriptors, is None."""
-        if self._last is None or self._now() >= self._last[0] + FRESH_S:
-            self._last = self._now(), self._measure()
-        return self._last[1]
+    def describe(self, status: RaftStatusDocument) -> None:
+        """Fill in a recent measurement. What cannot be measured, for example for lack of file descriptors, is None."""
+        if self._measured_s is None or self._now() >= self._measured_s + FRESH_S:
+            self._measured_s, self._last = self._now(), self._measure()
+        status.memory_bytes, status.data_dir_bytes, status.disk_free_bytes, status.disk_total_bytes = self._last
 
-    def _measure(self) -> Resources:
+    def _measure(self) -> tuple[int | None, int | None, int | None, int | None]:
         memory = data = free = total = None
         with suppress(OSError):
             memory = _resident_bytes()
         with suppress(OSError):
             total, _, free = shutil.disk_usage(self._data_dir)
             data = _folder_bytes(self._data_dir)
-        return Resources(memory_bytes=memory, data_dir_bytes=data, disk_free_bytes=free, disk_total_bytes=total)
+        return memory, data, free, total
 
 
 def _folder_bytes(folder: str | Path) -> int:

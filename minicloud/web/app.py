@@ -13,6 +13,7 @@ from minicloud.http.counts import RequestCounts, RequestsFinished
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
 from minicloud.node.node import Node
+from minicloud.status import RaftStatusDocument
 from minicloud.web.events.rates import Rates
 from minicloud.web.request import Dialect
 from minicloud.web.routes import (
@@ -31,7 +32,7 @@ from minicloud.web.routes import (
     watch,
     writes,
 )
-from minicloud.web.settings import DebugDocument, MetricsPage, Operations, Resources, WebSettings, both, no_metrics
+from minicloud.web.settings import DebugDocument, MetricsPage, Operations, WebSettings, both, no_metrics
 from minicloud.web.site import Site
 from minicloud.web.static_files import Pages, read_folder
 
@@ -64,7 +65,7 @@ def make_server(
     operations: Operations | None = None,
     on_requests: RequestsFinished | None = None,
     rates: Rates | None = None,
-    resources: Callable[[], Resources] = Resources,
+    describe_process: Callable[[RaftStatusDocument], object] = lambda status: None,
     sender: Sender | None = None,
     request_id_prefix: str | None = None,
     wall_clock: Callable[[], float] = time.time,
@@ -78,7 +79,7 @@ def make_server(
     - ``metrics_page`` renders ``/metrics``.
     - ``operations`` and ``on_requests`` count requests for the metrics.
     - ``rates`` holds the rates that ``/events`` shows. To include applied writes, the caller must report them to ``rates.applied``.
-    - ``resources`` measures the memory and the disk space that the status shows.
+    - ``describe_process`` fills in what the node does not know of its status, such as memory and disk space.
     - ``sender`` sends requests to other members; by default it has its own connections.
     - ``request_id_prefix`` is the prefix of generated request ids; by default it is random.
     - ``wall_clock`` returns the time shown in the Date header and in events. It is not used for durations.
@@ -101,7 +102,7 @@ def make_server(
         operations=operations or Operations(),
         report_requests=counts.report,
         rates=rates,
-        resources=resources,
+        describe_process=describe_process,
         sender=sender,
         wall_clock=wall_clock,
     )

@@ -134,8 +134,6 @@ KEPT_CHANGES = 100
 SAMPLE_LATENCIES = 1024
 """How many latencies per HTTP method are kept for one sample: enough to estimate the 99th percentile."""
 
-FAILURE_LOG_INTERVAL_S = 60.0
-"""Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
 
 WATCH_S = 5.0
 """How long the other members are still polled after the last ``/events`` client has left. This keeps polling alive during a page
@@ -147,8 +145,6 @@ POLL_INTERVAL_S = 0.5
 POLL_TIMEOUT_S = 1.0
 """Timeout of a status request, including connection setup. A healthy member responds at once."""
 
-MAX_STATUS_BYTES = 16 * 1024
-"""Longest status that is accepted from a member. Real ones have 500 bytes."""
 
 STATUS_FRESH_S = 3.0
 """How long ``/events`` keeps showing the last status of a member that has stopped responding."""
@@ -156,8 +152,6 @@ STATUS_FRESH_S = 3.0
 GATHER_INTERVAL_S = 0.9
 """Shortest time between two requests for another member's samples: every second status request is followed by one."""
 
-MAX_GATHERED_BYTES = 512 * 1024
-"""Longest ``/events`` document that is accepted from a member. With all its samples and changes, a real one has some 130 kB."""
 
 KEPT_MEMBER_SAMPLES = 8 * KEPT_SAMPLES
 """How many samples of other members are kept: five minutes in a cluster of nine."""

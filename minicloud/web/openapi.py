@@ -14,6 +14,7 @@ from attrs import NOTHING
 from minicloud import __version__
 from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
 from minicloud.http.problems import Code, ProblemDocument
+from minicloud.status import ALWAYS_COMPLETE
 from minicloud.web.options import KEY, LEASE, matching, options_of
 from minicloud.web.problems import Answer
 from minicloud.web.routing import Access, Declaration, RouteTable, app
@@ -193,5 +194,9 @@ class Description:
     def _schema(self, described: Any) -> dict[str, Any]:
         """Return the schema of a type. Add the schemas of the structs that it uses to ``self._schemas``."""
         (schema,), structs = msgspec.json.schema_components((described,), ref_template=_SCHEMAS + "{name}")
+        for name in structs.keys() & {each.__name__ for each in ALWAYS_COMPLETE}:
+            structs[name]["required"] = list(structs[name]["properties"])
+            for field in structs[name]["properties"].values():
+                field.pop("default", None)
         self._schemas |= structs
         return schema

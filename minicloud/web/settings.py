@@ -95,25 +95,6 @@ class Operations:
     """Applied deletes, including those in transactions. A prefix delete counts each key."""
 
 
-@frozen
-class Resources:
-    """The memory, the disk space and the credentials of this node. None means unknown."""
-
-    memory_bytes: int | None = None
-    """Resident memory of the process."""
-    data_dir_bytes: int | None = None
-    """Size of the files in the data folder."""
-    disk_free_bytes: int | None = None
-    """Space that this process may still use on the data folder's disk."""
-    disk_total_bytes: int | None = None
-    certificate_expires_in_seconds: int | None = None
-    """Time until the first certificate in use expires; negative if it has. None without TLS."""
-    refused_files: tuple[str, ...] = ()
-    """The settings whose files have changed, but cannot be used."""
-    is_token_refused: bool = False
-    """Whether this node's last request to join got 401."""
-
-
 class DebugDocument(msgspec.Struct):
     """Body of GET /debug."""
 

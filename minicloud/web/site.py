@@ -19,11 +19,13 @@ from minicloud.kv.records import Change
 from minicloud.node.errors import NodeStopping
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
+from minicloud.status import RaftStatusDocument
 from minicloud.web.access import MEMBER_PROOF, AccessControl
 from minicloud.web.events.rates import Rates
 from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.headers import CHECKED_HEADERS, check_headers
+from minicloud.web.leader_tolerance import LeaderTolerance
 from minicloud.web.limits import CATCH_UP_TIMEOUT_S
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
@@ -31,9 +33,8 @@ from minicloud.web.problems import Unconfirmed, token_gone
 from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
 from minicloud.web.rights import only_administrator
 from minicloud.web.routing import RouteTable, app, unknown_path
-from minicloud.web.settings import DebugDocument, MetricsPage, Operations, Resources, WebSettings
+from minicloud.web.settings import DebugDocument, MetricsPage, Operations, WebSettings
 from minicloud.web.static_files import Pages
-from minicloud.web.status import LeaderTolerance, RaftStatusDocument, raft_status_document
 
 _MEMBER_PROOF = MEMBER_PROOF.encode("ascii")
 _SLASH, _HASH = b"/#"
@@ -73,7 +74,7 @@ class Site:
         operations: Operations,
         report_requests: Callable[[], object],
         rates: Rates,
-        resources: Callable[[], Resources],
+        describe_process: Callable[[RaftStatusDocument], object],
         sender: Sender,
         wall_clock: Callable[[], float],
     ) -> None:
@@ -87,8 +88,7 @@ class Site:
         self.wall_clock = wall_clock
         self.started_at = self.now()
         """When this node finished loading its data."""
-        self.resources = resources
-        """Measures memory and disk."""
+        self._describe_process = describe_process
         self.pages = pages
         self.metrics_page = metrics_page
         self.report_requests = report_requests
@@ -141,7 +141,10 @@ class Site:
 
     def raft_status(self) -> RaftStatusDocument:
         """Return the document of ``GET /raft/status``."""
-        return raft_status_document(self.node, self.now() - self.started_at, self.resources())
+        status = self.node.status().document()
+        status.uptime_seconds = round(self.now() - self.started_at, 3)
+        self._describe_process(status)
+        return status
 
     @cached_property
     def description(self) -> bytes:

@@ -16,7 +16,7 @@ from minicloud.kv.records import Change, ChangeKind
 from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
 from minicloud.web import app
-from minicloud.web.settings import Resources, WebSettings
+from minicloud.web.settings import WebSettings
 from tests.support.ports import KEPT, own_ports
 from tests.support.stand_in import StandInCluster
 
@@ -40,7 +40,6 @@ class FakeNodes:
         self.cluster = StandInCluster()
         self.down: set[str] = set()
         self.lag: dict[str, int | None] = {}
-        self.resources = dict.fromkeys(self.cluster.nodes, Resources())
         self.clock_step_s = 0.0
         """How far the wall clock of the nodes is ahead of ours."""
         self.ports = {node_id: self._listen(node_id, token, auth_reads) for node_id in self.cluster.nodes}
@@ -57,7 +56,6 @@ class FakeNodes:
                 reactor,
                 static_folder=STATIC,
                 wall_clock=self.now,
-                resources=lambda: self.resources[node_id],
             )
         return listen(server)
 

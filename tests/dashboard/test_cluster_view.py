@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 import pytest_twisted
 from attrs import evolve
+from msgspec.structs import replace
 
 from minicloud.raft.configuration import Configuration, Suffrage
-from minicloud.web.settings import Resources
 from tests.dashboard.browser import GONE, Browser, Page
 from tests.dashboard.cluster_page import LIVE, STALE
 from tests.dashboard.fake_nodes import STATIC, FakeNodes
@@ -27,7 +27,7 @@ def change_status(nodes: FakeNodes, node_id: str, **changes: Any) -> None:
     """Change the status of a node."""
     node = nodes.cluster.nodes[node_id]
     status = node.status
-    node.status = lambda: evolve(status(), **changes)
+    node.status = lambda: replace(status(), **changes)
 
 
 async def cards(page: Page) -> list[dict[str, str]]:
@@ -270,7 +270,12 @@ async def test_a_dead_node_is_down_since_a_time_and_its_lag_is_unknown(browser: 
 
 @pytest_twisted.ensureDeferred
 async def test_cards_show_memory_and_disk_and_warn_of_a_nearly_full_disk(browser: Browser, nodes: FakeNodes) -> None:
-    nodes.resources.update(node1=Resources(2**26, 2048, 2**30, 2**31), node2=Resources(2**27, 4096, 2**20, 2**31))
+    change_status(
+        nodes, "node1", memory_bytes=2**26, data_dir_bytes=2048, disk_free_bytes=2**30, disk_total_bytes=2**31
+    )
+    change_status(
+        nodes, "node2", memory_bytes=2**27, data_dir_bytes=4096, disk_free_bytes=2**20, disk_total_bytes=2**31
+    )
     page = await open_live(browser, nodes)
     await page.until("document.querySelectorAll('.node')[1].textContent.includes('128.0 MiB')")
     assert [(card["Memory"], card["Data folder"], card["Disk free"]) for card in await cards(page)] == [
@@ -330,14 +335,14 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
 
 @pytest_twisted.ensureDeferred
 async def test_the_banner_tells_the_problems_of_the_serving_node_apart(browser: Browser, nodes: FakeNodes) -> None:
-    change_status(nodes, "node1", rival_warnings={"c": "There is another cluster."}, refused_ids=("node2",))
+    change_status(nodes, "node1", other_clusters={"c": "There is another cluster."}, refused_ids=("node2",))
     page = await open_live(browser, nodes)
     assert await page.text("banner-text") == "There is another cluster."
     assert "Another machine tries to use the id node2" in await page.text("banner-also")
-    change_status(nodes, "node1", rival_warnings={}, refused_ids=())
+    change_status(nodes, "node1", other_clusters={}, refused_ids=())
     for changes, title in (
-        ({"leader_problem": "No <b>route</b>."}, "Cannot forward writes"),
-        ({"problem": f"Delete /{'long' * 60}."}, "Suspended"),
+        ({"problem": "No <b>route</b>.", "problem_code": "leader_unreachable"}, "Cannot forward writes"),
+        ({"problem": f"Delete /{'long' * 60}.", "problem_code": None}, "Suspended"),
         ({"problem": "Another machine has this id.", "state": "Removed"}, "Not a member"),
     ):
         change_status(nodes, "node1", **changes)

@@ -63,7 +63,7 @@ class Suspensions:
                         "no needless suspension", f"{process.name} gives way to {rival}, which does not list it"
                     )
         for rival, only in rivals.items():
-            if rival not in self.dismissed and only in (None, process) and not process.node.status().problem:
+            if rival not in self.dismissed and only in (None, process) and not process.node.status().refusal:
                 raise Violation("only an operator ends a suspension", f"{process.name} no longer gives way to {rival}")
 
 

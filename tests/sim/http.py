@@ -29,19 +29,23 @@ ADMIN_TIMEOUT_S = 10.0
 """Timeout of a membership change."""
 
 
-class SimExchange:
-    """Sends the requests of one process (see minicloud.client.exchange.Exchange)."""
+class SimSender:
+    """Sends the requests of one process (see minicloud.http.sender.Sender)."""
 
     def __init__(self, process: AnyProcess, clock: IReactorTime) -> None:
         self._process = process
         self._clock = clock
 
-    async def send(self, server: str, request: ClientRequest, token: str, timeout_s: float) -> ClientResponse:
+    async def fetch(
+        self, method: str, url: str, headers, body: bytes | None = None, *, timeout_s: float, **_: object
+    ) -> ClientResponse:
         """Send a request once. Raises NotSent or NoResponse."""
         response: Deferred[ClientResponse] = Deferred()
         response.addTimeout(timeout_s, self._clock, lambda *_: Failure(NoResponse(f"no response within {timeout_s} s")))
-        target = server.removeprefix("http://").partition(":")[0]
-        _SimRequest(self._process, request, response).travel(self._process.world.machine_at(target))
+        target = url.removeprefix("http://").partition(":")[0]
+        _SimRequest(self._process, ClientRequest(method, url, body=body), response).travel(
+            self._process.world.machine_at(target)
+        )
         return await response
 
 

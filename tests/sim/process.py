@@ -32,7 +32,7 @@ from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
 from tests.sim.clock import TICK, ProcessClock
 from tests.sim.disk import Disk
-from tests.sim.http import SimExchange
+from tests.sim.http import SimSender
 from tests.sim.network import SimEndpoints, SimTransport
 from tests.support.memory_files import MachineStopped
 
@@ -126,7 +126,7 @@ class AnyProcess(Protocol):
 
 def _dependencies(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> Dependencies:
     settings = machine.settings()
-    members = MemberClient(settings.join_url, machine.http_addr, (), SimExchange(process, clock))
+    members = MemberClient(settings.join_url, machine.http_addr, (), SimSender(process, clock))
     return Dependencies(members, clock, random, process.world.new_id)
 
 

@@ -338,7 +338,7 @@ class Run:
             if member.addresses != (process.machine.raft_addr, process.machine.http_addr):
                 return False
             status = process.node.status()
-            if status.problem or not status.caught_up:  # a suspended node asks the others every two seconds
+            if status.refusal or not status.caught_up:  # a suspended node asks the others every two seconds
                 return False
             states.add((process.node.store.applied_index, process.raft.log.last_index))
         applied = {item for state in states for item in state}

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred, fail, succeed
 
+from minicloud import __version__
 from minicloud.kv.commands import Put
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
@@ -141,11 +142,16 @@ class StandInNode:
 
     def status(self):
         leads = self.cluster.leader == self.member
-        index = self.store.applied_index
+        index, leader = self.store.applied_index, self.cluster.leader
         return NodeStatus(
             node_id=self.node_id,
             state=self.state or ("Leader" if leads else "Follower"),
-            leader=self.cluster.leader,
+            is_leader=leads and not self.state,
+            leader=leader and leader.raft_addr,
+            leader_id=leader and leader.node_id,
+            leader_http=leader and leader.http_addr,
+            revision=self.store.revision,
+            version=__version__,
             term=1,
             commit_index=index,
             applied_index=index,
@@ -159,8 +165,12 @@ class StandInNode:
             instance_id="i" * 32,
             configuration=self.cluster.configuration,
             configuration_index=self.cluster.configuration_index,
-            committed_configuration=self.cluster.committed_configuration,
-            problem=self.problem,
+            lag_entries={
+                each.member.node_id: each.lag_entries for each in self.members() if each.lag_entries is not None
+            },
+            problem=self.problem or self.leader_problem or None,
+            problem_code="leader_unreachable" if self.leader_problem and not self.problem else None,
+            refusal=self.problem,
             leader_problem=self.leader_problem,
         )
 

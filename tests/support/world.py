@@ -189,7 +189,7 @@ class RealWorld(World):
             connection.disconnect()
         if self.node().status().configuration_index != self._configuration_index:
             return False
-        if any(node.status().leader != self.member() for node in self.nodes.values()):
+        if any(node.leader != self.member() for node in self.nodes.values()):
             return False
         store = self.node().store
         if len(store.tokens):

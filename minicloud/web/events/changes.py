@@ -116,7 +116,7 @@ class ChangeLog:
         self._term = status.term
 
     def _check_leader(self, status: NodeStatus) -> None:
-        leader_id = None if status.leader is None else status.leader.node_id
+        leader_id = status.leader_id
         if leader_id is None:
             if self._leader_id is not None:
                 self._add("no_leader", term=status.term)

@@ -11,10 +11,11 @@ from attrs import asdict, evolve
 from minicloud.node.node import Node
 from minicloud.node.status import MemberStatus, failure_tolerance
 from minicloud.raft.configuration import Configuration
+from minicloud.status import RaftStatusDocument
 from minicloud.verdict import Observed, judge
 from minicloud.web.events.changes import Outages
-from minicloud.web.events.polling import Gatherer, MemberPoller, PolledStatus, PollResult
-from minicloud.web.status import RaftStatusDocument, member_document
+from minicloud.web.events.gathering import Gatherer
+from minicloud.web.events.polling import MemberPoller, PollResult
 
 
 class Overview:
@@ -49,12 +50,12 @@ class Overview:
         status, members = self._node.status(), self._node.members()
         own = self._own_status()
         results = {each.member.node_id: self._poller.result(each.member) for each in members}
-        own_status = msgspec.convert(own, PolledStatus, from_attributes=True)
+        own_status = msgspec.structs.asdict(own)
         results[status.node_id] = PollResult(responds=True, response_age_ms=0, status=own_status)
         known = [evolve(each, healthy=_is_up(each, results[each.member.node_id])) for each in members]
         observed = [_observed(each, results[each.member.node_id]) for each in members]
         if status.configuration.get(status.node_id) is None:
-            observed.append(Observed(status.node_id, "", msgspec.structs.asdict(own), responds=True))
+            observed.append(Observed(status.node_id, "", own_status, responds=True))
         return {
             "status": own,
             "members": [
@@ -89,7 +90,7 @@ class Overview:
         return (
             status.state,
             status.term,
-            status.leader,
+            status.leader_id,
             status.configuration,
             tuple((each.healthy, self._poller.result(each.member).responds) for each in self._node.members()),
         )
@@ -97,7 +98,7 @@ class Overview:
 
 def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
     return {
-        **msgspec.structs.asdict(member_document(status)),
+        **msgspec.structs.asdict(status.document()),
         "responds": polled.responds,
         "response_age_ms": polled.response_age_ms,
         "reported": polled.status,
@@ -109,7 +110,7 @@ def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
 
 def _observed(status: MemberStatus, polled: PollResult) -> Observed:
     member = status.member
-    document = msgspec.structs.asdict(polled.status) if polled.responds and polled.status is not None else None
+    document = polled.status if polled.responds else None
     return Observed(
         member.node_id, member.suffrage.value, document, polled.responds, status.healthy, status.lag_entries
     )

@@ -20,10 +20,13 @@ from minicloud.http.output import Stream
 from minicloud.http.problems import Code
 from minicloud.http.sender import Sender
 from minicloud.node.node import Node
+from minicloud.status import RaftStatusDocument
+from minicloud.tasks import RepeatingTask
 from minicloud.web.event_stream import RETRY_LINE, encode_event, event_stream
 from minicloud.web.events.changes import ChangeLog
+from minicloud.web.events.gathering import Gatherer
 from minicloud.web.events.overview import Overview
-from minicloud.web.events.polling import Gatherer, MemberPoller, RepeatingTask
+from minicloud.web.events.polling import MemberPoller
 from minicloud.web.events.rates import Newest, Rates, T
 from minicloud.web.limits import (
     CHECK_INTERVAL_S,
@@ -32,7 +35,6 @@ from minicloud.web.limits import (
     SAMPLE_INTERVAL_S,
 )
 from minicloud.web.options import QueryOptions, integer, one_of, option
-from minicloud.web.status import RaftStatusDocument
 
 _NUMBER = integer(0, 10**12 - 1)
 """The sequence number of a sample or change. With one sample per second, 12 digits are enough for 30,000 years."""

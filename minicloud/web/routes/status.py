@@ -7,17 +7,11 @@ import msgspec
 from minicloud.http.messages import NO_STORE, TEXT_TYPE, Response, Result, json_response
 from minicloud.http.problems import Code
 from minicloud.node.status import NodeStatus, failure_tolerance
+from minicloud.status import ClusterStatusDocument, MembersDocument, RaftStatusDocument, ServerDocument
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route
 from minicloud.web.settings import DebugDocument
 from minicloud.web.site import Site
-from minicloud.web.status import (
-    MemberDocument,
-    RaftStatusDocument,
-    ServerDocument,
-    member_document,
-    server_fields,
-)
 
 
 class ReadyDocument(msgspec.Struct):
@@ -32,33 +26,6 @@ class RaftConfigDocument(msgspec.Struct):
 
     servers: list[ServerDocument]
     index: int
-
-
-class MembersDocument(msgspec.Struct):
-    """Body of GET /cluster/members."""
-
-    members: list[MemberDocument]
-    leader: str | None
-    failure_tolerance: int | None
-
-
-class ClusterStatusDocument(msgspec.Struct):
-    """Body of GET /cluster/status."""
-
-    node_id: str
-    address: str
-    peers: list[str]
-    cluster_id: str
-    founding: bool
-    bootstrap_expect: int
-    """How many empty nodes this node waits for; 0 if it does not wait for any."""
-    members: list[str]
-    """The ids of all members."""
-    has_quorum: bool
-    has_stored: bool
-    """Whether a key may ever have been written."""
-    suspended_for: list[str]
-    """The ids of the clusters that this one gives way to."""
 
 
 @route("GET", "/health", Access.OPEN, returns=TEXT_TYPE, is_vital=True)
@@ -76,7 +43,7 @@ def ready(site: Site, request: KvRequest) -> Response:
     if all(checks.values()):
         return json_response(ReadyDocument(True, checks))
     failed = ", ".join(name for name, passed in checks.items() if not passed)
-    detail = status.problem or status.leader_problem or f"Failed checks: {failed}."
+    detail = status.refusal or status.leader_problem or f"Failed checks: {failed}."
     raise Code.NOT_READY(detail, ready=False, checks=checks)
 
 
@@ -90,7 +57,10 @@ def raft_status(site: Site, request: KvRequest) -> Response:
 def raft_config(site: Site, request: KvRequest) -> Response:
     """Return the configuration in force."""
     status = site.node.status()
-    servers = [ServerDocument(**server_fields(member)) for member in status.configuration.members]
+    servers = [
+        ServerDocument(each.node_id, each.raft_addr, each.http_addr, each.suffrage.value)
+        for each in status.configuration.members
+    ]
     return json_response(RaftConfigDocument(servers, status.configuration_index))
 
 
@@ -98,7 +68,7 @@ def raft_config(site: Site, request: KvRequest) -> Response:
 def cluster_members(site: Site, request: KvRequest) -> Result:
     """Return this node's view of each member."""
     leader, members = site.node.leader, site.node.members()
-    documents = [member_document(member) for member in members]
+    documents = [member.document() for member in members]
 
     def respond(tolerance: int | None) -> Response:
         return json_response(MembersDocument(documents, None if leader is None else leader.node_id, tolerance))
@@ -140,5 +110,5 @@ def _checks(status: NodeStatus) -> dict[str, bool]:
     return {
         "leader_known": status.leader is not None and not status.leader_problem,
         "caught_up": status.caught_up,
-        "member": status.state != "Removed" and not status.problem,
+        "member": status.state != "Removed" and not status.refusal,
     }

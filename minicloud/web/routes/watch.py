@@ -233,7 +233,7 @@ class _ChangeSender:
     def _send_heartbeat(self) -> None:
         """Send a heartbeat. Skip it if this node has no leader or rejects requests, so that the client switches to another node."""
         node = self._site.node
-        if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().problem:
+        if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().refusal:
             self._stream.write(b": heartbeat\n" + _id_block(self._watch.position))
 
     def _send_position(self) -> None:

@@ -53,10 +53,10 @@ def test_a_clone_is_refused_and_changes_nothing(node_id, monkeypatch):
     assert {each.node_id: each.linked(node_id) for each in world.up} == links
     assert not any(each.node._driver._moved or each.node._membership._wrong_instances for each in world.up)
     assert twin.instance_id == before.get(node_id).instance_id, "its data is not moved aside"
-    assert leader.node.status().refused_ids == (node_id,)
+    assert leader.node.status().refused_ids == [node_id]
     twin.is_up = False
     world.clock.rightNow += REFUSAL_S
-    assert leader.node.status().refused_ids == ()
+    assert leader.node.status().refused_ids == []
 
 
 @pytest.mark.thorough(but_first=1)
@@ -109,7 +109,7 @@ def test_an_old_copy_is_moved_aside_once_the_node_is_added_again():
     newest = write(world)
     settle(world)
     process = go_back(world, "n3", files)
-    world.until(lambda: "old copy" in process.node.status().problem, 1.0)
+    world.until(lambda: "old copy" in process.node.status().refusal, 1.0)
     world.until(lambda: is_rebuilt(world, "n3", instance_id), 5.0)
     assert process.disk.files.exists("damaged-1/hard_state")
     assert not process.node.status().problem

@@ -148,7 +148,7 @@ def test_a_leader_with_a_full_disk_hands_over_and_rejects_requests():
     write(world)
     old.disk.files.capacity = None
     settle(world)
-    assert old.node.status().problem == ""
+    assert old.node.status().problem is None
     check(world)
 
 

@@ -64,7 +64,7 @@ def store_in(world: World, name: str) -> None:
 
 
 def problems(world: World, *names: str) -> list[str]:
-    return [world.process(name).node.status().problem for name in names]
+    return [world.process(name).node.status().refusal for name in names]
 
 
 # bootstrap_expect
@@ -230,7 +230,7 @@ def test_of_founders_with_data_one_goes_on() -> None:
     meet_late(world)
     world.run(PATIENCE_S + 5.0)
     assert [each.node_id for each in acknowledging(world)] == ["n1"]
-    assert len(world.process("n1").node.status().rival_warnings) == 2
+    assert len(world.process("n1").node.status().other_clusters) == 2
 
 
 # Clusters that list each other's nodes
@@ -259,7 +259,7 @@ def test_a_cluster_with_a_quorum_stops_all_nodes_of_one_that_its_wiped_members_h
     start(world, "n4", "n5")
     world.run(3.0)
     assert [each.node_id for each in acknowledging(world)] == ["n1"], "it has no quorum yet"
-    assert "It has no quorum" in world.process("n1").node.status().rival_warnings[CLUSTER_ID]
+    assert "It has no quorum" in world.process("n1").node.status().other_clusters[CLUSTER_ID]
     start(world, "n3")
     world.until(lambda: all(problems(world, "n1", "n2", "n6")), 2 * ELECTION_S, "all three are suspended")
     assert [each.is_foreign for each in acknowledging(world)] == [False]
@@ -308,12 +308,12 @@ def test_one_retired_machine_does_not_stop_a_cluster_even_while_that_restarts() 
     for name in ("n1", "n2", "n6"):
         world.kill(name)
     start(world, "n1")
-    world.until(lambda: world.process("n1").node.status().rival_warnings, ELECTION_S, "it is claimed")
+    world.until(lambda: world.process("n1").node.status().other_clusters, ELECTION_S, "it is claimed")
     start(world, "n2", "n6")
     world.until(lambda: any(map(leads, world.up)), ELECTION_S, "there is a leader")
     assert len(acknowledging(world)) == 1
     world.kill("n5")
-    world.until(lambda: not world.process("n1").node.status().rival_warnings, FORGET_S + 3.0, "the warning ends")
+    world.until(lambda: not world.process("n1").node.status().other_clusters, FORGET_S + 3.0, "the warning ends")
 
 
 def test_a_replaced_cluster_stays_suspended_until_one_member_is_told_to_go_on() -> None:

@@ -76,14 +76,14 @@ def test_a_follower_knows_both_the_current_and_the_committed_configuration():
     world = world_of()
     leader = elect(world)
     follower = world.process(others(world, leader.node_id)[0]).node
-    before = follower.status().committed_configuration
+    before = follower.committed_configuration
     world.add_machine("n4")
     joined = join(world, "n4")
     world.until(lambda: follower.status().configuration_index > follower.status().commit_index, 1.0)
     assert follower.status().configuration.get("n4") is not None
-    assert follower.status().committed_configuration == before
+    assert follower.committed_configuration == before
     world.until(lambda: joined.is_there, 1.0)
-    world.until(lambda: follower.status().committed_configuration.get("n4") is not None, 1.0)
+    world.until(lambda: follower.committed_configuration.get("n4") is not None, 1.0)
 
 
 def test_a_removal_that_costs_the_healthy_majority_needs_force():

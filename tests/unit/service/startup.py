@@ -11,6 +11,7 @@ from twisted.python.failure import Failure
 from twisted.web.http_headers import Headers
 
 from minicloud.addresses import Address
+from minicloud.client.requests import ClientRequest
 from minicloud.config import Settings
 from minicloud.http.sender import ClientResponse, NotSent
 from minicloud.kv.commands import Put
@@ -60,12 +61,13 @@ class OtherNodes:
         self.join_requests = []
         self.tokens = set()
 
-    async def send(self, server, request, token, timeout_s) -> ClientResponse:
-        self.tokens.add((request.method, token))
-        if request.method == "POST":
+    async def fetch(self, method, url, headers, body=None, **limits) -> ClientResponse:
+        server = url.removesuffix("/raft/join" if method == "POST" else "/cluster/status")
+        self.tokens.add((method, dict(headers).get("Authorization", "").removeprefix("Bearer ")))
+        if method == "POST":
             self.join_attempts.append((self._clock.seconds(), server))
-            self.join_requests.append(request)
-        response = (self.join if request.method == "POST" else self.status).get(server, connection_refused())
+            self.join_requests.append(ClientRequest(method, url.removeprefix(server), tuple(headers), body))
+        response = (self.join if method == "POST" else self.status).get(server, connection_refused())
         if isinstance(response, Deferred):
             response = await response
         if isinstance(response, Exception):
@@ -112,7 +114,7 @@ class FixedRandom:
 class Startup:
     """A node that starts on a simulated clock."""
 
-    def __init__(self, files=None, join_url=(A, B), chance=0.0, exchange=None, clock=None, **settings) -> None:
+    def __init__(self, files=None, join_url=(A, B), chance=0.0, sender=None, clock=None, **settings) -> None:
         self.clock = clock or Clock()
         self.others = OtherNodes(self.clock)
         self.settings = Settings(
@@ -126,7 +128,7 @@ class Startup:
             **settings,
         )
         self.files = files or MemoryFiles()
-        members = MemberClient(join_url, "kv.example:9001", ["t0ken"], exchange or self.others)
+        members = MemberClient(join_url, "kv.example:9001", ["t0ken"], sender or self.others)
         self.ids = iter(["a-cluster", "another-cluster", "a-third"])
         self.dependencies = Dependencies(members, self.clock, FixedRandom(chance), lambda: next(self.ids))
         self.failures: list[Exception] = []

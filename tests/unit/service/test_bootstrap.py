@@ -84,7 +84,7 @@ def test_a_node_with_bootstrap_waits_while_another_node_does_not_respond(capture
     startup.others.status = {}
     startup.advance(MAX_SETTLING_DELAY_S)
     assert startup.storage.identity.cluster_id == "a-cluster"
-    assert startup.node.status().problem == ""
+    assert startup.node.status().problem is None
 
 
 def test_the_next_start_completes_an_interrupted_bootstrap() -> None:

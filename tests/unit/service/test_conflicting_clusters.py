@@ -49,7 +49,7 @@ def test_a_node_without_data_joins_the_cluster_that_claims_it() -> None:
     assert startup.storage.identity.cluster_id == ""
     assert startup.node.status().configuration.members == ()
     assert startup.node.status().term == 0
-    assert startup.node.status().problem == ""
+    assert startup.node.status().problem is None
     assert json.loads(startup.others.join_requests[-1].body)["instance_id"] == "an-instance"
     assert startup.node.cluster_offered("theirs")
 
@@ -125,7 +125,7 @@ def test_a_dismissed_cluster_is_ignored_for_good() -> None:
     again.others.status = {A: LISTS_US}
     again.start().node.claimed("node2", "theirs", Claim(has_quorum=True))
     assert again.put().created is False
-    assert not again.node.status().rival_warnings
+    assert not again.node.status().other_clusters
 
 
 def test_a_suspension_on_a_full_disk_holds_and_is_saved_later() -> None:
@@ -197,9 +197,9 @@ def test_a_claim_without_a_quorum_is_shown_and_checked_again() -> None:
     startup.advance(1)
     startup.node.claimed("node9", "theirs")
     assert startup.put().created is False
-    assert "node node9 is in cluster theirs" in startup.node.status().rival_warnings["theirs"]
+    assert "node node9 is in cluster theirs" in startup.node.status().other_clusters["theirs"]
     startup.advance(FORGET_S + MAX_SETTLING_DELAY_S)
-    assert not startup.node.status().rival_warnings
+    assert not startup.node.status().other_clusters
     startup.node.claimed("node9", "theirs", Claim(has_quorum=True))
     assert isinstance(startup.put(), Suspended)
 

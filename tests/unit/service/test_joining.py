@@ -6,9 +6,9 @@ from itertools import pairwise
 import pytest
 from twisted.web.http_headers import Headers
 
-from minicloud.client import exchange
-from minicloud.client.exchange import Exchange
+from minicloud.http import asking
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
+from minicloud.service import joining
 from minicloud.service.joining import FIRST_DELAY_S, JOINED_CHECK_S, MAX_DELAY_S
 from tests.support.scripted_servers import Network, raw
 from tests.unit.service.startup import ADDED, A, B, Startup, bootstrapping
@@ -20,7 +20,7 @@ def test_a_request_to_join_has_the_addresses_and_the_token() -> None:
     startup.start()
     (request,) = startup.others.join_requests
     assert (request.method, request.target) == ("POST", "/raft/join")
-    assert dict(request.headers) == {"Content-Type": "application/json"}
+    assert dict(request.headers)["Content-Type"] == "application/json"
     assert json.loads(request.body) == {
         "node_id": "node1",
         "raft_addr": "10.0.0.1:9011",
@@ -125,11 +125,12 @@ def test_an_internal_error_ends_the_attempts_and_is_logged(captured_log) -> None
 
 @pytest.mark.parametrize("server", ["a:1", "[::1]:1", "project_node-1:1", "[fe80::1%eth0]:1"])
 def test_invalid_responses_do_not_end_the_attempts(monkeypatch: pytest.MonkeyPatch, server: str) -> None:
-    monkeypatch.setattr(exchange, "MAX_RESPONSE_BYTES", 1000)
+    for module in (asking, joining):
+        monkeypatch.setattr(module, "MAX_DOCUMENT_BYTES", 1000)
     network, name = Network(), server.strip("[").replace("]", "")
     network.serve(name, raw(200, b"[]"), raw(200, b"x" * 1001), raw(200, b"<html>"), always=raw(204))
     startup = Startup(
-        join_url=(f"http://{server}",), exchange=Exchange(Sender(network.clock, network.agent())), clock=network.clock
+        join_url=(f"http://{server}",), sender=Sender(network.clock, network.agent()), clock=network.clock
     )
     startup.start()
     for _ in range(200):
@@ -148,11 +149,11 @@ def test_invalid_responses_do_not_end_the_attempts(monkeypatch: pytest.MonkeyPat
 def test_an_invalid_status_counts_as_no_response(invalid: object) -> None:
     startup = bootstrapping(join_url=(A,))
 
-    async def send(*_) -> ClientResponse:
+    async def fetch(*_, **limits) -> ClientResponse:
         code, body = (503, b"{}") if isinstance(invalid, tuple) else (200, str(invalid).encode())
         return ClientResponse(A, code, Headers(), body)
 
-    startup.others.send = send
+    startup.others.fetch = fetch
     startup.start()
     assert startup.storage.identity.cluster_id == ""
     assert "may be in one, but does not respond" in startup.node.status().problem
@@ -162,10 +163,10 @@ def test_an_invalid_status_counts_as_no_response(invalid: object) -> None:
 def test_the_status_does_not_quote_the_path_of_a_join_url(path: str, shown: str) -> None:
     startup = bootstrapping(join_url=(A + path,))
 
-    async def send(*_) -> ClientResponse:
+    async def fetch(*_, **limits) -> ClientResponse:
         return ClientResponse(A, 404, Headers(), json.dumps({"detail": f"No {path}/cluster/status"}).encode())
 
-    startup.others.send = send
+    startup.others.fetch = fetch
     problem = startup.start().node.status().problem
     assert shown in problem
     assert "s3cret" not in problem

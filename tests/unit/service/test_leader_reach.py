@@ -8,6 +8,7 @@ from twisted.internet.task import Clock
 from twisted.web.http_headers import Headers
 
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent
+from minicloud.node.conditions import Condition, Conditions
 from minicloud.raft.configuration import Member
 from minicloud.service.leader_reach import LOOK_S, RECHECK_S, LeaderReach
 
@@ -20,17 +21,22 @@ class Follower:
         """The node that answers, or the error."""
         self.asked: list[str] = []
         self.clock = Clock()
-        self.node = SimpleNamespace(node_id="node2", leader=LEADER, unreachable_leader=None)
+        self.node = SimpleNamespace(node_id="node2", leader=LEADER, conditions=Conditions())
         self.reach = LeaderReach(self.node, self, self.clock, "http")
         self.reach.start()
         self.advance(LOOK_S)
 
-    async def send(self, server, request, token, timeout_s) -> ClientResponse:
-        assert not token
+    async def fetch(self, method, url, headers, **limits) -> ClientResponse:
+        assert not headers
+        server = url.removesuffix("/livez")
         self.asked.append(server)
         if isinstance(self.answer, Exception):
             raise self.answer
         return ClientResponse(server, 200, Headers({"Minicloud-Node": [self.answer]}), b"OK")
+
+    @property
+    def problem(self) -> str:
+        return self.node.conditions.problem(Condition.LEADER_UNREACHABLE)
 
     def advance(self, seconds: float) -> None:
         self.clock.pump([LOOK_S] * round(seconds / LOOK_S))
@@ -42,16 +48,17 @@ class Follower:
 )
 def test_an_unreachable_leader_is_reported_until_it_answers(answer: str | Exception, reason: str) -> None:
     follower = Follower(answer)
-    leader, problem = follower.node.unreachable_leader
-    assert leader == LEADER
-    assert f"node1 at a:9001: {reason}" in problem
+    assert f"node1 at a:9001: {reason}" in follower.problem
+    follower.node.leader = evolve(LEADER, node_id="node3")
+    assert not follower.problem, "it is about the old leader"
+    follower.node.leader = LEADER
     follower.answer = "node1"
     follower.advance(LOOK_S)
-    assert follower.node.unreachable_leader is None
+    assert not follower.problem
 
 
 def test_a_slow_leader_counts_as_reachable() -> None:
-    assert Follower(NoResponse("no response within 4 s")).node.unreachable_leader is None
+    assert not Follower(NoResponse("no response within 4 s")).problem
 
 
 def test_a_reachable_leader_is_asked_again_rarely_or_when_it_moves() -> None:

@@ -5,6 +5,7 @@ import mmap
 import shutil
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from twisted.internet.task import Clock
@@ -14,18 +15,23 @@ from minicloud.service.resources import FRESH_S, ResourceMeter
 MIB = 1024 * 1024
 
 
+def read(meter: ResourceMeter) -> SimpleNamespace:
+    meter.describe(status := SimpleNamespace())
+    return status
+
+
 def test_the_data_folder_is_measured_with_its_subfolders_at_most_once_a_second(tmp_path: Path) -> None:
     clock = Clock()
     meter = ResourceMeter(tmp_path, clock.seconds)
     (tmp_path / "log").mkdir()
     (tmp_path / "log" / "segment").write_bytes(b"x" * 1000)
-    found = meter.read()
+    found = read(meter)
     assert (found.data_dir_bytes, found.disk_total_bytes) == (1000, shutil.disk_usage(tmp_path).total)
     assert 0 < found.disk_free_bytes < found.disk_total_bytes
     (tmp_path / "snapshot").write_bytes(b"x" * 234)
-    assert meter.read() == found
+    assert read(meter) == found
     clock.advance(FRESH_S)
-    assert meter.read().data_dir_bytes == 1234
+    assert read(meter).data_dir_bytes == 1234
 
 
 @pytest.mark.skipif(sys.platform not in ("linux", "win32"), reason="memory is measured on Linux and Windows")
@@ -33,13 +39,13 @@ def test_memory_grows_with_what_the_process_holds(tmp_path: Path) -> None:
     gc.collect()
     # A mapping of its own: Python would reuse memory that earlier tests have freed. It counts only once it is written.
     with mmap.mmap(-1, 64 * MIB) as held:
-        before = ResourceMeter(tmp_path, float).read().memory_bytes
+        before = read(ResourceMeter(tmp_path, float)).memory_bytes
         for offset in range(0, len(held), mmap.PAGESIZE):
             held[offset] = 1
-        after = ResourceMeter(tmp_path, float).read().memory_bytes
+        after = read(ResourceMeter(tmp_path, float)).memory_bytes
         assert len(held) / 2 < after - before < len(held) * 2
 
 
 def test_a_folder_that_is_gone_has_unknown_sizes(tmp_path: Path) -> None:
-    found = ResourceMeter(tmp_path / "gone", float).read()
+    found = read(ResourceMeter(tmp_path / "gone", float))
     assert (found.data_dir_bytes, found.disk_free_bytes, found.disk_total_bytes) == (None, None, None)

@@ -4,6 +4,7 @@ from itertools import pairwise
 
 import pytest
 from attrs import evolve
+from msgspec.structs import replace
 
 from minicloud.http.limits import DRAIN_LIMIT_BYTES, STALL_TIMEOUT_S, STOP_LINGER_S, TIMEOUTS_S, Phase
 from minicloud.web.limits import MAX_STREAMS
@@ -133,7 +134,7 @@ def _change_state(stage):
 def _change_term(stage):
     node = stage.cluster.nodes["node1"]
     status = node.status
-    node.status = lambda: evolve(status(), term=2)
+    node.status = lambda: replace(status(), term=2)
 
 
 def _remove_member(stage):

@@ -4,6 +4,7 @@ from itertools import groupby
 
 import pytest
 from attrs import evolve
+from msgspec.structs import replace
 from twisted.internet.task import deferLater
 
 from minicloud.raft.configuration import Member, Suffrage
@@ -25,7 +26,7 @@ class Scene:
         self.healthy = {}
         self.responds = {}
         status, members = self.node.status, self.node.members
-        self.node.status = lambda: evolve(status(), term=self.term)
+        self.node.status = lambda: replace(status(), term=self.term)
         self.node.members = lambda: [evolve(each, healthy=self.healthy.get(each.member.node_id)) for each in members()]
         self.changes = ChangeLog(self.node, lambda member: self.responds.get(member.node_id), lambda: AT)
         self.changes.begin()

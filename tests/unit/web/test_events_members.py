@@ -7,9 +7,9 @@ import pytest
 from attrs import evolve
 from twisted.internet.protocol import Factory, Protocol
 
+from minicloud.http.asking import MAX_DOCUMENT_BYTES
 from minicloud.raft.configuration import Configuration, Suffrage
 from minicloud.web.limits import (
-    MAX_STATUS_BYTES,
     POLL_INTERVAL_S,
     POLL_TIMEOUT_S,
     STATUS_FRESH_S,
@@ -18,30 +18,6 @@ from minicloud.web.limits import (
 from tests.unit.web.event_stage import Stage
 
 RESOURCES = {"memory_bytes": 1, "data_dir_bytes": 2, "disk_free_bytes": 3, "disk_total_bytes": 4}
-REPORTED = {
-    "state",
-    "term",
-    "commit_index",
-    "applied_index",
-    "last_log_index",
-    "leader_id",
-    "uptime_seconds",
-    "version",
-    "problem",
-    *RESOURCES,
-    "last_contact_ms",
-    "certificate_expires_in_seconds",
-    "refused_files",
-    "store_bytes",
-    "max_store_bytes",
-    "cluster_id",
-    "other_clusters",
-    "refused_ids",
-    "problem_code",
-    "failed_links",
-    "unlinked_ids",
-    "lag_entries",
-}
 
 
 class FixedResponse(Protocol):
@@ -132,7 +108,7 @@ def test_before_the_first_response_the_status_of_other_members_is_unknown(stage)
         assert (found["responds"], found["response_age_ms"], found["reported"]) == (None, None, None)
     own = member(first, "node1")
     assert (own["responds"], own["response_age_ms"]) == (True, 0)
-    assert own["reported"] == {name: first["status"][name] for name in REPORTED}
+    assert own["reported"] == first["status"]
 
 
 def test_the_status_of_other_members_is_requested_at_once(stage):
@@ -142,7 +118,7 @@ def test_the_status_of_other_members_is_requested_at_once(stage):
     responds, response_age_ms, reported = known(page)
     assert responds is True
     assert 0 <= response_age_ms <= 250
-    assert set(reported) == REPORTED
+    assert set(reported) == set(newest(page)["status"])
     assert (reported["state"], reported["applied_index"], reported["leader_id"]) == ("Follower", 42, "node1")
 
 
@@ -268,7 +244,7 @@ def test_an_invalid_response_counts_as_none(stage, invalid):
 
 
 def _padded(body):
-    return response(body + b" " * MAX_STATUS_BYTES)
+    return response(body + b" " * MAX_DOCUMENT_BYTES)
 
 
 def _compressed(body):
@@ -326,7 +302,7 @@ def test_unknown_fields_of_a_newer_version_are_ignored(stage):
     stage.network.servers[stage.address("node3")] = fake_server(response(body))
     page = stage.watch()
     stage.pass_time(1.0)
-    assert set(known(page)[2]) == REPORTED
+    assert set(known(page)[2]) == set(newest(page)["status"])
 
 
 def test_memory_and_disk_of_a_member_are_passed_on_and_are_unknown_for_an_older_version(stage):

@@ -7,6 +7,7 @@ import pytest
 import pytest_twisted
 import treq
 from attrs import evolve
+from msgspec.structs import replace
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred
 
@@ -83,7 +84,7 @@ async def test_a_client_that_never_reads_needs_little_memory(served):
         cluster.configuration, members=(*cluster.configuration.members, *cluster.members[3:])
     )
     status, terms = node.status, iter(range(1_000_000))
-    node.status = lambda: evolve(status(), term=next(terms))
+    node.status = lambda: replace(status(), term=next(terms))
     client = socket.create_connection(("127.0.0.1", served.port))
     try:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)

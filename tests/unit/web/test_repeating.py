@@ -3,8 +3,7 @@
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.web.events.polling import RepeatingTask
-from minicloud.web.limits import FAILURE_LOG_INTERVAL_S
+from minicloud.tasks import FAILURE_LOG_INTERVAL_S, RepeatingTask
 
 
 class Counter:

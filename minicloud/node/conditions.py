@@ -1,0 +1,69 @@
+"""Why a node does not serve: one list of conditions, with one order of precedence."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable
+
+
+class Effect(enum.IntEnum):
+    """What a condition does to a node. Each effect includes those before it."""
+
+    SHOWN = enum.auto()
+    """The status shows it."""
+    UNREADY = enum.auto()
+    """The node does not count as a member that works."""
+    REJECTS = enum.auto()
+    """The node serves only stale reads."""
+    HALTS = enum.auto()
+    """The node takes no part in consensus."""
+
+
+class Condition(enum.Enum):
+    """Of those that hold, the first is reported. Its name in lower case is the ``problem_code``."""
+
+    COPY = enum.auto(), Effect.HALTS
+    """The data folder is a copy, and must be replaced before this node takes part again."""
+    TWO_CLUSTERS = enum.auto(), Effect.REJECTS
+    """The cluster gives way to another one."""
+    WAITING = enum.auto(), Effect.REJECTS
+    """The node is empty, and does not know yet whether to create a cluster."""
+    DISK_FULL = enum.auto(), Effect.HALTS
+    DISPLACED = enum.auto(), Effect.UNREADY
+    """A peer says that another data folder has this node's id."""
+    WRONG_TOKEN = enum.auto(), Effect.SHOWN
+    """The node is in no cluster, and its last request to join got 401."""
+    LEADER_UNREACHABLE = enum.auto(), Effect.SHOWN
+    """Writes that this node forwards or redirects cannot reach the leader."""
+
+    def __init__(self, rank: int, effect: Effect) -> None:
+        self.effect = effect
+
+
+class Conditions:
+    """The conditions of one node. Each has a *problem*: a text that tells the operator the reason and the remedy."""
+
+    def __init__(self) -> None:
+        self._found: dict[Condition, tuple[str, Callable[[], bool]]] = {}
+        self.rejection = ""
+        """Why the node rejects requests; empty if it accepts them. This and ``is_halted`` are read for each request."""
+        self.is_halted = False
+
+    def set(self, condition: Condition, problem: str, holds: Callable[[], bool] | None = None) -> None:
+        """Record a condition, or end it if ``problem`` is empty. With ``holds``, it counts only while that returns True."""
+        assert holds is None or condition.effect < Effect.REJECTS, "the next two attributes would be out of date"
+        self._found[condition] = problem, holds or (lambda: True)
+        self.rejection = self.first(Effect.REJECTS)[1]
+        self.is_halted = bool(self.first(Effect.HALTS)[1])
+
+    def problem(self, condition: Condition) -> str:
+        """Return the problem of a condition; empty if it does not hold."""
+        found = self._found.get(condition)
+        return found[0] if found is not None and found[1]() else ""
+
+    def first(self, effect: Effect) -> tuple[str, str]:
+        """Return the code and the problem of the first condition with at least that effect, or two empty strings."""
+        for condition in Condition if self._found else ():
+            if condition.effect >= effect and (problem := self.problem(condition)):
+                return condition.name.lower(), problem
+        return "", ""

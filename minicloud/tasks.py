@@ -1,0 +1,91 @@
+"""Work that goes on in the background of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+FAILURE_LOG_INTERVAL_S = 60.0
+"""Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
+
+
+class RepeatingTask:
+    """Calls ``act`` every ``interval_s`` seconds. Exceptions are logged, and the calls continue.
+
+    A LoopingCall alone stops at the first exception. ``name`` describes the task in the log; ``reactor`` provides the time.
+    """
+
+    _log = Logger()
+
+    def __init__(self, act: Callable[[], object], interval_s: float, name: str, reactor: Any) -> None:
+        self._interval_s = interval_s
+        self._name = name
+        self._now = reactor.seconds
+        self._loop = LoopingCall(act)
+        self._loop.clock = reactor
+        self._failures = 0
+        """Number of exceptions since the last one that was logged."""
+        self._logged_at: float | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the task is being repeated."""
+        return self._loop.running
+
+    def start(self, *, now: bool) -> None:
+        """Start repeating the task: at once if ``now`` is set, otherwise after one interval."""
+        self._loop.start(self._interval_s, now=now).addErrback(self._log_and_continue)
+
+    def stop(self) -> None:
+        """Stop; a second call does nothing."""
+        if self._loop.running:
+            self._loop.stop()
+
+    def _log_and_continue(self, failure: Failure) -> None:
+        self.start(now=False)
+        self._failures += 1
+        now = self._now()
+        if self._logged_at is not None and now < self._logged_at + FAILURE_LOG_INTERVAL_S:
+            return
+        self._log.failure(
+            "A bug in minicloud: {name} failed, and will be repeated (failures since the last such line: {failures})",
+            failure=failure,
+            name=self._name,
+            failures=self._failures,
+        )
+        self._failures, self._logged_at = 0, now
+
+
+class NamedTasks:
+    """Runs coroutines, at most one for each name. ``on_failed`` gets the errors of those that were not cancelled."""
+
+    def __init__(self, on_failed: Callable[[Failure], object] = lambda failure: failure) -> None:
+        self._on_failed = on_failed
+        self._running: dict[str, Deferred[None]] = {}
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._running
+
+    def begin(self, name: str, work: Callable[..., Coroutine[Deferred[Any], Any, None]], *arguments: object) -> None:
+        """Begin some work, unless it is in progress."""
+        if name not in self._running:
+            running = self._running[name] = Deferred()
+            running.addCallback(lambda _: Deferred.fromCoroutine(work(*arguments))).addBoth(self._ended, name, running)
+            running.callback(None)
+
+    def cancel(self, *names: str) -> None:
+        """Cancel the work with these names, or all."""
+        for name in names or list(self._running):
+            if (running := self._running.pop(name, None)) is not None:
+                running.cancel()
+
+    def _ended(self, failure: Failure | None, name: str, running: Deferred[None]) -> object:
+        if running is not self._running.get(name):
+            return None  # it was cancelled
+        del self._running[name]
+        return failure and self._on_failed(failure)

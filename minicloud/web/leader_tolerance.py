@@ -1,0 +1,51 @@
+"""The failure tolerance, for a follower. It hears only the leader, so it must ask the leader how many voters are up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from twisted.internet.defer import Deferred, succeed
+
+from minicloud.http.asking import ask
+from minicloud.http.sender import RequestFailed, Sender
+from minicloud.raft.configuration import Member
+from minicloud.status import MembersDocument
+from minicloud.web.limits import TOLERANCE_FRESH_S, TOLERANCE_RETRY_S, TOLERANCE_TIMEOUT_S
+
+
+class LeaderTolerance:
+    """Asks the leader. Callers share one request, which also ends the circle if two nodes each take the other for the leader."""
+
+    def __init__(self, sender: Sender, scheme: str, now: Callable[[], float]) -> None:
+        self._sender = sender
+        self._scheme = scheme
+        self._now = now
+        self._waiting: list[Deferred[int | None]] = []
+        self._leader: Member | None = None
+        self._tolerance: int | None = None
+        self._valid_until = 0.0
+
+    def ask(self, leader: Member) -> Deferred[int | None]:
+        """Fire with the leader's figure, or with None if it does not know one or does not respond in time."""
+        if leader == self._leader and self._now() < self._valid_until:
+            return succeed(self._tolerance)
+        result: Deferred[int | None] = Deferred()
+        self._waiting.append(result)
+        if len(self._waiting) == 1:
+            Deferred.fromCoroutine(self._request(leader))
+        return result
+
+    async def _request(self, leader: Member) -> None:
+        tolerance, valid_s = None, TOLERANCE_RETRY_S
+        try:
+            with suppress(RequestFailed):
+                url = f"{self._scheme}://{leader.http_addr}/cluster/members"
+                found = await ask(self._sender, url, MembersDocument, TOLERANCE_TIMEOUT_S, leader.node_id)
+                valid_s = TOLERANCE_FRESH_S
+                tolerance = found.failure_tolerance if found.leader == leader.node_id else None
+        finally:
+            self._leader, self._tolerance, self._valid_until = leader, tolerance, self._now() + valid_s
+            waiting, self._waiting = self._waiting, []
+            for result in waiting:
+                result.callback(tolerance)  # ignored if the client has disconnected, which cancels it
