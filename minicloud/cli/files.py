@@ -54,6 +54,14 @@ def temporary_file() -> BinaryIO:
     return cast(BinaryIO, SpooledTemporaryFile(MAX_SPOOLED_BYTES))
 
 
+def size_of(stream: IO[bytes]) -> int:
+    """Return the length of a file in bytes, and keep its position."""
+    position = stream.tell()
+    size = stream.seek(0, os.SEEK_END)
+    stream.seek(position)
+    return size
+
+
 def unreadable(file: str, error: OSError) -> click.UsageError:
     """Return the error for an input file that cannot be read."""
     return click.UsageError(f"cannot read {file!r}: {error.strerror or error}")

@@ -1,4 +1,7 @@
-"""Options that can be given before or after the command. If given in both places, the later value wins."""
+"""Options and checks that several commands use.
+
+The shared options can be given before or after the command. If given in both places, the later value wins.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +24,10 @@ _MAX_TOKEN_FILE_BYTES = 1024 * 1024
 
 
 FORMATS = ("plain", "json", "table")
+
+FENCE_VARIABLE = "CLOUDCTL_FENCE"
+"""Environment variable with the default for ``--fence``. ``cloudctl lock`` sets it for the program that it runs. If that program
+runs ``cloudctl put``, ``delete``, ``add``, ``txn`` or ``import`` after the lock is lost, the write fails."""
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -51,6 +58,43 @@ def _reject_empty(ctx: click.Context, param: click.Parameter, value: Any) -> Any
     if value == "":
         raise click.BadParameter("the value is empty; set it, or omit the option")
     return value
+
+
+def check_text(ctx: click.Context, param: click.Parameter, text: str) -> str:
+    """Reject text that cannot be sent. The node checks everything else about a key."""
+    try:
+        text.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        raise click.BadParameter("expected Unicode text, without lone surrogates") from None
+    return text
+
+
+def check_key(ctx: click.Context, param: click.Parameter, key: str | None) -> str | None:
+    """Reject an argument that is empty or cannot be sent."""
+    if key == "":
+        raise click.BadParameter(f"a {param.name} must not be empty")
+    return key and check_text(ctx, param, key)
+
+
+def check_lease(ctx: click.Context, param: click.Parameter, text: str | None) -> str | None:
+    """Reject text that is not the id of a lease."""
+    if text is None:
+        return None
+    from minicloud.client.arguments import lease_id
+
+    try:
+        return lease_id(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+fence_option = click.option(
+    "--fence",
+    envvar=FENCE_VARIABLE,
+    callback=check_key,
+    metavar="LOCK",
+    help=f"Only if this lock is still held.  [env: {FENCE_VARIABLE}, which 'cloudctl lock' sets]",
+)
 
 
 def check_address(ctx: click.Context, param: click.Parameter, text: str | None) -> str | None:

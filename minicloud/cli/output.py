@@ -131,6 +131,21 @@ def cells(rows: Iterable[Sequence[object]]) -> list[list[str]]:
     return [[cell(value) for value in row] for row in rows]
 
 
+def write_dry_run(chosen: str | None, keys: Iterable[str], change: str, remark: str = "") -> None:
+    """Show the keys that a command would change. ``change``: what would happen to them, such as "deleted"."""
+    listed = list(keys)
+    if chosen == "json":
+        write_json({"dry_run": True, "count": len(listed), "keys": listed})
+    elif listed:
+        write_keys("".join(f"{key_cell(key)}\n" for key in listed))
+    write_message(f"{count_text(len(listed))} would be {change}{remark}. Nothing was changed.")
+
+
+def count_text(keys: int) -> str:
+    """Return a number of keys as text."""
+    return f"{keys} {'key' if keys == 1 else 'keys'}"
+
+
 def write_message(text: str) -> None:
     """Write a message to stderr. If that fails, for example because the terminal was closed, drop the message."""
     with suppress(OSError):

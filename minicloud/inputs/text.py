@@ -63,6 +63,10 @@ class BadInput(ValueError):
         self.reason, self.line, self.column = reason, line, column
 
 
+class UnknownEncoding(BadInput):
+    """Text is neither in UTF-8 nor in UTF-16. It may be in a code page."""
+
+
 def encoding_of(data: bytes) -> str:
     """Return the encoding that the first bytes of a text indicate."""
     return next((name for pattern, name in _BEGINNINGS if re.match(pattern, data)), "utf-8")
@@ -140,7 +144,9 @@ def decode(utf8: bytes, first_line: int = 1) -> str:
         text = utf8.decode("utf-8")
     except UnicodeDecodeError as error:
         line = first_line + utf8.count(b"\n", 0, error.start)
-        raise BadInput("expected text in UTF-8 or UTF-16, found an invalid byte; save it as UTF-8", line) from None
+        raise UnknownEncoding(
+            "expected text in UTF-8 or UTF-16, found an invalid byte; save it as UTF-8", line
+        ) from None
     return _JOINT.sub("", text) if "\ufeff" in text else text
 
 
