@@ -5,12 +5,8 @@ from __future__ import annotations
 import json
 import os
 import signal
-import socket
-import sys
 import tempfile
-from collections.abc import Iterable
 from contextlib import ExitStack
-from errno import EADDRINUSE
 from pathlib import Path
 
 import click
@@ -34,9 +30,9 @@ LAYOUT_FILE = "dev.json"
 @click.option("--nodes", type=WholeNumber(1, MAX_NODES), metavar="N", help="Number of nodes.  [default: 3]")
 @click.option(
     "--port",
-    type=WholeNumber(1, MAX_PORT - RAFT_PORT_OFFSET - MAX_NODES),
+    type=WholeNumber(0, MAX_PORT - RAFT_PORT_OFFSET - MAX_NODES),
     metavar="PORT",
-    help="HTTP port of node1. The other nodes get the next ones, and Raft ports are 10 higher.  [default: 9001]",
+    help="HTTP port of node1. The other nodes get the next ones, and Raft ports are 10 higher. 0 picks free ports.  [default: 9001]",
 )
 @click.option("--data", type=click.Path(file_okay=False), metavar="DIR", help="Keep the data and logs in this folder.")
 def dev(nodes: int | None, port: int | None, data: str | None) -> None:
@@ -59,11 +55,11 @@ def dev(nodes: int | None, port: int | None, data: str | None) -> None:
         raise click.ClickException(
             f"{data} has a cluster with --nodes {kept['nodes']}. Omit that option, or choose another --data."
         )
-    ports = range(layout["port"], layout["port"] + layout["nodes"])
-    _check_free(local_cluster.HOST, [*ports, *(each + RAFT_PORT_OFFSET for each in ports)])
     # Like a node, stop on SIGINT even in the background of a script, where the shell has made us ignore it.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     with signals_as_ctrl_c(once=True), ExitStack() as stack:
+        ports = stack.enter_context(local_cluster.free_ports(layout["nodes"], layout["port"]))
+        layout["port"] = ports[0]
         try:
             if data is None:
                 temporary = tempfile.TemporaryDirectory(prefix="minicloud-dev-", ignore_cleanup_errors=True)
@@ -92,17 +88,3 @@ def _kept_layout(folder: Path) -> dict[str, int]:
             f"cannot read {path}. Delete it, and give the --nodes with which the cluster was created."
         ) from None
     return kept
-
-
-def _check_free(host: str, ports: Iterable[int]) -> None:
-    for port in ports:
-        with socket.socket() as probe:
-            if (
-                sys.platform != "win32"
-            ):  # As a node does. On Windows, the option would let us share a port that is in use.
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind((host, port))
-            except OSError as error:
-                problem = "is in use" if error.errno == EADDRINUSE else f"cannot be used ({error.strerror})"
-                raise click.ClickException(f"port {port} {problem}. Choose other ports with --port.") from None

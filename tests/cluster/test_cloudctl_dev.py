@@ -56,6 +56,18 @@ def test_invalid_options_are_usage_errors(options: tuple[str, str], started, cap
     assert started == []
 
 
+def test_port_0_picks_ports_that_are_free_and_that_no_other_cluster_has_picked(started, monkeypatch, capsys) -> None:
+    first = free_range(60)
+    monkeypatch.setattr(local_cluster, "_CHOICES", range(first, first + 60, 20))
+    with local_cluster.free_ports(3) as starting, local_cluster.free_ports(3) as other:
+        (left,) = {first + 1, first + 21, first + 41} - {starting[0], other[0]}
+        assert run(["dev", "--port", "0", "--nodes", "2"]) == 0
+        with socket.create_server(("127.0.0.1", left + 11)):
+            assert run(["dev", "--port", "0", "--nodes", "2"]) == 1
+    assert [ports for _folder, ports in started] == [[left, left + 1]]
+    assert "no free ports" in capsys.readouterr().err
+
+
 def test_a_kept_cluster_remembers_its_nodes_and_ports(started, tmp_path: Path, capsys) -> None:
     port, data = free_range(), ["--data", str(tmp_path / "a" / "b")]
     assert run(["dev", *data, "--nodes", "2", "--port", str(port)]) == 0
