@@ -8,7 +8,17 @@ import random
 import sys
 from pathlib import Path
 
-from tests.sim.campaign import Campaign, cores, parse_kinds, parse_nodes, quiet, run_campaign, summary
+from tests.sim.campaign import (
+    OPERATIONS,
+    Campaign,
+    cores,
+    first_seed,
+    parse_kinds,
+    parse_nodes,
+    quiet,
+    run_campaign,
+    summary,
+)
 from tests.sim.faults import FAULTS
 from tests.sim.plan import Plan
 from tests.sim.run import Result, run_plan
@@ -26,7 +36,12 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--first", default="0", help="the first seed, or fresh for a random one that was never run (0)")
     parser.add_argument("--nodes", type=parse_nodes, default=(3, 5), help="numbers of voters to choose from (3,5)")
     parser.add_argument("--faults", type=kinds, default=tuple(FAULTS), help="all, none, or names (all)")
-    parser.add_argument("--operations", choices=("all", "basic"), default="all", help="basic: put, delete, get (all)")
+    parser.add_argument(
+        "--operations",
+        choices=OPERATIONS,
+        default="both",
+        help="basic: put, delete, get; both: seeds take turns (both)",
+    )
     parser.add_argument("--jobs", type=int, default=cores(), help="number of processes (the number of cores)")
     parser.add_argument("--minutes", type=float, default=1e9, help="start no more seeds after this many minutes")
     parser.add_argument(
@@ -40,11 +55,12 @@ def _arguments() -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run the command line. Return 1 if an invariant was violated, otherwise 0."""
+    """Run the command line. Return 1 if an invariant was violated, 3 if the time ended before the seeds, otherwise 0."""
     arguments = _arguments()
     quiet()
-    first = random.SystemRandom().choice(FRESH_SEEDS) if arguments.first == "fresh" else int(arguments.first)
-    campaign = Campaign(first, arguments.seeds, arguments.nodes, arguments.faults, arguments.operations == "all")
+    fresh = first_seed(arguments.state) or random.SystemRandom().choice(FRESH_SEEDS)
+    first = fresh if arguments.first == "fresh" else int(arguments.first)
+    campaign = Campaign(first, arguments.seeds, arguments.nodes, arguments.faults, arguments.operations)
     if arguments.seed is not None:
         return _replay(campaign.plan(arguments.seed), arguments)
     print(f"{campaign.seeds:,} seeds from {first} on, on {arguments.jobs} cores", file=sys.stderr, flush=True)
@@ -57,7 +73,10 @@ def main() -> int:
     if totals.violations and not arguments.no_shrink:
         seed, violation, _ = min(totals.violations)
         _shrunk(campaign.plan(seed), violation)
-    return 1 if totals.violations else 0
+    if totals.violations:
+        print(f"to replay a seed: python -m tests.sim --operations {campaign.operations} --seed N --trace")
+        return 1
+    return 0 if totals.seeds == campaign.seeds else 3
 
 
 def _replay(plan: Plan, arguments: argparse.Namespace) -> int:

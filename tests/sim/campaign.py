@@ -16,13 +16,17 @@ from typing import Any, TextIO
 from attrs import Factory, asdict, define, frozen
 from twisted.logger import globalLogBeginner
 
+from minicloud.wire.handshake import FORMAT
 from tests.sim.plan import Plan, draw_plan
 from tests.sim.run import run_plan
 
-CHUNK_SEEDS = 25
+CHUNK_SEEDS = 10
 """Number of seeds that a worker runs at once. This takes a few seconds, which are lost if the campaign is interrupted."""
 
 PROGRESS_S = 10.0
+
+OPERATIONS = ("both", "all", "basic")
+"""What the clients use: every command, or only put, delete and get for the linearizability checker. With both, seeds take turns."""
 
 
 @frozen
@@ -33,11 +37,13 @@ class Campaign:
     seeds: int
     nodes: tuple[int, ...]
     kinds: tuple[str, ...]
-    all_operations: bool = False
+    operations: str = "both"
 
     def plan(self, seed: int) -> Plan:
         """Return the plan of a seed."""
-        return draw_plan(seed, self.nodes, self.kinds, all_operations=self.all_operations)
+        # Every fourth seed has small turns. Those seeds must take turns, too.
+        has_all = (seed + seed // 4) % 2 == 0 if self.operations == "both" else self.operations == "all"
+        return draw_plan(seed, self.nodes, self.kinds, all_operations=has_all)
 
     @property
     def chunks(self) -> list[int]:
@@ -50,6 +56,8 @@ class Totals:
     """Sums over seeds."""
 
     seeds: int = 0
+    basic_seeds: int = 0
+    """Those with basic operations, whose history goes to the linearizability checker."""
     steps: int = 0
     processor_s: float = 0.0
     """Processor time. For a campaign that was continued, that of all its runs."""
@@ -65,7 +73,8 @@ class Totals:
 
     def add(self, other: Totals) -> None:
         """Add the results of a chunk."""
-        for name in ("seeds", "steps", "processor_s", "simulated_s", "operations", "answered", "faults", "lines"):
+        sums = ("seeds", "basic_seeds", "steps", "processor_s", "simulated_s", "operations", "answered")
+        for name in (*sums, "faults", "lines"):
             setattr(self, name, getattr(self, name) + getattr(other, name))
         self.slowest_recovery_s = max(self.slowest_recovery_s, other.slowest_recovery_s)
         self.violations += other.violations
@@ -96,8 +105,10 @@ def run_chunk(work: tuple[Campaign, int]) -> tuple[int, Totals]:
     campaign, first = work
     totals, began = Totals(), time.process_time()
     for seed in range(first, min(first + CHUNK_SEEDS, campaign.first + campaign.seeds)):
-        result = run_plan(campaign.plan(seed))
+        plan = campaign.plan(seed)
+        result = run_plan(plan)
         totals.seeds += 1
+        totals.basic_seeds += not plan.settings.all_operations
         totals.steps += result.steps
         totals.simulated_s += result.simulated_s
         totals.operations += result.operations
@@ -164,14 +175,23 @@ def run_campaign(campaign: Campaign, *, jobs: int, minutes: float, state: Path |
     return totals
 
 
-def _read_state(campaign: Campaign, state: Path | None) -> Iterator[tuple[int, Totals]]:
+def first_seed(state: Path | None) -> int | None:
+    """Return the first seed of the campaign that this file continues, if there is one."""
+    return next((record["campaign"]["first"] for record in _records(state)), None)
+
+
+def _records(state: Path | None) -> Iterator[dict[str, Any]]:
     if state is None or not state.exists():
         return
     for line in state.read_text(encoding="utf-8").splitlines():
         try:
-            record = json.loads(line)
+            yield json.loads(line)
         except ValueError:
             continue  # this line was being written when the campaign was interrupted
+
+
+def _read_state(campaign: Campaign, state: Path | None) -> Iterator[tuple[int, Totals]]:
+    for record in _records(state):
         if record["campaign"] != json.loads(json.dumps(asdict(campaign))):
             sys.exit(f"{state}: this is the state of another campaign: {record['campaign']}")
         yield record["first"], Totals.from_json(record["totals"])
@@ -193,6 +213,8 @@ def summary(totals: Totals) -> str:
     """Return a summary for the terminal."""
     lines = [
         f"seeds               {totals.seeds:,}, a core does {totals.seeds / max(totals.processor_s, 1e-9):.1f} a second",
+        f"basic operations    {totals.basic_seeds:,} seeds, with the linearizability checker",
+        f"format              {FORMAT}",
         f"steps               {totals.steps:,}",
         f"simulated time      {totals.simulated_s / 3600:,.1f} hours",
         f"operations checked  {totals.operations:,}, of which succeeded {totals.answered:,}",

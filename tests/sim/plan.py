@@ -11,7 +11,7 @@ from random import Random
 
 from attrs import evolve, frozen
 
-from minicloud.wire.handshake import COMMANDS_FORMAT, FIRST_FORMAT, FORMAT
+from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 from tests.sim.faults import FAULTS
 from tests.sim.settings import SimSettings
 
@@ -138,7 +138,6 @@ def _at(item: Fault | Request) -> float:
 
 
 def _settings(random: Random, nodes: Sequence[int], all_operations: bool) -> SimSettings:
-    newest_format = FORMAT if all_operations else COMMANDS_FORMAT - 1
     return SimSettings(
         voters=random.choice(list(nodes)),
         snapshot_entries=random.choice((8, 20, 20, 60)),
@@ -147,8 +146,7 @@ def _settings(random: Random, nodes: Sequence[int], all_operations: bool) -> Sim
         keys=random.choice((1, 2, 4, 8)),
         small_messages=random.random() < 0.2,
         large_values=random.random() < 0.02,
-        format=newest_format,
-        founding_format=random.choice((FIRST_FORMAT, newest_format)),
+        founding_format=random.choice((FIRST_FORMAT, FORMAT)),
         has_join_url=True,
         all_operations=all_operations,
     )

@@ -8,11 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from minicloud.wire.handshake import FORMAT
 from tests.sim import campaign as campaigns
-from tests.sim.campaign import Campaign, parse_kinds, parse_nodes, run_campaign, summary
+from tests.sim.campaign import Campaign, first_seed, parse_kinds, parse_nodes, run_campaign, summary
 from tests.sim.faults import FAULTS
 from tests.sim.invariants.log_matching import LogMatching
 from tests.sim.kept import all_kept, load, to_json
+from tests.sim.linearizability import NotLinearizable
 from tests.sim.plan import Request, draw_plan
 from tests.sim.run import run_plan
 from tests.sim.shrink import _fewer
@@ -36,6 +38,22 @@ def test_all_invariants_hold_in_clusters_of_every_size(nodes, thorough):
     totals = run(campaign(8 if thorough else 4, nodes=(nodes,)))
     assert totals.violations == []
     assert totals.answered > totals.operations / 3
+    assert totals.basic_seeds * 2 == totals.seeds
+
+
+def test_half_of_the_seeds_have_basic_operations_and_all_have_the_newest_format():
+    settings = [campaign(16).plan(seed).settings for seed in range(1001, 1017)]
+    assert {each.format for each in settings} == {FORMAT}
+    assert sum(each.all_operations for each in settings) == 8
+    assert len({(each.all_operations, each.small_turns) for each in settings}) == 4
+
+
+def test_basic_operations_go_to_the_linearizability_checker(monkeypatch):
+    def reject(history):
+        raise NotLinearizable("k0", "by decree")
+
+    monkeypatch.setattr("tests.sim.run.check_history", reject)
+    assert [name for _, name, _ in run(campaign(2, nodes=(1,))).violations] == ["NotLinearizable"]
 
 
 @pytest.mark.thorough
@@ -130,6 +148,7 @@ def test_an_interrupted_campaign_continues(tmp_path, monkeypatch):
     assert again.processor_s > stopped.processor_s, (
         "the sum of both runs, because the rate is that of the whole campaign"
     )
+    assert (first_seed(state), first_seed(tmp_path / "missing")) == (0, None)
     with pytest.raises(SystemExit, match="the state of another campaign"):
         run(campaign(3), state=state)
 

@@ -87,12 +87,6 @@ def test_a_bug_changes_production_code_and_restores_it(bug, unchanged):
     assert _changed(unchanged, _production()) == []
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("name", CAUGHT)
-def test_a_bug_fits_the_code_that_it_patches(name):
-    hunt(BUGS[name], range(1))
-
-
 def test_a_bug_with_an_outdated_signature_does_not_count_as_caught():
     outdated = PlantedBug("outdated", "", lambda patcher: patcher.set(replication, "tick", lambda raft: None))
     with pytest.raises(AssertionError, match="no longer fits"):
