@@ -12,6 +12,7 @@ from minicloud.kv.commands import (
     DeletePrefix,
     Fence,
     Get,
+    GrantLease,
     Keyed,
     Precondition,
     Put,
@@ -373,3 +374,10 @@ def test_a_small_node_keeps_a_shorter_history(monkeypatch):
     world = limited(n1=64 * MIB)
     run(world, *[PutMany(tuple((f"k{number}", b"", 0) for number in range(1000)))] * 3)
     assert 1500 < len(leader_of(world).node.watch_buffer) <= 2500, "it drops whole parts of up to 1000 changes"
+
+
+def test_leases_stop_at_the_reserve_of_a_full_store():
+    world = limited()
+    outcomes = run(world, *[GrantLease(900_000)] * 200)
+    assert isinstance(outcomes[-1], StoreFull)
+    assert LIMIT < size(world) <= LIMIT + quota.MIN_RESERVE_BYTES
