@@ -49,6 +49,35 @@ KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27, "ArrowRight": 39}
 """For keys to which the browser itself reacts."""
 CTRL, SHIFT = 2, 8
 
+AIM = """(find) => {
+    const element = find();
+    if (!element?.checkVisibility({opacityProperty: true, visibilityProperty: true})) return null;
+    const middle = () => {
+        const box = element.getClientRects()[0];
+        const [x, y] = [box.left + box.width / 2, box.top + box.height / 2];
+        return element.contains(document.elementFromPoint(x, y)) ? {x, y} : null;
+    };
+    if (!middle()) element.scrollIntoView({block: "center", inline: "center", behavior: "instant"});
+    const point = middle();
+    if (!point) return null;
+    const aim = window.aim = {...point, missed: false, over: new AbortController()};
+    for (const kind of ["mousedown", "mouseup", "click"]) {
+        addEventListener(kind, (event) => {
+            aim.missed ||= !find()?.contains(event.target);
+            if (aim.missed) {
+                event.preventDefault();
+                event.stopImmediatePropagation();
+            } else if (kind === "click") aim.over.abort();
+        }, {capture: true, signal: aim.over.signal});
+    }
+    return aim;
+}"""
+"""Finds where a user can click an element, if it is visible and not covered. If the page moves before the mouse arrives, the click is
+kept from hitting something else."""
+
+AIMS = 10
+"""How often an element may move away from the mouse."""
+
 
 def find_browser() -> str | None:
     """Return the path of MINICLOUD_BROWSER or of an installed Chromium, or None."""
@@ -248,7 +277,20 @@ class Page:
         )
 
     async def click(self, element: str) -> None:
-        await self.evaluate(f"document.getElementById({json.dumps(element)}).click()")
+        """Click the element with this id, or its label."""
+        await self.click_on(f"((one) => one?.labels?.[0] ?? one)(document.getElementById({json.dumps(element)}))")
+
+    async def click_on(self, element: str, *, count: int = 1, within_ms: int = 30_000) -> None:
+        """Click with the mouse on what this JavaScript expression finds, once a user could. ``count``: 2 for a double click's second."""
+        await self.evaluate(f"window.canBeClicked = {AIM}")
+        for _ in range(AIMS):
+            await self.until(f"canBeClicked(() => {element})", within_ms)
+            point = await self.evaluate("({x: aim.x, y: aim.y})")
+            for kind in ("mousePressed", "mouseReleased"):
+                await self.command("Input.dispatchMouseEvent", type=kind, button="left", clickCount=count, **point)
+            if not await self.evaluate("window.aim?.over.abort(), window.aim?.missed"):
+                return
+        raise AssertionError(f"{element} keeps moving away from the mouse")
 
     async def type(self, text: str) -> None:
         """Type into the element that has the focus."""

@@ -23,16 +23,22 @@ async def open_details(page: Page) -> None:
 
 
 async def click_on_card(page: Page, label: str) -> None:
-    """Click a button on the card of a member, and wait for the question."""
-    await page.evaluate(f"document.querySelector('[aria-label=\"{label}\"]').click()")
+    """Open the details of a member, click a button in them, and wait for the question."""
+    button = f"document.querySelector('[aria-label=\"{label}\"]')"
+    await page.until(button)
+    if await page.evaluate(f"{button}.closest('details')?.open === false"):
+        await page.click_on(f"{button}.closest('details').querySelector('summary')")
+    await page.click_on(button)
     await page.until(CONFIRMING)
 
 
-async def submit_node(page: Page, **fields: str) -> None:
+async def submit_node(page: Page, *boxes: str, **fields: str) -> None:
     await page.click("add")
+    for name in boxes:
+        await page.click(f"add-{name}")
     for name, text in fields.items():
         await page.fill(f"add-{name}", text)
-    await page.evaluate("document.getElementById('add-form').requestSubmit()")
+    await page.click_on("document.querySelector('#add-form [type=submit]')")
 
 
 def changes(nodes: FakeNodes, node_id: str = "node1") -> list[Any]:

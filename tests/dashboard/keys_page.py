@@ -95,8 +95,7 @@ class KeysPage:
         )
 
     async def click_row(self, name: str) -> None:
-        await self.page.until(f"{ROWS}.some((row) => row.children[1].textContent === {json.dumps(name)})")
-        await self.page.evaluate(f"{ROWS}.find((row) => row.children[1].textContent === {json.dumps(name)}).click()")
+        await self.page.click_on(f"{ROWS}.find((row) => row.children[1].textContent === {json.dumps(name)})")
 
     async def open_folder(self, name: str) -> None:
         await self.click_row(name)
@@ -118,9 +117,8 @@ class KeysPage:
 
     async def search_by_prefix(self) -> None:
         """Switch off "Anywhere in the key"."""
-        await self.page.evaluate(
-            "document.getElementById('anywhere').checked && document.getElementById('anywhere').click()"
-        )
+        if await self.page.evaluate("document.getElementById('anywhere').checked"):
+            await self.page.click("anywhere")
 
     # One key
 
@@ -191,3 +189,7 @@ class KeysPage:
 
     async def value(self) -> str:
         return await self.page.text("value-text")
+
+    async def forget_token(self) -> None:
+        await self.page.click_on("document.querySelector('#token-box summary')")
+        await self.page.click("token-forget")

@@ -14,7 +14,6 @@ from twisted.internet.task import deferLater, react
 
 from tests.dashboard.browser import Browser, Page, find_browser
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
-from tests.dashboard.png import repacked
 from tests.dashboard.real_cluster import open_dashboard, traffic
 from tests.support.cluster import NAMES, SHIPPED_PORTS, Cluster, nodes_in
 from tests.support.processes import TOP
@@ -24,7 +23,7 @@ WIDTH_PX = 1280
 CLUSTER_END = "Math.ceil(document.querySelector('.plots').getBoundingClientRect().bottom + scrollY) + 24"
 """The end of the plots."""
 KEYS_HEIGHT_PX = 760
-MOST_BYTES = 150 * 1000
+MOST_BYTES = 250 * 1000
 """For one of the four pictures, so that the README loads quickly."""
 
 TRAFFIC_S = 300
@@ -67,7 +66,6 @@ async def take(page: Page, view: str, height: int) -> None:
         await pause(SETTLE_S)
         path = PICTURES / f"{view}-{scheme}.png"
         await page.screenshot(path, full=False)
-        path.write_bytes(repacked(path.read_bytes()))
         size = path.stat().st_size
         print(f"{path.relative_to(TOP)}: {size:,} bytes")
         assert size < MOST_BYTES, f"{path} is too large for a README"

@@ -40,8 +40,7 @@ async def test_a_node_is_added_after_a_confirmation(browser: Browser, nodes: Fak
 @pytest_twisted.ensureDeferred
 async def test_a_rejected_node_can_be_corrected(browser: Browser, nodes: FakeNodes) -> None:
     page = await open_cluster(browser, nodes)
-    await page.click("add-learner")
-    await submit_node(page, id="node4", raft="0.0.0.0:9914")
+    await submit_node(page, "learner", id="node4", raft="0.0.0.0:9914")
     assert "no vote. The failure tolerance stays at 1." in await consequences(page)
     await page.click("confirm-apply")
     await page.until_text("confirm-message", "an address that others can reach")
@@ -160,7 +159,7 @@ async def test_the_page_asks_for_a_missing_token(browser: Browser, make_nodes: C
     assert await page.evaluate("document.getElementById('token-box').open")
     assert await page.focused() == "token"
     await page.fill("token", "secret")
-    await page.evaluate("document.getElementById('token-form').requestSubmit()")
+    await page.click_on("document.querySelector('#token-form [type=submit]')")
     await click_on_card(page, "Make node2 the leader")
     await page.click("confirm-apply")
     await page.until_text("members-message", "node2 leads now.")

@@ -13,7 +13,7 @@ import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import GONE, Browser
-from tests.dashboard.cluster_page import LIVE, STALE
+from tests.dashboard.cluster_page import LIVE, STALE, click_on_card
 from tests.dashboard.real_cluster import open_dashboard, traffic
 from tests.dashboard.stopwatch import Stopwatch, assert_shown_in_time
 from tests.support.cluster import NAMES, Cluster, cluster_in, wait_for
@@ -82,7 +82,7 @@ async def test_a_new_member_is_shown(browser: Browser, cluster: Cluster) -> None
         ("http", f"127.0.0.1:{fourth.http_port}"),
     ):
         await page.fill(f"add-{name}", text)
-    await page.evaluate("document.getElementById('add-form').requestSubmit()")
+    await page.click_on("document.querySelector('#add-form [type=submit]')")
     stopwatch = Stopwatch(page, "a new member")
     await stopwatch.start(f"{card('node4', '.reach')} !== undefined")
     await page.click("confirm-apply")
@@ -135,14 +135,14 @@ async def test_a_transfer_and_a_removal_are_shown(browser: Browser, cluster: Clu
     leader = cluster.leader()
     new_leader, removed = cluster.others(leader)
     page = await open_dashboard(browser, cluster, leader)
-    await page.evaluate(f"document.querySelector('[aria-label=\"Make {new_leader} the leader\"]').click()")
+    await click_on_card(page, f"Make {new_leader} the leader")
     stopwatch = Stopwatch(page, "a transfer")
     await stopwatch.start(f"document.getElementById('fact-leader').textContent === {json.dumps(new_leader)}")
     await page.click("confirm-apply")
     await stopwatch.stop()
     await page.until(f"document.getElementById('members-message').textContent === '{new_leader} leads now.'")
     assert cluster.leader() == new_leader
-    await page.evaluate(f"document.querySelector('[aria-label=\"Remove {removed} from the cluster\"]').click()")
+    await click_on_card(page, f"Remove {removed} from the cluster")
     stopwatch = Stopwatch(page, "a removal")
     await stopwatch.start("document.querySelectorAll('.node').length === 2")
     await page.click("confirm-apply")
@@ -158,7 +158,7 @@ async def test_a_removal_that_endangers_the_quorum_is_rejected(browser: Browser,
     page = await open_dashboard(browser, cluster, leader)
     cluster.kill(down)
     await page.until(f"{BANNER} === 'Degraded · Survives no further failure'")
-    await page.evaluate(f"document.querySelector('[aria-label=\"Remove {needed} from the cluster\"]').click()")
+    await click_on_card(page, f"Remove {needed} from the cluster")
     await page.click("confirm-apply")
     await page.until("!document.getElementById('confirm-force').hidden")
     assert "1 of 2 voters would be healthy" in await page.text("confirm-message")

@@ -114,9 +114,9 @@ async def test_a_double_click_does_not_force_a_change(browser: Browser, nodes: F
     response.errback(QuorumAtRisk(AT_RISK))
     await wait_for_response(page)
     assert await page.text("confirm-apply") == "Force it"
-    await page.evaluate("document.getElementById('confirm-apply').dispatchEvent(new MouseEvent('click', {detail: 2}))")
+    await page.click_on("document.getElementById('confirm-apply')", count=2)
     assert await page.evaluate("document.getElementById('confirm-dialog').ariaBusy") == "false"
-    await page.evaluate("document.getElementById('confirm-apply').dispatchEvent(new MouseEvent('click', {detail: 1}))")
+    await page.click("confirm-apply")
     await page.until_text("members-message", "node2 is not a member any more.")
     assert removals(nodes) == [("node2", False), ("node2", True)]
     page.expect_errors("status of 409")

@@ -83,7 +83,7 @@ async def test_a_card_shows_role_health_and_lag_and_the_details_on_demand(browse
     shown = (await page.evaluate(f"{card}.innerText")).split()
     resources = ["Memory", DASH, "Data", "folder", DASH, "Disk", "free", DASH]
     assert shown == ["node2", "Follower", "Reachable", "Lag", "1,200", *resources, "Details"]
-    await page.evaluate(f"{card}.querySelector('summary').click()")
+    await page.click_on(f"{card}.querySelector('summary')")
     opened = await page.evaluate(f"{card}.innerText")
     assert all(text in opened for text in ("Term", "Applied", nodes.address("node2"), "Make leader…", "Remove…"))
     nodes.cluster.store.applied_index = 18432

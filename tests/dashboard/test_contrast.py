@@ -11,7 +11,7 @@ import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser, Page
-from tests.dashboard.cluster_page import LIVE, STALE, open_details
+from tests.dashboard.cluster_page import LIVE, STALE, click_on_card, open_details
 from tests.dashboard.colours import contrast
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
@@ -41,6 +41,7 @@ TEXTS = """(() => {
     const hex = (colour) => `#${colour.map((part) => Math.round(part).toString(16).padStart(2, "0")).join("")}`;
 
     const grey = ([red, green, blue]) => Array(3).fill(0.2126 * red + 0.7152 * green + 0.0722 * blue);
+    const brighter = (factor) => (colour) => colour.map((part) => Math.min(255, part * factor));
 
     /** The visible colours of a text. `faded` is the opacity of the text alone. */
     const seen = (element, style, faded, text) => {
@@ -48,6 +49,7 @@ TEXTS = """(() => {
         for (const one of chain(element)) {
             const {backgroundColor, opacity: own, filter: named} = getComputedStyle(one);
             if (named === "grayscale(1)") filter = grey;
+            else if (named.startsWith("brightness(")) filter = brighter(parseFloat(named.slice("brightness(".length)));
             else if (named !== "none") throw new Error(`cannot tell what the filter ${named} does`);
             opacity *= Number(own);
             const [red, green, blue, alpha] = parse(backgroundColor);
@@ -131,7 +133,7 @@ async def test_the_cluster_and_its_dialogs_are_readable(
     degraded.down.add("node2")
     await page.until("document.getElementById('banner-title').textContent === 'Quorum lost'")
     await assert_readable(page, "Quorum lost", "cloudctl recover")
-    await page.evaluate("document.querySelector('[aria-label=\"Remove node3 from the cluster\"]').click()")
+    await click_on_card(page, "Remove node3 from the cluster")
     await assert_readable(page, "Remove node3 from the cluster?", "Remove node3", "Cancel")
     await page.click("confirm-cancel")
     await page.click("add")

@@ -32,7 +32,6 @@ def change(nodes: FakeNodes, key: str, value: bytes) -> None:
     nodes.announce(key)
 
 
-@pytest.mark.quick
 async def until_nobody_watches(nodes: FakeNodes) -> None:
     """A closed connection looks like a half-closed one, until the node has written to it."""
     for _ in range(200):
@@ -42,6 +41,7 @@ async def until_nobody_watches(nodes: FakeNodes) -> None:
     raise AssertionError("the page still watches")
 
 
+@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_changes_of_others_appear_by_themselves(browser: Browser, nodes: FakeNodes) -> None:
     nodes.put_all("a", "f/1")

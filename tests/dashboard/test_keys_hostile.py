@@ -70,7 +70,8 @@ async def test_hostile_values_are_shown_in_every_format_and_compared(browser: Br
     for number, value in enumerate(VALUES):
         await keys.select(f"{number:03}")
         for form in ("as-json", "as-text", "as-hex"):
-            await keys.page.evaluate(f"document.getElementById('{form}').click()")
+            if await keys.page.evaluate(f"document.getElementById('{form}').labels[0].checkVisibility()"):
+                await keys.page.click(form)
             if form == "as-text" and len(value) <= 1024:
                 assert (await keys.exact_text("value-text")).replace("\r", "") == value.replace("\r", "")
         await keys.page.click("edit")

@@ -38,7 +38,7 @@ async def test_the_token_is_asked_for_kept_in_the_tab_and_forgotten(
     assert await page.evaluate("localStorage.length + document.cookie.length") == 0
     other = await KeysPage.open(browser, nodes)
     assert await other.page.text("token-state") == before, "another tab has no token"
-    await page.click("token-forget")
+    await keys.forget_token()
     await keys.edit("w", "This needs")
     assert await keys.editor_text() == "w"
 
@@ -176,7 +176,7 @@ async def test_the_token_does_not_overwrite_a_value_after_editing_continued(
     await keys.page.evaluate("sessionStorage.setItem('minicloud.token', 'secret')")
     write_protected.put("a", b"theirs", 20)
     await keys.edit("mine", "Not saved")
-    await keys.page.click("token-forget")
+    await keys.forget_token()
     await keys.click("overwrite", "This needs")
     await keys.page.click("keep-editing")
     await enter_token(keys)

@@ -4,7 +4,7 @@ import pytest_twisted
 
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.keys_page import KeysPage
+from tests.dashboard.keys_page import FOLLOWING, KeysPage
 
 STALE_LABEL = "(document.getElementById('keys-stale').hidden ? '' : document.getElementById('keys-stale').innerText)"
 
@@ -40,6 +40,8 @@ async def test_the_message_about_a_write_stays_when_the_leader_changes(browser: 
     await keys.create("k", "one")
     written = await keys.page.text("value-message")
     assert written.startswith("Created at revision")
+    await keys.page.until(f"{FOLLOWING} && document.getElementById('tree-count').textContent === '1 key'")
+    await keys.tree_loaded()  # A listing that is under way would fail without a leader.
     leader = nodes.cluster.leader
     for now, text in ((None, "two"), (leader, "three")):
         nodes.cluster.leader = now

@@ -8,7 +8,7 @@ import pytest_twisted
 
 from tests.dashboard.accessibility import AccessibilityTree
 from tests.dashboard.browser import Browser, Page
-from tests.dashboard.cluster_page import STALE, open_details
+from tests.dashboard.cluster_page import STALE, click_on_card, open_details
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.proxy import Proxy
@@ -58,7 +58,7 @@ async def test_the_cluster_works_with_a_screen_reader(
         page, "add-dialog", "Add a node", "Node id", "Raft address", "Learner: has a copy of the data, but no vote"
     )
     await page.click("add-cancel")
-    await page.evaluate("document.querySelector('[aria-label=\"Remove node3 from the cluster\"]').click()")
+    await click_on_card(page, "Remove node3 from the cluster")
     title = "Remove node3 from the cluster?"
     await assert_dialog(page, "confirm-dialog", title, "Remove node3", "Cancel", announced=("confirm-message",))
     await page.click("confirm-cancel")

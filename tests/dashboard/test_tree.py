@@ -404,7 +404,7 @@ async def test_a_page_that_did_not_load_can_be_retried(browser: Browser, nodes: 
     keys.page.expect_errors("status of 503")
     node = nodes.cluster.nodes["node1"]
     node.read_barrier = lambda _timeout_s: fail(NotLeader(None))
-    await keys.page.evaluate("document.querySelector('#tree .folder').click()")
+    await keys.page.click_on("document.querySelector('#tree .folder')")
     await keys.message("No leader", "tree-message")
     await keys.page.until("document.querySelector('#tree .waiting').textContent === 'Not loaded'")
     del node.read_barrier
