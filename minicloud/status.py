@@ -33,7 +33,7 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """Time since the last contact with a leader, even if no leader is known now. See LeaderContact.age_ms."""
     uptime_seconds: float = 0.0
     """Time since this node finished loading its data."""
-    version: str
+    version: str = ""
     problem: str | None = None
     """Why this node does not serve as it should, and what the operator can do."""
     memory_bytes: int | None = None
@@ -59,7 +59,7 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     refused_ids: list[str] = []
     """Ids of running members that another machine has just tried to use: a copy, or a machine that has lost the id."""
     problem_code: str | None = None
-    """The kind of ``problem``, see :class:`minicloud.node.conditions.Condition`."""
+    """The kind of ``problem``, see :class:`minicloud.node.conditions.NodeCondition`."""
     failed_links: dict[str, str] = {}
     """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
     unlinked_ids: list[str] = []

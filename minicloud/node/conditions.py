@@ -6,8 +6,8 @@ import enum
 from collections.abc import Callable
 
 
-class Effect(enum.IntEnum):
-    """What a condition does to a node. Each effect includes those before it."""
+class Severity(enum.IntEnum):
+    """What a condition does to a node. Each severity includes those before it."""
 
     SHOWN = enum.auto()
     """The status shows it."""
@@ -19,51 +19,51 @@ class Effect(enum.IntEnum):
     """The node takes no part in consensus."""
 
 
-class Condition(enum.Enum):
+class NodeCondition(enum.Enum):
     """Of those that hold, the first is reported. Its name in lower case is the ``problem_code``."""
 
-    COPY = enum.auto(), Effect.HALTS
+    COPY = enum.auto(), Severity.HALTS
     """The data folder is a copy, and must be replaced before this node takes part again."""
-    TWO_CLUSTERS = enum.auto(), Effect.REJECTS
+    TWO_CLUSTERS = enum.auto(), Severity.REJECTS
     """The cluster gives way to another one."""
-    WAITING = enum.auto(), Effect.REJECTS
+    WAITING = enum.auto(), Severity.REJECTS
     """The node is empty, and does not know yet whether to create a cluster."""
-    DISK_FULL = enum.auto(), Effect.HALTS
-    DISPLACED = enum.auto(), Effect.UNREADY
+    DISK_FULL = enum.auto(), Severity.HALTS
+    DISPLACED = enum.auto(), Severity.UNREADY
     """A peer says that another data folder has this node's id."""
-    WRONG_TOKEN = enum.auto(), Effect.SHOWN
+    WRONG_TOKEN = enum.auto(), Severity.SHOWN
     """The node is in no cluster, and its last request to join got 401."""
-    LEADER_UNREACHABLE = enum.auto(), Effect.SHOWN
+    LEADER_UNREACHABLE = enum.auto(), Severity.SHOWN
     """Writes that this node forwards or redirects cannot reach the leader."""
 
-    def __init__(self, rank: int, effect: Effect) -> None:
-        self.effect = effect
+    def __init__(self, rank: int, severity: Severity) -> None:
+        self.severity = severity
 
 
 class Conditions:
     """The conditions of one node. Each has a *problem*: a text that tells the operator the reason and the remedy."""
 
     def __init__(self) -> None:
-        self._found: dict[Condition, tuple[str, Callable[[], bool]]] = {}
+        self._found: dict[NodeCondition, tuple[str, Callable[[], bool]]] = {}
         self.rejection = ""
         """Why the node rejects requests; empty if it accepts them. This and ``is_halted`` are read for each request."""
         self.is_halted = False
 
-    def set(self, condition: Condition, problem: str, holds: Callable[[], bool] | None = None) -> None:
+    def set(self, condition: NodeCondition, problem: str, holds: Callable[[], bool] | None = None) -> None:
         """Record a condition, or end it if ``problem`` is empty. With ``holds``, it counts only while that returns True."""
-        assert holds is None or condition.effect < Effect.REJECTS, "the next two attributes would be out of date"
+        assert holds is None or condition.severity < Severity.REJECTS, "the next two attributes would be out of date"
         self._found[condition] = problem, holds or (lambda: True)
-        self.rejection = self.first(Effect.REJECTS)[1]
-        self.is_halted = bool(self.first(Effect.HALTS)[1])
+        self.rejection = self.first(Severity.REJECTS)[1]
+        self.is_halted = bool(self.first(Severity.HALTS)[1])
 
-    def problem(self, condition: Condition) -> str:
+    def problem(self, condition: NodeCondition) -> str:
         """Return the problem of a condition; empty if it does not hold."""
         found = self._found.get(condition)
         return found[0] if found is not None and found[1]() else ""
 
-    def first(self, effect: Effect) -> tuple[str, str]:
-        """Return the code and the problem of the first condition with at least that effect, or two empty strings."""
-        for condition in Condition if self._found else ():
-            if condition.effect >= effect and (problem := self.problem(condition)):
+    def first(self, severity: Severity) -> tuple[str, str]:
+        """Return the code and the problem of the first condition with at least that severity, or two empty strings."""
+        for condition in NodeCondition if self._found else ():
+            if condition.severity >= severity and (problem := self.problem(condition)):
                 return condition.name.lower(), problem
         return "", ""

@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.store import Store
-from minicloud.node.conditions import Condition, Conditions, Effect
+from minicloud.node.conditions import Conditions, NodeCondition, Severity
 from minicloud.node.contact import LeaderContact, RoundTrips
 from minicloud.node.errors import NodeError, NodeStarting, NodeStopping, Suspended
 from minicloud.node.gate import Gate
@@ -188,10 +188,10 @@ class Driver:
         replayed_index = min(self._recovered_index, self.raft.log.last_index)
         return index is not None and self.store.applied_index >= max(index, replayed_index)
 
-    def suspend(self, condition: Condition, problem: str) -> None:
+    def suspend(self, condition: NodeCondition, problem: str) -> None:
         """Serve only stale reads from now on. If the condition halts the node, also close all links, and neither vote nor lead."""
         self.conditions.set(condition, problem)
-        if condition.effect is Effect.HALTS:
+        if condition.severity is Severity.HALTS:
             self.gate.tell(self.raft.step_down)
         self.proposals.stop(partial(Suspended, problem))
         self.reads.stop(partial(Suspended, problem))
@@ -201,7 +201,7 @@ class Driver:
     @property
     def _is_out(self) -> bool:
         """Whether this data folder takes no more part in the cluster. A full disk halts the node, too, but only for a while."""
-        return self.conditions.is_halted and bool(self.conditions.problem(Condition.COPY))
+        return self.conditions.is_halted and bool(self.conditions.problem(NodeCondition.COPY))
 
     def wake(self) -> None:
         """Schedule a drain for the next turn of the reactor."""
@@ -248,9 +248,9 @@ class Driver:
 
     def _wait_for_room(self, error: DiskFull) -> None:
         """Step down if leading, stop draining, and retry the write later."""
-        if not (problem := self.conditions.problem(Condition.DISK_FULL)):
+        if not (problem := self.conditions.problem(NodeCondition.DISK_FULL)):
             problem = f"The disk of this node is full ({error}). The node will continue when there is space."
-            self.conditions.set(Condition.DISK_FULL, problem)
+            self.conditions.set(NodeCondition.DISK_FULL, problem)
             _log.error("{problem}", problem=problem)
         if self._call is not None:  # a drain was scheduled meanwhile
             self._call.cancel()
@@ -269,7 +269,7 @@ class Driver:
         self._drain()
         if self._room_check is None and self.is_running:
             _log.info("there is space on the disk again")
-            self.conditions.set(Condition.DISK_FULL, "")
+            self.conditions.set(NodeCondition.DISK_FULL, "")
             self.wake()
 
     def _run_rounds(self) -> None:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import operator
-import secrets
 from collections.abc import Callable
 from functools import partial
-from typing import cast
+from typing import Protocol
 
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -21,16 +20,14 @@ from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Token
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 from minicloud.node.admission import Lobby, Pauses, too_old
-from minicloud.node.conditions import Condition, Conditions
+from minicloud.node.conditions import Conditions
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, fire
 from minicloud.node.expiry import Expiry, UnfinishedRestore
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.membership import Membership
-from minicloud.node.presence import NodePresence
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
-from minicloud.node.rivals import Rivals
 from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members_of, status_of
 from minicloud.node.waiters import Waiters
@@ -41,16 +38,23 @@ from minicloud.raft.entries import EntryKind
 from minicloud.raft.messages import InstallSnapshotReply, Message
 from minicloud.raft.role import Role
 from minicloud.raft.settings import RandomSource
-from minicloud.storage.errors import DiskFull, StorageError
-from minicloud.storage.identity import Identity, is_recovered_from
 from minicloud.storage.storage import Storage
-from minicloud.wire.handshake import Claim, Verdicts
 
 HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. After that, it is faster to stop and let the others hold an election."""
 
 FAR_BEHIND_ENTRIES = 1000
 """A node that lacks more committed entries than this is far behind. A follower always lacks those that are on their way."""
+
+
+class Belonging(Protocol):
+    """What :mod:`minicloud.identity` does for the users of a node."""
+
+    def describe(self, status: NodeStatus) -> None:
+        """Fill in what is known about founding and about other clusters."""
+
+    def dismiss(self, cluster_id: str) -> None:
+        """See Node.dismiss."""
 
 
 class Node:
@@ -71,7 +75,6 @@ class Node:
         random: RandomSource,
         on_failed: Callable[[Exception], None],
         instruments: NodeInstruments | None = None,
-        process_id: str = "",
     ) -> None:
         """Load the state on disk.
 
@@ -82,13 +85,12 @@ class Node:
             random: draws election timeouts.
             on_failed: called once if the disk fails (with a StorageError) or the node has a bug. The process must then end.
             instruments: callbacks for the metrics.
-            process_id: tells this process from others with the same data folder; random by default.
 
         Raises:
             StorageError: the newest snapshot cannot be used.
         """
         self.node_id = settings.node_id
-        self._reactor, self._on_failed = reactor, on_failed
+        self._reactor = reactor
         self._store_limits: dict[str, int] = {}
         """The largest store that each node can hold, in bytes, as it last reported; 0 for no limit."""
         self._load = partial(
@@ -97,19 +99,12 @@ class Node:
         self._tick_call: IDelayedCall | None = None
         self._tick_due_s = 0.0
         self._pauses = Pauses(reactor.seconds)
-        self.is_founding = False
-        """See NodeStatus.is_founding."""
-        self.bootstrap_expect = 0
-        """See NodeStatus.bootstrap_expect."""
-        self.rivals = Rivals(storage)
+        self.belonging: Belonging | None = None
+        """Set by whoever brings this node into its cluster."""
         self.lobby = Lobby(reactor)
-        self.on_claimed: Callable[[str, str, Claim], object] = lambda node_id, cluster_id, claim: None
-        """Called when this node may be in the wrong cluster, see :meth:`claimed` and :meth:`in_other_cluster`. Its arguments are the
-        peer's node id, its cluster id, and what it says about that cluster."""
         self.on_tokens_removed: Callable[[], object] = lambda: None
         """Called when tokens may have left the store, before any reader or watcher sees what was applied with or after that."""
         self._together: Callable[[Callable[[], None]], object] = operator.call
-        self.presence = NodePresence(process_id or secrets.token_hex(16), self.rivals)
         self.load()
 
     # Starting and stopping
@@ -121,7 +116,6 @@ class Node:
         self._driver.on_tokens_removed = lambda: self.on_tokens_removed()
         self._has_caught_up = False
         self._membership = Membership(self.node_id, self._driver, self._reactor)
-        self.presence.load(self._driver, self._membership)
         self._expiry = Expiry(self._driver.raft, self._driver.contact, self.propose, self._reactor.seconds)
         self._waiters = Waiters(self._driver, self.submit, self._reactor)
         self._unfinished_restore = UnfinishedRestore(self._driver.raft, self.propose, self._reactor.seconds)
@@ -138,35 +132,20 @@ class Node:
         self._driver.stop()
         self._waiters.fail_all(NodeStopping())
 
-    def start_over(self, new: Identity) -> str:
-        """Move the data of this running node aside, and go on with an empty folder; return the path of the old data."""
-        links, storage = self._driver.network, self._driver.storage
-        assert links is not None, "started"
-        self.stop()
-        kept = storage.start_over(new)
-        self.load()
-        self.on_tokens_removed()
-        self.rivals.carry_over()
-        self.start(links)
-        return kept
+    @property
+    def driver(self) -> Driver:
+        """For :mod:`minicloud.identity`. :meth:`load` replaces this object, and the next two."""
+        return self._driver
 
-    def fail(self, failure: Failure) -> None:
-        """Stop for good, and end the process because of that error."""
-        self.stop()
-        self._on_failed(cast(Exception, failure.value))
+    @property
+    def membership(self) -> Membership:
+        """Changes the configuration."""
+        return self._membership
 
     @property
     def conditions(self) -> Conditions:
-        """Why this node does not serve. :meth:`load` replaces this object."""
+        """Why this node does not serve."""
         return self._driver.conditions
-
-    def suspend(self, condition: Condition, problem: str) -> None:
-        """See Driver.suspend."""
-        self._driver.suspend(condition, problem)
-
-    def tell_verdicts(self) -> None:
-        """Tell the other members that :attr:`rivals` has changed."""
-        self._driver.refresh_links()
 
     def start(self, links: Network) -> None:
         """Take part in the cluster over ``links``."""
@@ -245,15 +224,6 @@ class Node:
             return True
         return any(
             entry.kind is EntryKind.COMMAND for entry in raft.log.between(raft.log.first_index, raft.log.last_index)
-        )
-
-    @property
-    def may_be_member(self) -> bool:
-        """Whether the last committed configuration, or a later one, lists this node with its current instance id or with none yet."""
-        raft = self._driver.raft
-        return any(
-            configuration.names_instance(self.node_id, raft.instance_id)
-            for configuration in raft.log.configurations_from(raft.commit_index)
         )
 
     @property
@@ -422,13 +392,9 @@ class Node:
     def status(self) -> NodeStatus:
         """Return the status of this node."""
         status = status_of(self._driver, self.node_id)
-        status.is_founding, status.bootstrap_expect = self.is_founding, self.bootstrap_expect
-        status.suspended_for, status.other_clusters = tuple(self.rivals.known.suspended_for), dict(self.rivals.warnings)
+        if self.belonging is not None:
+            self.belonging.describe(status)
         return status
-
-    def claim(self, http_addr: str) -> Claim:
-        """Return what this node says about its cluster when it dials. ``http_addr`` is its advertised address."""
-        return Claim(http_addr, self.status().has_quorum, self.has_stored)
 
     def members(self) -> list[MemberStatus]:
         """Return what this node knows about each member."""
@@ -462,11 +428,8 @@ class Node:
 
     def dismiss(self, cluster_id: str) -> None:
         """Ignore another cluster for good, and end a suspension for it. Raises UnknownCluster, Suspended or NodeStopping."""
-        try:
-            self.rivals.dismiss(cluster_id)
-        except StorageError as error:
-            self._driver.failed(error)
-            raise NodeStopping from None
+        assert self.belonging is not None, "assembled"
+        self.belonging.dismiss(cluster_id)
 
     # Events of the links (PeerEvents)
 
@@ -506,50 +469,6 @@ class Node:
             self._driver.sender.link_lost(node_id)
             self._driver.gate.tell(self._driver.raft.link_lost, node_id)
             self._driver.wake()
-
-    def removal_claimed(self, node_id: str, configuration_index: int) -> None:
-        """See PeerEvents."""
-        raft = self._driver.raft
-        if self._driver.is_running and self._driver.gate.tell(raft.removal_claimed, configuration_index):
-            own = raft.log.configuration.get(self.node_id)
-            self._log.warn(
-                "node {peer} says that this node was removed from the cluster. To add it again: cloudctl join {node} {address}",
-                peer=node_id,
-                node=self.node_id,
-                address="RAFT_ADDR" if own is None else f"{own.raft_addr} --http-addr {own.http_addr}",
-            )
-
-    def cluster_offered(self, cluster_id: str) -> bool:
-        """See PeerEvents. This node joins the first cluster that dials it."""
-        if not self._driver.is_running or cluster_id == self.rivals.known.left:
-            return False
-        try:
-            self._driver.storage.set_cluster(cluster_id)
-        except DiskFull as error:
-            self._log.error("this node cannot join a cluster: {error}", error=error)
-            return False
-        except StorageError as error:
-            self._driver.failed(error)
-            return False
-        self._log.info("this node has joined cluster {cluster_id}", cluster_id=cluster_id)
-        return True
-
-    def claimed(self, node_id: str, cluster_id: str, claim: Claim = Claim()) -> None:  # noqa: B008
-        """See PeerEvents."""
-        self.on_claimed(node_id, cluster_id, claim)
-
-    def verdicts_told(self, node_id: str, verdicts: Verdicts) -> None:
-        """See PeerEvents."""
-        try:
-            if self._driver.is_running:
-                self.rivals.hear(node_id, verdicts)
-        except StorageError as error:
-            self._driver.failed(error)
-
-    def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
-        """See PeerEvents. If the peer's cluster was recovered from ours (``cloudctl recover``), ours is obsolete."""
-        if is_recovered_from(cluster_id, self._driver.storage.identity.cluster_id):
-            self.on_claimed(node_id, cluster_id, Claim())
 
     def dialling_failed(self, node_id: str, cause: str) -> None:
         """See PeerEvents."""

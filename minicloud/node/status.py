@@ -6,9 +6,8 @@ from typing import Literal, TypeAlias
 
 from attrs import asdict, frozen
 
-from minicloud import __version__
 from minicloud.kv.sizes import store_bytes
-from minicloud.node.conditions import Condition, Effect
+from minicloud.node.conditions import NodeCondition, Severity
 from minicloud.node.driver import Driver
 from minicloud.node.settings import TICK_MS
 from minicloud.raft.configuration import Configuration, Member, Suffrage
@@ -128,7 +127,7 @@ def status_of(driver: Driver, node_id: str) -> NodeStatus:
     """Return the node's status, as far as the driver knows it."""
     raft, applied_index, leader = driver.raft, driver.store.applied_index, driver.leader()
     identity, catch_up_index, state = driver.storage.identity, raft.catch_up_index, state_of(driver, node_id)
-    problem_code, problem = driver.conditions.first(Effect.SHOWN)
+    problem_code, problem = driver.conditions.first(Severity.SHOWN)
     members = members_of(driver, node_id)
     others = [each.member.node_id for each in members if each.member.node_id != node_id]
     return NodeStatus(
@@ -149,15 +148,14 @@ def status_of(driver: Driver, node_id: str) -> NodeStatus:
         last_contact_ms=driver.contact.age_ms,
         pending_proposals=driver.proposals.pending,
         caught_up=catch_up_index is not None and applied_index >= catch_up_index,
-        version=__version__,
         cluster_id=identity.cluster_id,
         instance_id=identity.instance_id,
         configuration=raft.log.configuration,
         configuration_index=raft.log.configuration_index,
         problem=problem or None,
         problem_code=problem_code or None,
-        refusal=driver.conditions.first(Effect.UNREADY)[1],
-        leader_problem=driver.conditions.problem(Condition.LEADER_UNREACHABLE),
+        refusal=driver.conditions.first(Severity.UNREADY)[1],
+        leader_problem=driver.conditions.problem(NodeCondition.LEADER_UNREACHABLE),
         store_bytes=store_bytes(driver.store),
         max_store_bytes=driver.quota.limit()[0] or None,
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,

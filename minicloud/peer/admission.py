@@ -14,7 +14,7 @@ from attrs import define, field
 
 from minicloud.peer.handshake import Cause, RejectionReason, cluster_problem
 from minicloud.peer.identity import LocalPeer, RemotePeer
-from minicloud.peer.interface import PeerAddress, PeerEvents, PeerIdentity
+from minicloud.peer.interface import IdentityEvents, PeerAddress, PeerIdentity
 from minicloud.raft.messages import (
     AppendReply,
     HeartbeatReply,
@@ -49,7 +49,7 @@ class Admission:
     """Accepts or rejects the peers that dial us, based on our configuration."""
 
     local: LocalPeer
-    events: PeerEvents
+    events: IdentityEvents
     peers: Mapping[str, PeerAddress] = field(factory=dict)
     """The other members of the newest configuration in our log."""
     committed_index: int | None = None

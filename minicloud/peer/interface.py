@@ -9,7 +9,7 @@ from attrs import frozen
 
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.messages import Message
-from minicloud.wire.handshake import Claim, Verdicts
+from minicloud.wire.handshake import Claim, Rulings
 
 PeerIdentity: TypeAlias = tuple[str, str]
 """Node id and instance id. An empty instance id stands for any instance."""
@@ -52,6 +52,16 @@ class PeerEvents(Protocol):
         Another link may still carry messages to that peer. This is not called if the link was closed because of ``set_peers``.
         """
 
+    def dialling_failed(self, node_id: str, cause: str) -> None:
+        """Record why the handshake with a member that we dialled has failed: a value of Cause. Called at each attempt."""
+
+    def wrong_instance(self, node_id: str, instance_id: str) -> None:
+        """Record that a member's data folder is not the one named in the configuration."""
+
+
+class IdentityEvents(Protocol):
+    """Events that bear on which cluster this node is in. They come like PeerEvents."""
+
     def removal_claimed(self, node_id: str, configuration_index: int) -> None:
         """Record that a peer rejects us because we are not in its committed configuration.
 
@@ -72,17 +82,11 @@ class PeerEvents(Protocol):
         set, could not reach any member, and founded its own cluster.
         """
 
-    def verdicts_told(self, node_id: str, verdicts: Verdicts) -> None:
+    def rulings_told(self, node_id: str, rulings: Rulings) -> None:
         """Adopt what a member has decided about other clusters. Called for each new link, and after each ``set_peers`` there."""
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
         """Record that a member's address leads to a node of another cluster. This is called at each attempt to dial it."""
-
-    def dialling_failed(self, node_id: str, cause: str) -> None:
-        """Record why the handshake with a member that we dialled has failed: a value of Cause. Called at each attempt."""
-
-    def wrong_instance(self, node_id: str, instance_id: str) -> None:
-        """Record that a member's data folder is not the one named in the configuration."""
 
 
 class Network(Protocol):

@@ -18,7 +18,7 @@ from minicloud.peer.dialling import Dialler
 from minicloud.peer.endpoints import Endpoints
 from minicloud.peer.handshake import Cause, Failed, RejectionReason
 from minicloud.peer.identity import LocalPeer, RemotePeer
-from minicloud.peer.interface import PeerAddress, PeerEvents, PeerIdentity
+from minicloud.peer.interface import IdentityEvents, PeerAddress, PeerEvents, PeerIdentity
 from minicloud.peer.link import KEEP_ALIVE_INTERVAL_S, Link
 from minicloud.peer.link_factory import LinkFactory, fresh_nonce
 from minicloud.peer.proofs import Keyring
@@ -54,6 +54,7 @@ class PeerLinks:
         local: LocalPeer,
         secret: bytes,
         events: PeerEvents,
+        identity: IdentityEvents,
         jitter: random.Random,
         endpoints: Endpoints,
         log: Logger | None = None,
@@ -66,6 +67,7 @@ class PeerLinks:
             local: this node.
             secret: the cluster secret; empty if none is set. See also ``use_secrets``.
             events: receives the events of the links.
+            identity: receives those about this node's cluster.
             jitter: draws the random part of the pauses between attempts.
             endpoints: connect to peers and accept them.
             log: by default, the logger of this module.
@@ -73,10 +75,10 @@ class PeerLinks:
         """
         self._reactor = reactor
         self._local = local
-        self._events = events
+        self._events, self._identity = events, identity
         self._log = log if log is not None else Logger()
         self._warnings = ThrottledLog(reactor, self._log)
-        self._admission = Admission(local, events)
+        self._admission = Admission(local, identity)
         self._factory = LinkFactory(reactor, local, Keyring(secret), jitter, new_nonce, endpoints, self)
         self._diallers: dict[str, Dialler] = {}
         self._accepted: dict[str, Link] = {}
@@ -265,7 +267,7 @@ class PeerLinks:
         elif link.is_member:
             instances = {node_id: address.instance_id for node_id, address in admission.peers.items()}
             instances[local.node_id] = local.instance_id
-            link.tell_members(MemberList(configuration_index, instances, local.verdicts()))
+            link.tell_members(MemberList(configuration_index, instances, local.rulings()))
 
     def _guest_message_received(self, sender: str, message: Message) -> None:
         if is_accepted_from_guest(message):
@@ -329,7 +331,7 @@ class PeerLinks:
         """Record the newest configuration that the other side reported, if that side is a member."""
         if link.is_member and link.remote is not None:
             self._admission.confirm(link.remote.node_id, members)
-            self._events.verdicts_told(link.remote.node_id, members.verdicts)
+            self._identity.rulings_told(link.remote.node_id, members.verdicts)
 
     def failed(self, link: Link, failed: Failed) -> None:
         """Record that a link closes because of the other side."""
@@ -356,7 +358,7 @@ class PeerLinks:
         if failed.cause is Cause.WRONG_INSTANCE:
             self._events.wrong_instance(failed.remote.node_id, failed.remote.instance_id)
         if link.dialled_id and failed.remote.cluster_id not in ("", self._local.cluster_id()):
-            self._events.in_other_cluster(failed.remote.node_id, failed.remote.cluster_id)
+            self._identity.in_other_cluster(failed.remote.node_id, failed.remote.cluster_id)
         if link.dialled_id and rejection is not None:
             self._refused(link.dialled_id, rejection)
 
@@ -364,7 +366,7 @@ class PeerLinks:
         """Tell the node why an authenticated peer has rejected it."""
         presence = self._local.presence
         if rejection.code == Cause.NOT_MEMBER.value:
-            self._events.removal_claimed(node_id, rejection.configuration_index)
+            self._identity.removal_claimed(node_id, rejection.configuration_index)
         elif rejection.code == Cause.SECOND_PROCESS.value and presence is not None:
             presence.refused_as_copy(node_id)
         elif rejection.code == Cause.WRONG_INSTANCE.value and presence is not None:

@@ -1,7 +1,6 @@
 """A node as a process: creates its parts, connects them, and starts and stops them.
 
 ``command`` implements ``twistd minicloud`` and ``twist minicloud``. ``node_service`` starts and stops a whole node, and
-``assembly`` creates its parts. ``ports`` binds the ports before the data folder is opened. ``cluster_choice`` decides which cluster a
-node belongs to; ``participation`` and ``joining`` carry out that decision. ``process`` and ``resources`` deal with the process and the
-reactor, ``event_loop`` makes its turns cheaper, and ``logs`` writes the log. ``health`` is the health check for containers.
+``assembly`` creates its parts. ``ports`` binds the ports before the data folder is opened. ``process`` and ``resources`` deal with the
+process and the reactor, ``event_loop`` makes its turns cheaper, and ``logs`` writes the log. ``health`` is the health check for containers.
 """

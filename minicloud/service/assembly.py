@@ -16,21 +16,20 @@ from twisted.logger import Logger
 from minicloud.config import Settings
 from minicloud.config.sources import describe
 from minicloud.consul import ConsulApi
+from minicloud.errors import StartError
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
+from minicloud.identity.joining import MemberClient, Surroundings, rebuild
+from minicloud.identity.participation import Participation
 from minicloud.metrics import ConnectionCounters, CredentialGauges, Metrics, NodeGauges
 from minicloud.node.node import Node
 from minicloud.node.settings import MemoryBudget, NodeSettings
 from minicloud.peer.endpoints import Endpoints
-from minicloud.peer.identity import LocalPeer
 from minicloud.peer.links import PeerLinks
 from minicloud.peer.proofs import member_proof
 from minicloud.service.credentials import Credentials
 from minicloud.service.debug_report import debug_document
-from minicloud.service.errors import StartError
-from minicloud.service.joining import Dependencies, MemberClient, rebuild
 from minicloud.service.leader_reach import LeaderReach
-from minicloud.service.participation import Participation
 from minicloud.service.resources import ReactorLag, ResourceMeter, allowance, memory_limit
 from minicloud.service.shipped import static_folder
 from minicloud.status import RaftStatusDocument
@@ -76,7 +75,7 @@ class Assembly:
         self._web_settings = _web_settings(settings, credentials)
         self._sender = Sender(reactor, authority=self._web_settings.tls_ca)
         members = MemberClient(settings.join_url, str(settings.advertise_addr), credentials.tokens, self._sender)
-        self._dependencies = Dependencies(members, reactor, self._random, _new_id)
+        self._surroundings = Surroundings(settings, members, reactor, self._random, _new_id)
         self.is_open = False
         """Whether the data folder is open and all parts exist."""
 
@@ -97,26 +96,17 @@ class Assembly:
     @inlineCallbacks
     def rebuild(self, damage: Damaged) -> Any:
         """Replace a damaged data folder, and open the new one. For errors, see ``joining.rebuild``."""
-        yield Deferred.fromCoroutine(rebuild(self._settings, self._files, damage, self._dependencies))
+        yield Deferred.fromCoroutine(rebuild(self._files, damage, self._surroundings))
         self.open()
 
     def _assemble(self) -> None:
-        settings, reactor = self._settings, self._reactor
+        reactor = self._reactor
         self._metrics = Metrics()
         self._rates = Rates(reactor.seconds, time.time)
         self.node = self._make_node(self._on_failed)
-        local = LocalPeer(
-            settings.node_id,
-            lambda: self._storage.identity.instance_id,
-            lambda: self._storage.identity.cluster_id,
-            lambda: self.node.status().configuration_index,
-            cluster_format=lambda: self.node.cluster_format,
-            max_store_bytes=self._memory.max_store_bytes,
-            presence=self.node.presence,
-            claim=lambda: self.node.claim(str(settings.advertise_addr)),
-            verdicts=self.node.rivals.verdicts,
-        )
-        self._links = PeerLinks(reactor, local, self._credentials.secrets[0], self.node, self._random, self._endpoints)
+        self._participation = Participation(self._storage, self.node, self._surroundings, self._on_failed, _new_id())
+        local, secret = self._participation.local_peer(self._memory.max_store_bytes), self._credentials.secrets[0]
+        self._links = PeerLinks(reactor, local, secret, self.node, self._participation, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))
         self._metrics.register(CredentialGauges(self._credentials.seconds_left, self._credentials.failures))
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
@@ -126,9 +116,6 @@ class Assembly:
         self.server.max_unsent_bytes = self._memory.unsent_bytes(self.server.max_unsent_bytes)
         self._metrics.register(ConnectionCounters(self.server))
         self._reach = LeaderReach(self.node, self._sender, reactor, self._web_settings.scheme)
-        self._participation = Participation(
-            settings, self._storage, self.node, self._links, self._dependencies, self._on_failed
-        )
         self._credentials.on_changed = self._use_credentials
         self._use_credentials()
 
@@ -136,7 +123,7 @@ class Assembly:
         credentials = self._credentials
         self._links.use_secrets(credentials.secrets)
         self._web_settings.secrets.use(credentials.tokens, [member_proof(each) for each in credentials.secrets])
-        self._dependencies.members.tokens = credentials.tokens
+        self._surroundings.members.tokens = credentials.tokens
         self._sender.trust(credentials.authority)
 
     def _describe_process(self, status: RaftStatusDocument) -> None:
@@ -191,7 +178,7 @@ class Assembly:
         self._lag.start()
         self._reach.start()
         self.node.record_start(self._begun_s)
-        self._participation.start()
+        self._participation.start(self._links)
 
     def hand_over(self) -> Deferred[None]:
         """Stop trying to join a cluster, and transfer leadership, see :meth:`minicloud.node.node.Node.hand_over`."""

@@ -23,11 +23,11 @@ from twisted.logger import Logger
 
 from minicloud.config import ConfigError, Settings
 from minicloud.config.secret_files import read_secrets
+from minicloud.errors import StartError
 from minicloud.limits import CERTIFICATE_WARNING_S
 from minicloud.peer.proofs import secret_from_token
 from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
 from minicloud.service.certificates import Chain, names_host, names_node
-from minicloud.service.errors import StartError
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 
 LOOK_INTERVAL_S = 0.5

@@ -16,10 +16,10 @@ from twisted.protocols.tls import BufferingTLSTransport, TLSMemoryBIOProtocol
 from zope.interface import implementer
 
 from minicloud.config import TlsSettings
+from minicloud.errors import StartError
 from minicloud.http.sender import trust_root
 from minicloud.peer.endpoints import TlsAcceptor
 from minicloud.peer.tls import tls_reason
-from minicloud.service.errors import StartError
 
 
 class _TlsConnection(SSL.Connection):

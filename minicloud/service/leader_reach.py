@@ -9,7 +9,7 @@ from twisted.logger import Logger
 from minicloud.http.asking import WrongNode, ask
 from minicloud.http.sender import NotSent, RequestFailed, Sender
 from minicloud.limits import CONNECT_TIMEOUT_S
-from minicloud.node.conditions import Condition
+from minicloud.node.conditions import NodeCondition
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.tasks import NamedTasks
@@ -48,7 +48,7 @@ class LeaderReach:
             await deferLater(self._reactor, LOOK_S)
             leader = self._node.leader
             if leader is None or leader.node_id == self._node.node_id:
-                self._node.conditions.set(Condition.LEADER_UNREACHABLE, "")
+                self._node.conditions.set(NodeCondition.LEADER_UNREACHABLE, "")
             elif leader != reached or now() - reached_s >= RECHECK_S:
                 reason = await self._ask(leader)
                 self._record(leader, reason)
@@ -71,6 +71,6 @@ class LeaderReach:
             f"Writes cannot reach the leader {leader.node_id} at {leader.http_addr}: {reason}. "
             "If this lasts, check its advertise_addr, and the network."
         )
-        if problem and not node.conditions.problem(Condition.LEADER_UNREACHABLE):
+        if problem and not node.conditions.problem(NodeCondition.LEADER_UNREACHABLE):
             _log.warn("{problem}", problem=problem)
-        node.conditions.set(Condition.LEADER_UNREACHABLE, problem, lambda: node.leader == leader)
+        node.conditions.set(NodeCondition.LEADER_UNREACHABLE, problem, lambda: node.leader == leader)

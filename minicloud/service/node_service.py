@@ -28,11 +28,11 @@ from twisted.logger import ILogObserver, Logger
 
 from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.errors import StartError
 from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.peer.tls import PeerTlsError
 from minicloud.service.assembly import Assembly
 from minicloud.service.credentials import Credentials
-from minicloud.service.errors import StartError
 from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort
 from minicloud.service.process import EndingSignals
 from minicloud.storage.errors import Damaged, DiskFull, StorageError

@@ -24,13 +24,13 @@ from msgspec.structs import replace
 from minicloud.addresses import parse_address
 from minicloud.cli.output import is_interactive
 from minicloud.config import ConfigError, Settings, load_settings
+from minicloud.errors import StartError
+from minicloud.identity.participation import founding_configuration
 from minicloud.kv.revisions import first_revision
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import load_newest
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import EntryKind, SnapshotMeta
-from minicloud.service.errors import StartError
-from minicloud.service.participation import founding_configuration
 from minicloud.service.shipped import find_config
 from minicloud.storage.errors import StorageError
 from minicloud.storage.files import Files

@@ -12,6 +12,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
+from minicloud import __version__
 from minicloud.http.messages import Postponed, Response, Result
 from minicloud.http.problems import Code, Problem
 from minicloud.http.sender import Sender
@@ -142,7 +143,7 @@ class Site:
     def raft_status(self) -> RaftStatusDocument:
         """Return the document of ``GET /raft/status``."""
         status = self.node.status().document()
-        status.uptime_seconds = round(self.now() - self.started_at, 3)
+        status.version, status.uptime_seconds = __version__, round(self.now() - self.started_at, 3)
         self._describe_process(status)
         return status
 

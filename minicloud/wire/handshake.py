@@ -84,8 +84,8 @@ class Claim(Struct, frozen=True, gc=False):
     """Whether a key may ever have been written; None if that is unknown."""
 
 
-class Verdicts(Struct, frozen=True, gc=False):
-    """What a cluster has decided about other clusters, by their ids. See :mod:`minicloud.node.rivals`."""
+class Rulings(Struct, frozen=True, gc=False):
+    """What a cluster has decided about other clusters, by their ids. See :mod:`minicloud.identity.rivals`."""
 
     suspended_for: Annotated[tuple[Id, ...], Meta(max_length=MAX_RIVALS)] = ()
     dismissed: Annotated[tuple[Id, ...], Meta(max_length=MAX_RIVALS)] = ()
@@ -174,7 +174,7 @@ class MemberList(Struct, frozen=True, gc=False):
     configuration_index: Positive
     instances: Annotated[dict[Id, OptionalId], Meta(max_length=MAX_MEMBERS)]
     """The instance id of each member, by node id; empty if it is not known yet."""
-    verdicts: Verdicts = Verdicts()
+    verdicts: Rulings = Rulings()
 
 
 HandshakeMessage: TypeAlias = Hello | Challenge | Proof | Welcome | Rejection

@@ -25,9 +25,9 @@ class Twin(Process):
 
     def _after(self, what: str) -> None:
         self.world.check(self, self.world.invariants.after)
-        if self.node.presence.is_excluded:
+        if self.presence.is_excluded:
             self.world.counts["copy refused"] += 1
-        if self.node.presence.is_excluded or self.failure is not None:
+        if self.presence.is_excluded or self.failure is not None:
             self.switch_off()
 
     def switch_off(self) -> None:
@@ -67,7 +67,7 @@ class Copies:
         return not (self._twins or self.witnesses) or (self._can_tell(one, other) and self._can_tell(other, one))
 
     def _can_tell(self, member: Process, copy: Process) -> bool:
-        if not self.is_copy(copy) or copy.node.presence.is_excluded:
+        if not self.is_copy(copy) or copy.presence.is_excluded:
             return True
         if not isinstance(copy, Twin):
             return member in self.witnesses[copy.instance_id]

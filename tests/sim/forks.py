@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from unittest.mock import patch
 
+from minicloud.identity.joining import STATUS_TIMEOUT_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeError
 from minicloud.raft.role import Role
 from minicloud.service import recover
-from minicloud.service.joining import STATUS_TIMEOUT_S
 from minicloud.storage.identity import is_recovered_from, recovered_id
 from tests.sim.disk import Disk
 from tests.sim.process import CLUSTER_ID, Machine, Process
@@ -54,7 +54,7 @@ class Suspensions:
         elif not self._listed:
             return
         rivals = self._suspended.setdefault((process.disk, process.instance_id, cluster_id), {})
-        for rival in process.node.rivals.known.suspended_for:
+        for rival in process.rivals.known.suspended_for:
             rivals.setdefault(rival, None if process.disk.files.capacity is None else process)
             if not process.is_foreign and rival not in self._rivals:
                 self._rivals.add(rival)

@@ -14,18 +14,18 @@ from twisted.python.failure import Failure
 
 from minicloud.addresses import Address
 from minicloud.config import Settings
+from minicloud.errors import StartError
+from minicloud.identity.joining import MemberClient, Surroundings, rebuild
+from minicloud.identity.participation import Participation
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.node import Node
 from minicloud.node.settings import MemoryBudget, NodeSettings
-from minicloud.peer.identity import LocalPeer, RemotePeer
+from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.links import PeerLinks
 from minicloud.raft.core import Raft
 from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import Message
-from minicloud.service.errors import StartError
-from minicloud.service.joining import Dependencies, MemberClient, rebuild
-from minicloud.service.participation import Participation
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.identity import IDENTITY_FILE, decode_identity
 from minicloud.storage.storage import Storage
@@ -124,10 +124,10 @@ class AnyProcess(Protocol):
         """Call a function of the process if it still runs."""
 
 
-def _dependencies(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> Dependencies:
+def _surroundings(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> Surroundings:
     settings = machine.settings()
     members = MemberClient(settings.join_url, machine.http_addr, (), SimSender(process, clock))
-    return Dependencies(members, clock, random, process.world.new_id)
+    return Surroundings(settings, members, clock, random, process.world.new_id)
 
 
 class Rebuilding:
@@ -142,8 +142,8 @@ class Rebuilding:
         self.clock = ProcessClock(world.clock, self, machine.clock_rate, machine.booted_at_s)
         machine.disk.on_slow = lambda seconds: None
         machine.disk.on_crash = lambda: world.kill(machine.node_id)
-        dependencies = _dependencies(self, machine, self.clock, random)
-        work = rebuild(machine.settings(), machine.disk.files, damage, dependencies)
+        surroundings = _surroundings(self, machine, self.clock, random)
+        work = rebuild(machine.disk.files, damage, surroundings)
         self.run("rebuild", lambda: Deferred.fromCoroutine(work).addCallbacks(self._done, self._failed))
 
     def run(self, what: str, function: Callable[..., Any], *args: Any) -> None:
@@ -212,7 +212,6 @@ class Process:
             random=random,
             on_failed=self._node_failed,
             instruments=NodeInstruments(),
-            process_id=self.name,
         )
         self.node.message_received = functools.partial(self._received, self.node.message_received)
         self.first_store = self.node.store
@@ -221,24 +220,12 @@ class Process:
         if world.settings.small_messages:
             self.raft.settings = evolve(self.raft.settings, max_append_bytes=1, max_inflight_messages=2)
         identity = self.storage.identity
-        local = LocalPeer(
-            machine.node_id,
-            lambda: self.instance_id,
-            lambda: self.storage.identity.cluster_id,
-            lambda: self.node.status().configuration_index,
-            machine.format,
-            lambda: self.node.cluster_format,
-            max_store_bytes=self._settings().memory.max_store_bytes,
-            presence=self.node.presence,
-            claim=lambda: self.node.claim(machine.http_addr),
-            verdicts=self.node.rivals.verdicts,
-        )
+        surroundings = _surroundings(self, machine, self.clock, random)
+        self.participation = Participation(self.storage, self.node, surroundings, self._node_failed, self.name)
+        self.presence, self.rivals = self.participation.presence, self.participation.rivals
+        local = evolve(self.participation.local_peer(self._settings().memory.max_store_bytes), format=machine.format)
         self.links = PeerLinks(
-            self.clock, local, SECRET, self.node, random, endpoints=SimEndpoints(self), new_nonce=world.new_id
-        )
-        dependencies = _dependencies(self, machine, self.clock, random)
-        self.participation = Participation(
-            machine.settings(), self.storage, self.node, self, dependencies, self._node_failed
+            self.clock, local, SECRET, self.node, self.participation, random, SimEndpoints(self), new_nonce=world.new_id
         )
         self._cluster_id = identity.cluster_id
         self._begun_s = self.clock.seconds()
@@ -259,7 +246,7 @@ class Process:
     def start(self) -> None:
         """Find out the cluster, and take part in it."""
         self.node.record_start(self._begun_s)
-        self.participation.start()
+        self.participation.start(self)
 
     @property
     def raft(self) -> Raft:

@@ -9,13 +9,13 @@ from typing import Any
 from attrs import Factory, define
 from twisted.logger import globalLogPublisher
 
+from minicloud.identity import participation
 from minicloud.kv import ordered, store, watch_buffer
 from minicloud.node import driver, expiry, membership, reads, snapshot_transfer, snapshots, waiters, watches
 from minicloud.peer.links import BAR_S
 from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
 from minicloud.raft.terms import MAX_TERM_JUMP
-from minicloud.service import participation
 from tests.sim.fault_kinds.targets import Undo, not_injected
 from tests.sim.faults import FAULTS
 from tests.sim.forks import end_second_clusters

@@ -13,6 +13,7 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from minicloud.identity.joining import STATUS_TIMEOUT_S
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError
 from minicloud.node.status import JoinRequest
@@ -20,7 +21,6 @@ from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.raft.messages import Message
 from minicloud.raft.role import Role
-from minicloud.service.joining import STATUS_TIMEOUT_S
 from minicloud.storage.errors import Damaged, StorageError
 from minicloud.storage.storage import Storage
 from tests.sim.clients import Clients

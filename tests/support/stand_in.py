@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred, fail, succeed
 
-from minicloud import __version__
 from minicloud.kv.commands import Put
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
@@ -151,7 +150,6 @@ class StandInNode:
             leader_id=leader and leader.node_id,
             leader_http=leader and leader.http_addr,
             revision=self.store.revision,
-            version=__version__,
             term=1,
             commit_index=index,
             applied_index=index,

@@ -69,7 +69,7 @@ class _Document(msgspec.Struct):
 
 
 @define
-class _Progress:
+class _Bookmark:
     """How far the events of one member have been read."""
 
     asked_at: float = -inf
@@ -93,13 +93,13 @@ class Gatherer:
         self._sender = sender
         self._scheme = scheme
         self._wall_clock = wall_clock
-        self._sources: dict[str, _Progress] = {}
+        self._sources: dict[str, _Bookmark] = {}
         self._requests = NamedTasks()
         self.samples: Newest[MemberSample] = Newest(KEPT_MEMBER_SAMPLES)
 
     def gather(self, member: Member) -> None:
         """Request the new events of a member, unless that was done a moment ago."""
-        source = self._sources.setdefault(member.node_id, _Progress())
+        source = self._sources.setdefault(member.node_id, _Bookmark())
         if self._now() >= source.asked_at + GATHER_INTERVAL_S:
             self._requests.begin(member.node_id, self._request, member, source)
 
@@ -117,7 +117,7 @@ class Gatherer:
         source = self._sources.get(node_id or "")
         return source.outages if source is not None and self._now() < source.read_at + STATUS_FRESH_S else {}
 
-    async def _request(self, member: Member, source: _Progress) -> None:
+    async def _request(self, member: Member, source: _Bookmark) -> None:
         source.asked_at = self._now()
         # After a long pause, the member may have restarted, and have used our numbers again.
         begins_anew = self._now() >= source.read_at + WATCH_S
@@ -133,7 +133,7 @@ class Gatherer:
             self._read_cluster(document.cluster, source)
             self._read_samples(document, source, source.newest_sample_at if begins_anew else -inf)
 
-    def _read_cluster(self, cluster: _Cluster, source: _Progress) -> None:
+    def _read_cluster(self, cluster: _Cluster, source: _Bookmark) -> None:
         source.read_at = self._now()
         offset_s = self._wall_clock() - cluster.at
         # The offset includes the response's delay. Follow only larger changes, so that converted times do not jitter.
@@ -145,7 +145,7 @@ class Gatherer:
             if each.down_since is not None
         }
 
-    def _read_samples(self, document: _Document, source: _Progress, known_until: float) -> None:
+    def _read_samples(self, document: _Document, source: _Bookmark, known_until: float) -> None:
         for sample in document.rates.samples:
             at = round(sample.at + source.clock_offset_s, 3)
             source.sample = sample.number

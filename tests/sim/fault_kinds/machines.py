@@ -19,7 +19,7 @@ OPERATOR_S = 0.5
 def copied_folder(run: Run, fault: Fault) -> Undo:
     """Start a clone of a member's machine while the member runs. The clone must be refused."""
     process = target_of(run, fault)
-    if process is None or run.world.copies.is_copy(process) or not process.node.presence.has_been_member:
+    if process is None or run.world.copies.is_copy(process) or not process.presence.has_been_member:
         return not_injected
     if not process.node.has_stored:
         return not_injected  # the clone might leave its empty cluster for another one, and then be no copy any more
@@ -64,7 +64,7 @@ def _operate(run: Run, machine: Machine, instance_id: str) -> None:
     world, process = run.world, machine.process
     if process is not None and process.instance_id != instance_id:
         return
-    is_noticed = process is None or process.node.presence.is_excluded
+    is_noticed = process is None or process.presence.is_excluded
     if is_noticed or any(witness.is_up for witness in world.copies.witnesses[instance_id]):
         world.clock.call_in(OPERATOR_S, _operate, run, machine, instance_id)
         return

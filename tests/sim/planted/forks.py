@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from minicloud.node.rivals import Rivals
-from minicloud.service import cluster_choice
-from minicloud.service.participation import Participation
+from minicloud.identity import cluster_choice
+from minicloud.identity.participation import Participation
+from minicloud.identity.rivals import Rivals
 from tests.sim.planted.patcher import Patcher, bug
 
 
@@ -15,11 +15,11 @@ def silence_ends_a_suspension(patcher: Patcher) -> None:
     original = Participation._consider
 
     def consider(participation, reports):
-        rivals = participation._node.rivals
+        rivals = participation.rivals
         if rivals.known.suspended_for and not any(each.cluster_id in rivals.known.suspended_for for each in reports):
             rivals._record = replace(rivals.known, suspended_for={})
             participation._meetings.clear()
-            participation._follow_verdicts()
+            participation._follow_rulings()
         original(participation, reports)
 
     patcher.set(Participation, "_consider", consider)

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from minicloud.identity.participation import FORGET_S, LISTEN_S, PATIENCE_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeStarting, NotLeader
-from minicloud.service.participation import FORGET_S, LISTEN_S, PATIENCE_S
 from minicloud.wire.handshake import FORMAT
 from tests.sim.forks import acknowledging, dismiss, recover_on, write_to
 from tests.sim.process import CLUSTER_ID
@@ -220,7 +220,7 @@ def test_empty_founders_join_the_one_with_data_or_with_the_smallest_id(with_data
     cluster_id = world.machines[stays].cluster_id
     meet_late(world)
     assert wait_for_voters(world, *THREE) == cluster_id
-    world.until(lambda: not any(each.node.rivals.known.is_searching for each in world.up), ELECTION_S, "none searches")
+    world.until(lambda: not any(each.rivals.known.is_searching for each in world.up), ELECTION_S, "none searches")
 
 
 @pytest.mark.thorough
@@ -296,7 +296,7 @@ def test_a_node_that_has_left_an_empty_cluster_is_no_old_copy_to_its_former_lead
     world.until(lambda: not world.machines["n2"].cluster_id, MERGE_S, "n2 has left")
     cut_off("n2")
     world.run(3.0)
-    assert not world.process("n2").node.presence.is_excluded
+    assert not world.process("n2").presence.is_excluded
     world.network.mend_all()
     assert wait_for_voters(world, *others(world)) == CLUSTER_ID
 

@@ -59,7 +59,7 @@ class Notes:
     def removal_claimed(self, node_id, configuration_index):
         self.note("removed", node_id, configuration_index)
 
-    def verdicts_told(self, node_id, verdicts):
+    def rulings_told(self, node_id, rulings):
         pass
 
     def claimed(self, node_id, cluster_id, claim):
@@ -101,6 +101,7 @@ class Node:
             world.clock,
             local,
             secret,
+            self.driver,
             self.driver,
             random.Random(7),
             log=Logger(observer=self.logged.append),

@@ -43,7 +43,7 @@ class TcpNode:
         log = Logger(observer=self.logged.append)
         self.tls = tls and PeerConnections(tls)
         self.links = PeerLinks(
-            reactor, local, secret, self.driver, random.Random(1), TcpEndpoints(reactor, self.tls), log
+            reactor, local, secret, self.driver, self.driver, random.Random(1), TcpEndpoints(reactor, self.tls), log
         )
 
     async def listen(self):

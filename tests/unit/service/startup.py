@@ -14,12 +14,12 @@ from minicloud.addresses import Address
 from minicloud.client.requests import ClientRequest
 from minicloud.config import Settings
 from minicloud.http.sender import ClientResponse, NotSent
+from minicloud.identity.joining import MemberClient, Surroundings
+from minicloud.identity.participation import Participation
 from minicloud.kv.commands import Put
 from minicloud.node.node import Node, NodeSettings
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
-from minicloud.service.joining import Dependencies, MemberClient
-from minicloud.service.participation import Participation
 from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import FORMAT
 from tests.support.memory_files import MachineStopped, MemoryFiles
@@ -130,7 +130,9 @@ class Startup:
         self.files = files or MemoryFiles()
         members = MemberClient(join_url, "kv.example:9001", ["t0ken"], sender or self.others)
         self.ids = iter(["a-cluster", "another-cluster", "a-third"])
-        self.dependencies = Dependencies(members, self.clock, FixedRandom(chance), lambda: next(self.ids))
+        self.surroundings = Surroundings(
+            self.settings, members, self.clock, FixedRandom(chance), lambda: next(self.ids)
+        )
         self.failures: list[Exception] = []
 
     def open(self) -> "Startup":
@@ -144,12 +146,12 @@ class Startup:
         )
         self.links = FakeLinks()
         self.participation = Participation(
-            self.settings, self.storage, self.node, self.links, self.dependencies, self.failures.append
+            self.storage, self.node, self.surroundings, self.failures.append, "a-process"
         )
         return self
 
     def start(self) -> "Startup":
-        self.open().participation.start()
+        self.open().participation.start(self.links)
         return self
 
     def advance(self, seconds: float, step: float = 0.05) -> None:

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from minicloud.http.sender import NoResponse
-from minicloud.service.participation import MAX_SETTLING_DELAY_S
+from minicloud.identity.participation import MAX_SETTLING_DELAY_S
 from minicloud.storage.storage import Storage
 from tests.unit.service.startup import (
     ADDED,
@@ -35,7 +35,7 @@ def test_bootstrap_is_ignored_if_the_data_folder_belongs_to_a_cluster(captured_l
     again = bootstrapping(files=first.files.kill()).start()
     assert again.storage.identity.cluster_id == "a-cluster"
     assert "bootstrap is ignored: the data folder already belongs to cluster a-cluster" in captured_log(
-        "minicloud.service.participation"
+        "minicloud.identity.participation"
     )
 
 
@@ -52,7 +52,7 @@ def test_a_node_without_bootstrap_creates_no_cluster() -> None:
 )
 def test_a_node_without_other_nodes_in_join_url_logs_how_to_add_it(captured_log, join_url, advice) -> None:
     Startup(join_url=join_url).start()
-    assert [line for line in captured_log("minicloud.service.joining") if "did not add this node" not in line] == [
+    assert [line for line in captured_log("minicloud.identity.joining") if "did not add this node" not in line] == [
         f"waiting for a cluster: {advice}, or run this on a member's machine: "
         "cloudctl join node1 10.0.0.1:9011 --http-addr kv.example:9001"
     ]
@@ -60,7 +60,7 @@ def test_a_node_without_other_nodes_in_join_url_logs_how_to_add_it(captured_log,
 
 def test_a_node_with_bootstrap_does_not_wait_to_be_added(captured_log) -> None:
     after_bootstrap(has_data=False, join_url=())
-    assert captured_log("minicloud.service.joining") == []
+    assert captured_log("minicloud.identity.joining") == []
 
 
 def test_a_node_with_bootstrap_that_lost_its_disk_joins_its_old_cluster() -> None:
@@ -80,7 +80,7 @@ def test_a_node_with_bootstrap_waits_while_another_node_does_not_respond(capture
     assert not startup.links.listens_on
     assert startup.node.status().problem.startswith("This node has no data and creates no cluster yet: http://b:2")
     assert isinstance(startup.put(), Exception)
-    assert len(captured_log("minicloud.service.participation")) == 1
+    assert len(captured_log("minicloud.identity.participation")) == 1
     startup.others.status = {}
     startup.advance(MAX_SETTLING_DELAY_S)
     assert startup.storage.identity.cluster_id == "a-cluster"
@@ -91,7 +91,7 @@ def test_the_next_start_completes_an_interrupted_bootstrap() -> None:
     for last_step in range(100):
         startup = bootstrapping().open()
         startup.stop_after(last_step)
-        startup.participation.start()
+        startup.participation.start(startup.links)
         if startup.storage.identity.cluster_id and last_step > 10:
             return
         again = bootstrapping(files=startup.files.crash(Random(last_step))).start()
@@ -104,7 +104,7 @@ def test_the_next_start_completes_an_interrupted_bootstrap() -> None:
 def test_a_node_that_crashed_while_it_created_a_cluster_can_still_join_another_one() -> None:
     startup = bootstrapping().open()
     startup.stop_after(2)  # The first entry is on disk, but not the id of the cluster.
-    startup.participation.start()
+    startup.participation.start(startup.links)
     again = bootstrapping(files=startup.files.kill())
     again.others.status, again.others.join = {B: LISTS_US}, {B: ADDED}
     again.start().advance(5)

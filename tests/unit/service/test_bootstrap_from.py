@@ -89,7 +89,7 @@ def test_after_a_crash_at_any_step_the_next_start_finishes_the_work(backup) -> N
     for last_step in range(100):
         startup = bootstrapping(bootstrap_from=backup).open()
         startup.stop_after(last_step)
-        startup.participation.start()
+        startup.participation.start(startup.links)
         with suppress(MachineStopped):
             startup.advance(1)
         again = bootstrapping(files=startup.files.crash(Random(last_step)), bootstrap_from=backup).start()
@@ -115,7 +115,7 @@ def test_the_backup_is_ignored_if_there_is_a_cluster(backup, captured_log) -> No
     startup.start().advance(5)
     assert startup.storage.identity.cluster_id == ""
     assert len(startup.node.store) == 0
-    (line, *_) = captured_log("minicloud.service.participation")
+    (line, *_) = captured_log("minicloud.identity.participation")
     assert "bootstrap_from is ignored: node node2 (http://b:2) is in cluster theirs" in line
     assert "stop all nodes of the existing one" in line
 
@@ -128,7 +128,7 @@ def test_a_founder_that_lost_its_disk_does_not_restore_the_backup_when_it_restar
     startup = bootstrapping(bootstrap_from=backup)
     startup.others.status, startup.others.join = {B: LISTS_US}, {B: ADDED}
     startup.start().advance(2)
-    assert startup.node.cluster_offered("theirs")
+    assert startup.participation.cluster_offered("theirs")
     if has_first_entry:
         (founder,) = FIRST_ENTRY.configuration.members
         founders = Configuration((evolve(founder, instance_id="its-previous-instance"),), FORMAT)

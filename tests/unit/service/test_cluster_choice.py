@@ -5,7 +5,7 @@ import itertools
 import pytest
 from attrs import evolve
 
-from minicloud.service.cluster_choice import Action, MemberReport, OwnState, decide, decide_member, suspension
+from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide, decide_member, suspension
 
 EMPTY = OwnState("node1", bootstrap=True, data_dir="data/node1")
 OURS = OwnState("node1", True, True, "data/node1", "ours", frozenset({"node1", "node2"}), has_stored=True)

@@ -14,7 +14,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from minicloud.config import TlsSettings
-from minicloud.service.errors import StartError
+from minicloud.errors import StartError
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 from tests.support.certificates import Authority
 

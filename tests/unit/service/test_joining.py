@@ -8,8 +8,8 @@ from twisted.web.http_headers import Headers
 
 from minicloud.http import asking
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
-from minicloud.service import joining
-from minicloud.service.joining import FIRST_DELAY_S, JOINED_CHECK_S, MAX_DELAY_S
+from minicloud.identity import joining
+from minicloud.identity.joining import FIRST_DELAY_S, JOINED_CHECK_S, MAX_DELAY_S
 from tests.support.scripted_servers import Network, raw
 from tests.unit.service.startup import ADDED, A, B, Startup, bootstrapping
 
@@ -49,10 +49,10 @@ def test_a_node_asks_the_next_member_if_one_does_not_add_it(failure: object) -> 
 def test_a_refused_token_is_remembered_until_the_next_attempt(later: int) -> None:
     startup = Startup()
     startup.others.join = {A: 401}
-    assert startup.start().dependencies.members.is_token_refused
+    assert startup.start().surroundings.members.is_token_refused
     startup.others.join = {A: later}
     startup.advance(1)
-    assert not startup.dependencies.members.is_token_refused
+    assert not startup.surroundings.members.is_token_refused
 
 
 def test_the_delay_between_attempts_doubles_up_to_a_limit() -> None:
@@ -89,7 +89,7 @@ def test_stopping_cancels_the_attempt_to_join(response: object, captured_log) ->
     startup.participation.stop()
     startup.advance(100)
     assert len(startup.others.join_attempts) == 1
-    assert captured_log("minicloud.service.participation") == []
+    assert captured_log("minicloud.identity.participation") == []
 
 
 def test_only_changed_responses_are_logged(captured_log) -> None:
@@ -99,7 +99,7 @@ def test_only_changed_responses_are_logged(captured_log) -> None:
         if not startup.others.join_attempts:
             startup.start()
         startup.advance(30)
-    assert [line.split(" ", 4)[:4] for line in captured_log("minicloud.service.joining")] == [
+    assert [line.split(" ", 4)[:4] for line in captured_log("minicloud.identity.joining")] == [
         [A, "has", "added", "this"],
         [A, "did", "not", "add"],
         [A, "has", "added", "this"],
@@ -110,7 +110,7 @@ def test_a_repeated_failure_is_logged_once(captured_log) -> None:
     startup = Startup()
     startup.others.join = {A: 503}
     startup.start().advance(30)
-    assert captured_log("minicloud.service.joining") == [
+    assert captured_log("minicloud.identity.joining") == [
         "http://a:1 did not add this node to the cluster: status 503: this is a 503; trying again",
         "http://b:2 did not add this node to the cluster: connection refused; trying again",
     ]
@@ -120,7 +120,7 @@ def test_an_internal_error_ends_the_attempts_and_is_logged(captured_log) -> None
     startup = Startup()
     startup.others.join = {A: ZeroDivisionError()}
     startup.start()
-    assert captured_log("minicloud.service.participation") == ["stopped trying to join the cluster"]
+    assert captured_log("minicloud.identity.participation") == ["stopped trying to join the cluster"]
 
 
 @pytest.mark.parametrize("server", ["a:1", "[::1]:1", "project_node-1:1", "[fe80::1%eth0]:1"])
@@ -174,7 +174,7 @@ def test_the_status_does_not_quote_the_path_of_a_join_url(path: str, shown: str)
 
 def test_a_member_that_rejects_one_token_is_asked_with_the_next() -> None:
     startup = Startup()
-    startup.dependencies.members.tokens = ["new", "old"]
+    startup.surroundings.members.tokens = ["new", "old"]
     startup.others.join = {A: 401, B: 503}
     startup.start()
     assert [server for _, server in startup.others.join_attempts] == [A, A, B]

@@ -8,7 +8,7 @@ from twisted.internet.task import Clock
 from twisted.web.http_headers import Headers
 
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent
-from minicloud.node.conditions import Condition, Conditions
+from minicloud.node.conditions import Conditions, NodeCondition
 from minicloud.raft.configuration import Member
 from minicloud.service.leader_reach import LOOK_S, RECHECK_S, LeaderReach
 
@@ -36,7 +36,7 @@ class Follower:
 
     @property
     def problem(self) -> str:
-        return self.node.conditions.problem(Condition.LEADER_UNREACHABLE)
+        return self.node.conditions.problem(NodeCondition.LEADER_UNREACHABLE)
 
     def advance(self, seconds: float) -> None:
         self.clock.pump([LOOK_S] * round(seconds / LOOK_S))

@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.http.sender import NoResponse
-from minicloud.service.joining import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
+from minicloud.identity.joining import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
 from minicloud.storage.errors import Damaged
 from minicloud.storage.identity import IDENTITY_FILE
 from tests.unit.service.startup import ADDED, A, B, Startup, after_bootstrap, bootstrapping, connection_refused, status
@@ -23,7 +23,7 @@ def damaged() -> tuple[Startup, Damaged]:
 
 def begin_rebuilding(startup: Startup, damage: Damaged) -> list[object]:
     results: list[object] = []
-    work = rebuild(startup.settings, startup.files, damage, startup.dependencies)
+    work = rebuild(startup.files, damage, startup.surroundings)
     Deferred.fromCoroutine(work).addBoth(results.append)
     return results
 

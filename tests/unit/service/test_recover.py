@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
+from minicloud.errors import StartError
 from minicloud.kv.commands import Keyed, Put, Restore, Stage
 from minicloud.kv.revisions import REVISION_GAP
 from minicloud.kv.watch_buffer import Position
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind, HardState, SnapshotMeta
-from minicloud.service.errors import StartError
 from minicloud.service.recover import main, open_survivor, read_survivor, recover
 from minicloud.storage.errors import FolderInUse
 from minicloud.storage.files import Files
@@ -153,7 +153,7 @@ def test_old_members_cannot_stop_the_recovered_cluster() -> None:
     again.others.status = {A: status(OLD, ("kv.example:9001",))}
     again.start().advance(2)
     assert again.put().created
-    again.node.claimed("node2", OLD)
+    again.participation.claimed("node2", OLD)
     assert not again.put().created
 
 

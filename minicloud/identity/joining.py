@@ -9,6 +9,7 @@ import enum
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from math import inf
 from random import Random
 from urllib.parse import urlsplit
 
@@ -23,13 +24,14 @@ from minicloud import __version__
 from minicloud.client.servers import member_server, origin_of
 from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.errors import StartError
 from minicloud.http.asking import MAX_DOCUMENT_BYTES, WrongResponse, ask
 from minicloud.http.sender import RequestFailed, Sender, found_no_server
-from minicloud.node.conditions import Condition
+from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide
+from minicloud.identity.presence import NodePresence
+from minicloud.node.conditions import NodeCondition
 from minicloud.node.node import Node
 from minicloud.node.status import JoinRequest
-from minicloud.service.cluster_choice import Action, MemberReport, OwnState, decide
-from minicloud.service.errors import StartError
 from minicloud.status import ClusterStatusDocument
 from minicloud.storage.errors import Damaged, DiskFull, StorageError
 from minicloud.storage.files import Files
@@ -202,9 +204,10 @@ def _detail(body: bytes) -> str:
 
 
 @frozen
-class Dependencies:
+class Surroundings:
     """The objects used to find and join a cluster."""
 
+    settings: Settings
     members: MemberClient
     reactor: IReactorTime
     random: Random
@@ -219,7 +222,7 @@ class Dependencies:
             delay_s = min(delay_s * DELAY_FACTOR, max_delay_s)
 
 
-class Stage(enum.Enum):
+class JoinStage(enum.Enum):
     """How far a data folder has come. Only in the first stage may a node ask to be added: later, that could undo its removal."""
 
     JOINING = "joining"
@@ -233,52 +236,39 @@ class JoinRecord(Struct, frozen=True):
     """What a node must remember about its joining. Its log does not tell an interrupted join from a removal."""
 
     cluster_id: str
-    stage: Stage
+    stage: JoinStage
     first_addresses: tuple[str, str] | None
     """The addresses with which the node first started; None once it has started with others."""
 
 
 class Joining:
-    """Makes this node a member that is listed with its current addresses, and replaces its data folder if that is excluded.
+    """Makes this node a member that is listed with its current addresses."""
 
-    ``is_suspended`` tells whether it is unclear which cluster this node belongs to.
-    """
-
-    def __init__(
-        self,
-        settings: Settings,
-        storage: Storage,
-        node: Node,
-        dependencies: Dependencies,
-        is_suspended: Callable[[], bool],
-    ) -> None:
+    def __init__(self, storage: Storage, node: Node, presence: NodePresence, surroundings: Surroundings) -> None:
         """Raises StorageError."""
-        self._settings = settings
+        self._settings = settings = surroundings.settings
         self._storage = storage
         self._node = node
-        self._dependencies = dependencies
-        self._members, self._reactor, self._pauses = dependencies.members, dependencies.reactor, dependencies.pauses
-        self._is_suspended = is_suspended
+        self._presence = presence
+        self._members, self._reactor, self._pauses = surroundings.members, surroundings.reactor, surroundings.pauses
         self._addresses = str(settings.raft_addr), str(settings.advertise_addr)
         self._record = storage.read_record(_RECORD, JoinRecord)
         self._stage = self._stage_at_start()
         self._has_moved = self._has_other_addresses()
-        self._is_replacing = False
         # An operator may have added a node without join_url under another name, such as that of a proxy. That name stays until it moves.
         if settings.join_url or self._has_moved or node.status().configuration.voters == (settings.node_id,):
-            node.presence.announce(self._addresses)
-        node.presence.on_excluded = self._begin_replacing
+            presence.announce(self._addresses)
 
-    def _stage_at_start(self) -> Stage:
+    def _stage_at_start(self) -> JoinStage:
         """Return the recorded stage, unless the log shows a later one: minicloud 0.2 may have run on the folder since."""
         status, record = self._node.status(), self._record
         if not status.cluster_id:
-            return Stage.JOINING if self._settings.join_url or self._members.has_preferred else Stage.ADDED
-        if self._node.presence.has_been_member:
-            return Stage.MEMBER
+            return JoinStage.JOINING if self._settings.join_url or self._members.has_preferred else JoinStage.ADDED
+        if self._presence.has_been_member:
+            return JoinStage.MEMBER
         if record is not None and record.cluster_id in ("", status.cluster_id):
             return record.stage
-        return Stage.MEMBER if self._node.may_be_member or status.state == "Removed" else Stage.JOINING
+        return JoinStage.MEMBER if self._presence.may_be_member or status.state == "Removed" else JoinStage.JOINING
 
     def _has_other_addresses(self) -> bool:
         """Return whether this data folder has ever run at other addresses."""
@@ -287,7 +277,7 @@ class Joining:
         others = [each for each in self._node.status().configuration.members if each.node_id != self._settings.node_id]
         return any(self._addresses[0] == other.raft_addr or self._addresses[1] == other.http_addr for other in others)
 
-    def _reach(self, stage: Stage) -> None:
+    def _reach(self, stage: JoinStage) -> None:
         """Record the stage. Raises StorageFailed."""
         self._stage = stage
         record = JoinRecord(self._storage.identity.cluster_id, stage, None if self._has_moved else self._addresses)
@@ -307,9 +297,6 @@ class Joining:
                 raft=str(self._settings.raft_addr),
                 http=str(self._settings.advertise_addr),
             )
-        if self._node.presence.is_excluded:
-            self._begin_replacing()
-            return
         # The node may have left its cluster meanwhile.
         self._reach(self._stage if self._storage.identity.cluster_id else self._stage_at_start())
         pauses, has_asked, instance_id = self._pauses(), False, self._storage.identity.instance_id
@@ -325,23 +312,25 @@ class Joining:
     def _uses(self, instance_id: str) -> bool:
         """Return whether this node still takes part with that data folder."""
         is_same = self._storage.identity.instance_id == instance_id
-        return is_same and self._node.is_running and not self._node.presence.is_excluded
+        return is_same and self._node.is_running and not self._presence.is_excluded
 
     async def _request_join(self) -> bool:
         """Send a join request with this node's current addresses; return whether it succeeded."""
         status = self._node.status()
         if status.is_leader:
             return True  # a leader records its addresses itself
-        may_add = self._stage is Stage.JOINING or not status.cluster_id
+        may_add = self._stage is JoinStage.JOINING or not status.cluster_id
         request = evolve(join_request(self._settings, self._storage.identity), only="" if may_add else "move")
         # A node that hears from a leader has not been removed.
         is_granted = await self._members.request_join(request, may_drop_limit=status.leader is not None)
         problem = "This node cannot join: a node in its join_url rejects its auth_token (401)."
         self._node.conditions.set(
-            Condition.WRONG_TOKEN, problem if self._members.is_token_refused else "", lambda: not self._node.cluster_id
+            NodeCondition.WRONG_TOKEN,
+            problem if self._members.is_token_refused else "",
+            lambda: not self._node.cluster_id,
         )
-        if is_granted and self._stage is Stage.JOINING and self._uses(request.instance_id):
-            self._reach(Stage.ADDED)
+        if is_granted and self._stage is JoinStage.JOINING and self._uses(request.instance_id):
+            self._reach(JoinStage.ADDED)
         return is_granted
 
     def _is_settled(self, has_asked: bool) -> bool:
@@ -352,12 +341,12 @@ class Joining:
 
         After a join request, we check the committed configuration, because an uncommitted one may be lost if the leader fails.
         """
-        if self._is_suspended():
+        if self._node.conditions.problem(NodeCondition.TWO_CLUSTERS):
             return True
-        if self._stage is not Stage.MEMBER:
-            if not self._node.presence.has_been_member:
+        if self._stage is not JoinStage.MEMBER:
+            if not self._presence.has_been_member:
                 return False
-            self._reach(Stage.MEMBER)
+            self._reach(JoinStage.MEMBER)
         status = self._node.status()
         # Do not ask to join if our own removal is in the log but not known to be committed. This happens when a leader
         # removes itself and restarts: it forgets its commit index, so its state is not "Removed".
@@ -367,30 +356,10 @@ class Joining:
         member = configuration.get(self._settings.node_id)
         return member is not None and member.addresses == self._addresses
 
-    # Replacing an excluded data folder
-
-    def _begin_replacing(self) -> None:
-        if self._settings.join_url and not self._is_replacing:
-            self._is_replacing = True
-            Deferred.fromCoroutine(self._replace()).addErrback(self._node.fail)
-
-    async def _replace(self) -> None:
-        """Like :func:`rebuild`, but while the node runs, and without a time limit: the original of a copy may run for long."""
-        new_id, cluster_id = self._dependencies.new_id(), self._storage.identity.cluster_id
-        pauses = self._pauses(MAX_SETTLING_DELAY_S)
-        identity = None
-        while identity is None:
-            await next(pauses)
-            if not self._node.is_running:
-                return
-            identity = await _ask_to_replace(self._settings, self._members, cluster_id, new_id)
-        if not self._node.is_running:
-            return
-        kept = self._node.start_over(identity)
-        _log.warn("the old copy of the data is in {kept}; delete it when you no longer need it", kept=kept)
-        self._is_replacing, self._record = False, None
-        self._reach(Stage.ADDED)
-        await self.run()
+    def start_over(self) -> None:
+        """Record that the cluster has added this node's new data folder."""
+        self._record = None
+        self._reach(JoinStage.ADDED)
 
 
 def join_request(settings: Settings, identity: Identity) -> JoinRequest:
@@ -404,7 +373,7 @@ def join_request(settings: Settings, identity: Identity) -> JoinRequest:
     )
 
 
-async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencies: Dependencies) -> None:
+async def rebuild(files: Files, damage: Damaged, surroundings: Surroundings) -> None:
     """Replace a damaged data folder with an empty one, after the cluster has added this node as a new instance.
 
     The damage may have erased this node's last vote, so the node could vote twice in a term. To prevent that, the node joins with
@@ -414,31 +383,36 @@ async def rebuild(settings: Settings, files: Files, damage: Damaged, dependencie
     another cluster. In both cases nothing has changed on disk.
     """
     _log.warn("{problem}; this node asks its cluster to rebuild it", problem=damage.problem)
-    cluster_id, new_id = _cluster_of(files), dependencies.new_id()
-    pauses = dependencies.pauses(MAX_SETTLING_DELAY_S)
-    until_s = dependencies.reactor.seconds() + REBUILD_TIMEOUT_S
-    while True:
-        # Run one more round after the deadline. Otherwise, an unresponsive member could use up the whole timeout in the first
-        # round, and there would be no retry.
-        is_last = dependencies.reactor.seconds() >= until_s
-        if identity := await _ask_to_replace(settings, dependencies.members, cluster_id, new_id):
-            break
-        if is_last:
-            raise damage
-        await next(pauses)
+    until_s = surroundings.reactor.seconds() + REBUILD_TIMEOUT_S
+    identity = await ask_to_replace(
+        surroundings, _cluster_of(files), surroundings.pauses(MAX_SETTLING_DELAY_S), until_s
+    )
+    if identity is None:
+        raise damage
     kept = replace_folder(files, identity)
     _log.warn("the damaged data is in {kept}; delete it when you no longer need it", kept=kept)
 
 
-async def _ask_to_replace(settings: Settings, members: MemberClient, cluster_id: str, new_id: str) -> Identity | None:
-    """Ask once to be listed with the instance id ``new_id``. Return the new identity if that was granted. Raises StartError.
+async def ask_to_replace(
+    surroundings: Surroundings, cluster_id: str, pauses: Iterator[Deferred[None]], until_s: float = inf
+) -> Identity | None:
+    """Ask to be listed with a new instance id. Return the new identity if that was granted by ``until_s``. Raises StartError.
 
     ``cluster_id`` is that of the old data folder. If that cluster has removed this node, it stays out.
     """
+    settings, members, new_id = surroundings.settings, surroundings.members, surroundings.new_id()
     own = OwnState(settings.node_id, data_dir=str(settings.data_dir), cluster_id=cluster_id)
-    identity = Identity(settings.node_id, new_id, await _cluster_to_join(own, members))
-    request = evolve(join_request(settings, identity), only="replace" if identity.cluster_id == cluster_id else "")
-    return identity if identity.cluster_id and await members.request_join(request, may_drop_limit=True) else None
+    while True:
+        # Run one more round after the deadline. Otherwise, an unresponsive member could use up the whole timeout in the first
+        # round, and there would be no retry.
+        is_last = surroundings.reactor.seconds() >= until_s
+        identity = Identity(settings.node_id, new_id, await _cluster_to_join(own, members))
+        request = evolve(join_request(settings, identity), only="replace" if identity.cluster_id == cluster_id else "")
+        if identity.cluster_id and await members.request_join(request, may_drop_limit=True):
+            return identity
+        if is_last:
+            return None
+        await next(pauses)
 
 
 async def _cluster_to_join(own: OwnState, members: MemberClient) -> str:

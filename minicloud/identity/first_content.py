@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from minicloud.backups import BadBackup, verify
+from minicloud.errors import StartError
 from minicloud.inputs.entries import Entry
 from minicloud.inputs.text import BadInput, TextFile
 from minicloud.kv.contents import records_of
@@ -22,7 +23,6 @@ from minicloud.kv.revisions import first_revision
 from minicloud.kv.views import FrozenView
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.service.errors import StartError
 from minicloud.storage.snapshot_format import snapshot_record, snapshot_start
 from minicloud.storage.storage import Storage
 from minicloud.web.routes.backup import BackupKeys

@@ -1,6 +1,6 @@
 """Brings a node into its cluster: finds out which cluster that is, and founds or joins it.
 
-:mod:`minicloud.service.cluster_choice` makes the decisions, and this module carries them out.
+:mod:`minicloud.identity.cluster_choice` makes the decisions, and this module carries them out.
 """
 
 from __future__ import annotations
@@ -15,13 +15,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.config import Settings
-from minicloud.node.conditions import Condition
-from minicloud.node.node import Node
-from minicloud.peer.dialling import RETRY_MAX_S
-from minicloud.peer.links import PeerLinks
-from minicloud.raft.configuration import Configuration, Member, Suffrage
-from minicloud.raft.entries import Entry, EntryKind
-from minicloud.service.cluster_choice import (
+from minicloud.errors import StartError
+from minicloud.identity.cluster_choice import (
     Action,
     Decision,
     MemberReport,
@@ -33,13 +28,24 @@ from minicloud.service.cluster_choice import (
     suspension,
     warning,
 )
-from minicloud.service.errors import StartError
-from minicloud.service.first_content import FIRST_TERM, FirstContent
-from minicloud.service.joining import MAX_SETTLING_DELAY_S, Dependencies, Joining
-from minicloud.storage.errors import StorageError
+from minicloud.identity.first_content import FIRST_TERM, FirstContent
+from minicloud.identity.joining import MAX_SETTLING_DELAY_S, Joining, Surroundings, ask_to_replace
+from minicloud.identity.presence import NodePresence
+from minicloud.identity.rivals import Rivals
+from minicloud.node.conditions import NodeCondition
+from minicloud.node.errors import NodeStopping
+from minicloud.node.node import Node
+from minicloud.node.status import NodeStatus
+from minicloud.peer.dialling import RETRY_MAX_S
+from minicloud.peer.identity import LocalPeer
+from minicloud.peer.links import PeerLinks
+from minicloud.raft.configuration import Configuration, Member, Suffrage
+from minicloud.raft.entries import Entry, EntryKind
+from minicloud.storage.errors import DiskFull, StorageError
+from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
 from minicloud.tasks import NamedTasks
-from minicloud.wire.handshake import FORMAT, Claim
+from minicloud.wire.handshake import FORMAT, Claim, Rulings
 
 FRESH_S = 0.1
 """Maximum age of the members' responses when we create a cluster. If they are older, we ask again: our process may have been
@@ -60,6 +66,8 @@ PATIENCE_S = 10.0
 FORGET_S = 10.0
 """How long we warn about a rival after we last met it. A rival that runs dials every two seconds."""
 
+_SUSPENSIONS = (NodeCondition.TWO_CLUSTERS, NodeCondition.WAITING)
+
 _log = Logger()
 
 
@@ -74,30 +82,30 @@ class _Meeting:
 
 
 class Participation:
-    """Brings a node into its cluster, and keeps it in the right one.
+    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and Belonging).
 
     ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a StorageError if the disk fails.
     """
 
     def __init__(
         self,
-        settings: Settings,
         storage: Storage,
         node: Node,
-        links: PeerLinks,
-        dependencies: Dependencies,
+        surroundings: Surroundings,
         on_failed: Callable[[Exception], object],
+        process_id: str,
     ) -> None:
-        self._settings = settings
+        """``process_id`` tells this process from others with the same data folder. Raises StorageError."""
+        self._settings, self._surroundings = surroundings.settings, surroundings
         self._storage = storage
         self._node = node
-        self._links = links
-        self._members, self._reactor = dependencies.members, dependencies.reactor
-        self._joining = Joining(settings, storage, node, dependencies, lambda: bool(self._suspension))
-        self._pauses, self._new_id = dependencies.pauses, dependencies.new_id
+        self._members, self._reactor = surroundings.members, surroundings.reactor
+        self.rivals = Rivals(storage, self._rulings_changed)
+        self.presence = NodePresence(process_id, node, self.rivals, self._begin_joining)
+        self._joining = Joining(storage, node, self.presence, surroundings)
         self._on_failed = on_failed
         self._tasks = NamedTasks(self._work_failed)
-        """The work in progress: ``start``, then ``join`` and ``watch``."""
+        """The work in progress: ``start``, then ``watch``, and ``join`` or ``replace``."""
         self._is_stopped = False
         self._may_found = True
         """False once this node has left its cluster for another one."""
@@ -105,17 +113,39 @@ class Participation:
         """Whether the backup of ``bootstrap_from`` is being written to the data folder."""
         self._meetings: dict[str, _Meeting] = {}
         """The rivals that we have met lately, by their ids."""
-        self._suspension = ""
-        """Why the node is suspended; empty if it is not."""
+        self._warnings: dict[str, str] = {}
+        """Those that this cluster does not give way to, each with a message for the operator."""
+        self._is_founding, self._bootstrap_expect = False, 0
+        """See NodeStatus."""
         self._first_content: FirstContent | None = None
         """The backup to load if this node founds a cluster; None unless ``bootstrap_from`` is set."""
-        self.is_listening = False
+        self._is_listening = False
         """Whether this node accepts peers."""
-        node.on_claimed = self._claimed
-        node.rivals.on_changed = self._verdicts_changed
+        node.belonging = self
 
-    def start(self) -> None:
-        """Find out which cluster this node belongs to, and take part in it."""
+    def local_peer(self, max_store_bytes: int) -> LocalPeer:
+        """Return this node, as it identifies itself in a handshake."""
+        node, http_addr = self._node, str(self._settings.advertise_addr)
+        return LocalPeer(
+            node.node_id,
+            lambda: self._storage.identity.instance_id,
+            lambda: node.cluster_id,
+            lambda: node.driver.raft.log.configuration_index,
+            cluster_format=lambda: node.cluster_format,
+            max_store_bytes=max_store_bytes,
+            presence=self.presence,
+            claim=lambda: Claim(http_addr, node.status().has_quorum, node.has_stored),
+            rulings=self.rivals.rulings,
+        )
+
+    def describe(self, status: NodeStatus) -> None:
+        """See Belonging."""
+        status.is_founding, status.bootstrap_expect = self._is_founding, self._bootstrap_expect
+        status.suspended_for, status.other_clusters = tuple(self.rivals.known.suspended_for), self._warnings
+
+    def start(self, links: PeerLinks) -> None:
+        """Find out which cluster this node belongs to, and take part in it over ``links``."""
+        self._links = links
         self._begin("start", self._start)
 
     def stop(self) -> None:
@@ -148,15 +178,17 @@ class Participation:
                 _log.info("bootstrap is ignored: the data folder already belongs to cluster {id}", id=status.cluster_id)
         elif status.term or status.last_log_index:  # the node crashed while it founded or left a cluster
             self._storage.leave_cluster()
-            self._node.load()
-        self._follow_verdicts()
+            self._load()
+        self._follow_rulings()
         if status.configuration.quorum > 1:
             # Start before we have asked the members which cluster is the right one. That is safe even if ours is the wrong
             # one, because this node cannot acknowledge a write on its own.
             self._take_part()
         elif settings.bootstrap_from is not None and self._is_new:
             configuration = founding_configuration(settings, self._storage)
-            content = FirstContent(settings.bootstrap_from, status.cluster_id or self._new_id(), configuration)
+            content = FirstContent(
+                settings.bootstrap_from, status.cluster_id or self._surroundings.new_id(), configuration
+            )
             await content.check(self._reactor)
             self._first_content = content
         reports = await self._choose()
@@ -166,35 +198,35 @@ class Participation:
             await self._store(self._first_content, reports)
         self._take_part()
         self._begin("watch", self._watch)
-        self._begin("join", self._joining.run)
+        self._begin_joining()
 
     async def _choose(self) -> list[MemberReport]:
         """Ask the members until it is clear which cluster this node belongs to. Return their last responses."""
-        settings, node = self._settings, self._node
+        settings = self._settings
         if not self._storage.identity.cluster_id:
-            node.is_founding = settings.bootstrap or settings.bootstrap_expect > 0
-            node.bootstrap_expect = settings.bootstrap_expect
-        pauses = self._pauses(MAX_EXPECTING_DELAY_S if settings.bootstrap_expect else MAX_SETTLING_DELAY_S)
+            self._is_founding = settings.bootstrap or settings.bootstrap_expect > 0
+            self._bootstrap_expect = settings.bootstrap_expect
+        pauses = self._surroundings.pauses(MAX_EXPECTING_DELAY_S if settings.bootstrap_expect else MAX_SETTLING_DELAY_S)
         old_rounds = 0
         while True:
-            has_announced, begun_s = node.is_founding, self._reactor.seconds()
+            has_announced, begun_s = self._is_founding, self._reactor.seconds()
             reports = await self._members.ask()
             decision = decide(self._own(), reports, has_announced=has_announced)
             is_old = self._reactor.seconds() - begun_s > FRESH_S
             if decision.action is Action.CREATE and is_old and old_rounds < MAX_OLD_ROUNDS:
                 old_rounds += 1
                 continue
-            node.is_founding = decision.action is Action.WAIT
+            self._is_founding = decision.action is Action.WAIT
             if decision.action not in (Action.WAIT, Action.YIELD, Action.EXPECT):
                 break
-            if node.is_founding and not has_announced:
+            if self._is_founding and not has_announced:
                 continue
-            self._suspend(Condition.WAITING, decision.reason)
+            self._suspend(NodeCondition.WAITING, decision.reason)
             if decision.action is Action.EXPECT:
                 self._take_part()
             await next(pauses)
-        node.bootstrap_expect = 0
-        self._follow_verdicts()
+        self._bootstrap_expect = 0
+        self._follow_rulings()
         self._meet(reports)
         self._carry_out(decision)
         return reports
@@ -236,14 +268,17 @@ class Participation:
         self._reload()
         _log.info("the cluster begins with the {count} keys of the backup", count=len(self._node.store))
 
-    def _reload(self) -> None:
+    def _load(self) -> None:
         self._node.load()
-        self._suspension = ""
-        self._follow_verdicts()
+        self.presence.load()
+
+    def _reload(self) -> None:
+        self._load()
+        self._follow_rulings()
 
     def _listen(self) -> None:
-        if not self.is_listening:
-            self.is_listening = True
+        if not self._is_listening:
+            self._is_listening = True
             self._links.listen(str(self._settings.raft_addr))
 
     def _take_part(self) -> None:
@@ -252,11 +287,64 @@ class Participation:
             self._node.start(self._links)
         self._node.lobby.close()
 
+    # Joining
+
+    def cluster_offered(self, cluster_id: str) -> bool:
+        """See IdentityEvents. This node joins the first cluster that dials it."""
+        if not self._node.is_running or cluster_id == self.rivals.known.left:
+            return False
+        try:
+            self._storage.set_cluster(cluster_id)
+        except DiskFull as error:
+            _log.error("this node cannot join a cluster: {error}", error=error)
+            return False
+        except StorageError as error:
+            self._node.driver.failed(error)
+            return False
+        _log.info("this node has joined cluster {cluster_id}", cluster_id=cluster_id)
+        return True
+
+    def removal_claimed(self, node_id: str, configuration_index: int) -> None:
+        """See IdentityEvents."""
+        driver = self._node.driver
+        if driver.is_running and driver.gate.tell(driver.raft.removal_claimed, configuration_index):
+            own = driver.raft.log.configuration.get(self._node.node_id)
+            _log.warn(
+                "node {peer} says that this node was removed from the cluster. To add it again: cloudctl join {node} {address}",
+                peer=node_id,
+                node=self._node.node_id,
+                address="RAFT_ADDR" if own is None else f"{own.raft_addr} --http-addr {own.http_addr}",
+            )
+
+    def _begin_joining(self) -> None:
+        if not self.presence.is_excluded:
+            self._begin("join", self._joining.run)
+        elif self._settings.join_url:
+            self._begin("replace", self._replace)
+
+    async def _replace(self) -> None:
+        """Like ``joining.rebuild``, but while the node runs, and without a time limit: the original of a copy may run for long."""
+        pauses = self._surroundings.pauses(MAX_SETTLING_DELAY_S)
+        await next(pauses)
+        identity = await ask_to_replace(self._surroundings, self._node.cluster_id, pauses)
+        if identity is None or not self._node.is_running:
+            return
+        self._node.stop()
+        kept = self._storage.start_over(identity)
+        self._load()
+        self._node.on_tokens_removed()
+        self.rivals.carry_over()
+        self._node.start(self._links)
+        _log.warn("the old copy of the data is in {kept}; delete it when you no longer need it", kept=kept)
+        self._joining.start_over()
+        self._tasks.cancel("join")
+        self._begin_joining()
+
     # Rivals
 
     async def _watch(self) -> None:
         """Ask the members again and again, for as long as there is a rival, or this founder may still find one."""
-        rivals, pauses = self._node.rivals, self._pauses(MAX_SETTLING_DELAY_S)
+        rivals, pauses = self.rivals, self._surroundings.pauses(MAX_SETTLING_DELAY_S)
         while self._meetings or rivals.known.is_searching or rivals.known.suspended_for:
             await next(pauses)
             cluster_id = self._storage.identity.cluster_id
@@ -267,7 +355,7 @@ class Participation:
                 if rivals.known.is_searching and is_search_over(self._own(), reports):
                     rivals.end_search()
 
-    def _claimed(self, node_id: str, cluster_id: str, claim: Claim) -> None:
+    def claimed(self, node_id: str, cluster_id: str, claim: Claim = Claim()) -> None:  # noqa: B008
         """React to a node of another cluster that treats this node as a member. It dials again in two seconds."""
         if self._is_loading or self._is_stopped:
             return
@@ -286,10 +374,31 @@ class Participation:
             self._fail(error)
         self._begin("watch", self._watch)
 
+    def in_other_cluster(self, node_id: str, cluster_id: str) -> None:
+        """See IdentityEvents. If the peer's cluster was recovered from ours (``cloudctl recover``), ours is obsolete."""
+        if is_recovered_from(cluster_id, self._node.cluster_id):
+            self.claimed(node_id, cluster_id)
+
+    def rulings_told(self, node_id: str, rulings: Rulings) -> None:
+        """See IdentityEvents."""
+        try:
+            if self._node.is_running:
+                self.rivals.hear(node_id, rulings)
+        except StorageError as error:
+            self._node.driver.failed(error)
+
+    def dismiss(self, cluster_id: str) -> None:
+        """See Belonging."""
+        try:
+            self.rivals.dismiss(cluster_id, self._warnings)
+        except StorageError as error:
+            self._node.driver.failed(error)
+            raise NodeStopping from None
+
     def _consider(self, reports: Sequence[MemberReport]) -> None:
         """Give way if these reports demand it, and update the warnings."""
         self._meet(reports)
-        if self._node.rivals.known.suspended_for:  # the members respond by HTTP, but the rival may only dial
+        if self.rivals.known.suspended_for:  # the members respond by HTTP, but the rival may only dial
             reports = [*reports, *(each.report for each in self._meetings.values())]
         self._carry_out(decide_member(self._own(), reports))
 
@@ -308,35 +417,34 @@ class Participation:
         }
 
     def _warn(self) -> None:
-        own, rivals = self._own(), self._node.rivals
+        own = self._own()
         met = {rival: each.report for rival, each in self._meetings.items() if rival not in own.suspended_for}
-        before, rivals.warnings = rivals.warnings, {rival: warning(own, report) for rival, report in met.items()}
-        for rival in sorted(rivals.warnings.keys() - before.keys()):
-            _log.warn("{warning}", warning=rivals.warnings[rival])
+        before, self._warnings = self._warnings, {rival: warning(own, report) for rival, report in met.items()}
+        for rival in sorted(self._warnings.keys() - before.keys()):
+            _log.warn("{warning}", warning=self._warnings[rival])
 
-    def _verdicts_changed(self) -> None:
+    def _rulings_changed(self) -> None:
         self._meet(())
         self._warn()
-        self._follow_verdicts()
-        self._node.tell_verdicts()
+        self._follow_rulings()
+        self._node.driver.refresh_links()
         self._begin("watch", self._watch)
         if not self._suspension:
-            self._begin("join", self._joining.run)
+            self._begin_joining()
 
-    def _follow_verdicts(self) -> None:
+    def _follow_rulings(self) -> None:
         """Suspend or resume the node, as its record of rivals demands."""
-        if findings := self._node.rivals.known.suspended_for:
-            self._suspend(Condition.TWO_CLUSTERS, suspension(self._own(), findings))
+        if findings := self.rivals.known.suspended_for:
+            self._suspend(NodeCondition.TWO_CLUSTERS, suspension(self._own(), findings))
         elif self._suspension:
-            if self._node.rivals.known.dismissed:
+            if self.rivals.known.dismissed:
                 _log.info("this node serves again: the other cluster was dismissed")
-            self._suspension = ""
             self._resume()
 
     # Decisions
 
     def _own(self) -> OwnState:
-        settings, status, known = self._settings, self._node.status(), self._node.rivals.known
+        settings, status, known = self._settings, self._node.status(), self.rivals.known
         return OwnState(
             settings.node_id,
             settings.bootstrap and self._may_found,
@@ -374,16 +482,16 @@ class Participation:
             _log.warn("{reason}", reason=decision.reason)
             self._leave(rival)
         elif action is Action.SUSPEND and rival is not None:
-            self._node.rivals.suspend_for(rival.cluster_id, decision.reason)
+            self.rivals.suspend_for(rival.cluster_id, decision.reason)
         self._warn()
 
     def _create(self) -> None:
-        cluster_id = self._new_id() if self._first_content is None else self._first_content.cluster_id
+        cluster_id = self._surroundings.new_id() if self._first_content is None else self._first_content.cluster_id
         configuration = founding_configuration(self._settings, self._storage)
         first = Entry(FIRST_TERM, 1, kind=EntryKind.CONFIGURATION, configuration=configuration)
         self._node.stop()
         if self._has_others:
-            self._node.rivals.begin_search(cluster_id)
+            self.rivals.begin_search(cluster_id)
         self._storage.create_cluster(first, cluster_id)
         self._reload()
         _log.info("created cluster {cluster_id} with this node as its only member", cluster_id=cluster_id)
@@ -391,7 +499,7 @@ class Participation:
     def _leave(self, rival: MemberReport) -> None:
         has_company = bool(self._other_members())
         if has_company:
-            self._node.rivals.leave()
+            self.rivals.leave()
         self._node.stop()
         if has_company:
             self._links.abort_all()
@@ -402,18 +510,22 @@ class Participation:
             self._members.prefer(rival.server)
         self._take_part()
         self._tasks.cancel("join")
-        self._begin("join", self._joining.run)
+        self._begin_joining()
 
-    def _suspend(self, condition: Condition, problem: str) -> None:
+    @property
+    def _suspension(self) -> str:
+        """Why the node is suspended; empty if it is not."""
+        return "".join(map(self._node.conditions.problem, _SUSPENSIONS))
+
+    def _suspend(self, condition: NodeCondition, problem: str) -> None:
         if self._suspension != problem:
             _log.warn("{problem}", problem=problem)
-        self._suspension = problem
         self._resume()
-        self._node.suspend(condition, problem)
+        self._node.driver.suspend(condition, problem)
         self._node.lobby.close()
 
     def _resume(self) -> None:
-        for condition in (Condition.TWO_CLUSTERS, Condition.WAITING):
+        for condition in _SUSPENSIONS:
             self._node.conditions.set(condition, "")
 
 

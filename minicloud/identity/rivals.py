@@ -4,12 +4,12 @@ A cluster that gives way to a rival is *suspended*, until an operator *dismisses
 restart nor the rival's silence undoes them. Members pass them on to each other (see ``MemberList``), so they hold for the whole
 cluster. They cannot go through the log, because a suspended cluster often has no leader.
 
-:mod:`minicloud.service.cluster_choice` decides when to give way.
+:mod:`minicloud.identity.cluster_choice` decides when to give way.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
 from msgspec import Struct
@@ -19,7 +19,7 @@ from minicloud.node.errors import Suspended, UnknownCluster
 from minicloud.storage.errors import DiskFull
 from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
-from minicloud.wire.handshake import MAX_RIVALS, Verdicts
+from minicloud.wire.handshake import MAX_RIVALS, Rulings
 
 RECORD = "rivals"
 
@@ -41,12 +41,10 @@ class RivalsRecord(Struct, frozen=True):
 class Rivals:
     """The rivals of this node's cluster. Methods that change something may raise StorageError."""
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, storage: Storage, on_changed: Callable[[], object]) -> None:
         self._storage = storage
         self._record = self._saved = storage.read_record(RECORD, RivalsRecord) or RivalsRecord()
-        self.warnings: Mapping[str, str] = {}
-        """The rivals that this cluster does not give way to, each with a message for the operator. Kept in memory only."""
-        self.on_changed: Callable[[], object] = lambda: None
+        self._on_changed = on_changed
         """Called after a rival was dismissed, or the cluster was suspended for one."""
 
     @property
@@ -58,40 +56,40 @@ class Rivals:
         dismissed = record.dismissed if is_recovered_from(cluster_id, record.cluster_id) else ()
         return RivalsRecord(cluster_id, dismissed=dismissed, left=record.left)
 
-    def verdicts(self) -> Verdicts:
+    def rulings(self) -> Rulings:
         """Return what to tell the other members."""
         known = self.known
-        return Verdicts(tuple(known.suspended_for), known.dismissed)
+        return Rulings(tuple(known.suspended_for), known.dismissed)
 
     def suspend_for(self, cluster_id: str, finding: str) -> None:
         """Give way to a rival. ``finding`` tells the operator why."""
         self._merge({cluster_id: finding}, ())
 
-    def hear(self, node_id: str, verdicts: Verdicts) -> None:
-        """Adopt the verdicts of another member."""
-        found = {each: f"member {node_id} has given way to cluster {each}" for each in verdicts.suspended_for}
-        self._merge(found, verdicts.dismissed)
+    def hear(self, node_id: str, rulings: Rulings) -> None:
+        """Adopt the rulings of another member."""
+        found = {each: f"member {node_id} has given way to cluster {each}" for each in rulings.suspended_for}
+        self._merge(found, rulings.dismissed)
 
-    def dismiss(self, cluster_id: str) -> None:
-        """Ignore a rival for good. Raises UnknownCluster, and Suspended if the disk is full."""
+    def dismiss(self, cluster_id: str, met: Collection[str]) -> None:
+        """Ignore a rival for good. ``met`` are those that are not on record. Raises UnknownCluster, and Suspended if the disk is full."""
         known = self.known
-        if cluster_id not in (*known.suspended_for, *self.warnings, *known.dismissed):
+        if cluster_id not in (*known.suspended_for, *met, *known.dismissed):
             raise UnknownCluster(cluster_id)
         try:
             self._save(self._merged({}, (cluster_id,)))
         except DiskFull as error:
             raise Suspended(f"The disk of this node is full ({error}). Make room, and try again.") from None
-        self.on_changed()
+        self._on_changed()
 
     def _merge(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> None:
         merged = self._merged(found, dismissed)
         if merged != self.known:
             self._record = merged
             self.save()
-            self.on_changed()
+            self._on_changed()
 
     def _merged(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> RivalsRecord:
-        """Add verdicts. A dismissal is final, so all members come to the same result in any order."""
+        """Add rulings. A dismissal is final, so all members come to the same result in any order."""
         known = self.known
         dismissed = tuple(sorted({*known.dismissed, *dismissed}))
         rivals = sorted(each for each in {**found, **known.suspended_for}.items() if each[0] not in dismissed)
@@ -111,11 +109,11 @@ class Rivals:
         self._save(replace(self.known, left=self._storage.identity.cluster_id))
 
     def carry_over(self) -> None:
-        """Keep the verdicts, although the node has replaced its data folder."""
+        """Keep the rulings, although the node has replaced its data folder."""
         self._saved = RivalsRecord()
         self.save()
         if self._record.suspended_for:
-            self.on_changed()
+            self._on_changed()
 
     def save(self) -> None:
         """Write what is not on disk yet. If the disk is full, it holds in memory, and a later call writes it."""

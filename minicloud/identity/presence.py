@@ -3,7 +3,7 @@
 A copy has the instance id of its original, so peers would count its votes although it lacks entries or votes of the original. A node
 learns in a handshake that its folder is a copy: a leader has seen the folder acknowledge more than it holds, or a peer has a link
 with another process that uses the same folder. The node then *excludes* the folder for good. It comes back with a new one, see
-:mod:`minicloud.service.joining`.
+:mod:`minicloud.identity.joining`.
 """
 
 from __future__ import annotations
@@ -13,10 +13,9 @@ from collections.abc import Callable
 from msgspec import Struct
 from twisted.logger import Logger
 
-from minicloud.node.conditions import Condition
-from minicloud.node.driver import Driver
-from minicloud.node.membership import Membership
-from minicloud.node.rivals import Rivals
+from minicloud.identity.rivals import Rivals
+from minicloud.node.conditions import NodeCondition
+from minicloud.node.node import Node
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.progress import Acknowledged
 from minicloud.storage.errors import DiskFull, StorageError
@@ -44,30 +43,41 @@ class Exclusion(Struct):
 class NodePresence:
     """Implements the links' Presence. ``process_id`` must differ between all starts of a node."""
 
-    def __init__(self, process_id: str, rivals: Rivals) -> None:
+    def __init__(self, process_id: str, node: Node, rivals: Rivals, on_excluded: Callable[[], object]) -> None:
+        self._node = node
         self._process_id = process_id
         self._rivals = rivals
         self._addresses: tuple[str, str] | None = None
-        self.on_excluded: Callable[[], object] = lambda: None
+        self._on_excluded = on_excluded
+        self.load()
 
-    def load(self, driver: Driver, membership: Membership) -> None:
+    def load(self) -> None:
         """Use the state that the node has just loaded, and exclude the folder if it was before. Raises StorageError."""
-        self._driver, self._membership = driver, membership
-        membership.moves.own = self._addresses
+        driver = self._driver = self._node.driver
+        self._node.membership.moves.own = self._addresses
         record = driver.storage.read_record(_RECORD, Exclusion)
         is_same_cluster = record is not None and record.cluster_id == driver.storage.identity.cluster_id
         if record is not None and is_same_cluster and self._position <= record.position:
             _log.warn("{problem}", problem=record.problem)
-            driver.suspend(Condition.COPY, record.problem)
+            driver.suspend(NodeCondition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
         """Have the leader list this node with this Raft address and HTTP address. Call this before the node starts."""
-        self._addresses = self._membership.moves.own = addresses
+        self._addresses = self._node.membership.moves.own = addresses
 
     @property
     def is_excluded(self) -> bool:
         """Whether the data folder must be replaced before this node takes part again."""
-        return bool(self._driver.conditions.problem(Condition.COPY))
+        return bool(self._driver.conditions.problem(NodeCondition.COPY))
+
+    @property
+    def may_be_member(self) -> bool:
+        """Whether the last committed configuration, or a later one, lists this node with its current instance id or with none yet."""
+        raft = self._driver.raft
+        return any(
+            configuration.names_instance(raft.node_id, raft.instance_id)
+            for configuration in raft.log.configurations_from(raft.commit_index)
+        )
 
     @property
     def has_been_member(self) -> bool:
@@ -91,7 +101,7 @@ class NodePresence:
 
     def introduce(self, node_id: str, instance_id: str) -> Introduction:
         """See Presence."""
-        is_known = bool(instance_id) and self._membership.instance_of(node_id) == instance_id
+        is_known = bool(instance_id) and self._node.membership.instance_of(node_id) == instance_id
         acknowledged = self._driver.raft.acknowledged_by(node_id) if is_known else Acknowledged()
         return Introduction(self._process_id, self._addresses, acknowledged)
 
@@ -108,7 +118,7 @@ class NodePresence:
                 f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
                 f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
             )
-        return self._driver.conditions.problem(Condition.COPY).removesuffix(self._advice)
+        return self._driver.conditions.problem(NodeCondition.COPY).removesuffix(self._advice)
 
     def refused_as_copy(self, node_id: str) -> None:
         """See Presence."""
@@ -125,9 +135,9 @@ class NodePresence:
             f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. To add it again, "
             f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
         )
-        is_known = driver.conditions.problem(Condition.DISPLACED)
+        is_known = driver.conditions.problem(NodeCondition.DISPLACED)
         if driver.gate.tell(raft.removal_claimed, configuration_index) or not is_known:
-            driver.conditions.set(Condition.DISPLACED, problem, lambda: raft.is_removal_claimed)
+            driver.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
             _log.warn("{problem}", problem=problem)
 
     @property
@@ -140,7 +150,7 @@ class NodePresence:
             return
         record = Exclusion(reason + self._advice, driver.storage.identity.cluster_id, self._position)
         _log.warn("{problem}", problem=record.problem)
-        driver.suspend(Condition.COPY, record.problem)
+        driver.suspend(NodeCondition.COPY, record.problem)
         try:
             driver.storage.write_record(_RECORD, record)
         except DiskFull as error:
@@ -150,4 +160,4 @@ class NodePresence:
         except StorageError as error:
             driver.failed(error)
             return
-        self.on_excluded()
+        self._on_excluded()
