@@ -86,6 +86,11 @@ class Observed:
         value = (self.status or {}).get(name)
         return value if isinstance(value, dict) else {}
 
+    def texts(self, name: str) -> list[str]:
+        """Return a list of its status; empty if it is unknown."""
+        value = (self.status or {}).get(name)
+        return list(map(str, value)) if isinstance(value, list) else []
+
 
 @frozen
 class Verdict:
@@ -322,7 +327,7 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
     elif displaced := _with_problem(nodes, "displaced"):
         step = "Stop the machine that says this. To use it again, give it another node_id and an empty data folder."
         yield Verdict(code, "bad", title, _quote(displaced), step)
-    elif ids := sorted({str(each) for node in nodes for each in _list((node.status or {}).get("refused_ids"))}):
+    elif ids := sorted({each for node in nodes for each in node.texts("refused_ids")}):
         text = f"Another machine tries to use the id {', '.join(ids)}, and is refused."
         yield Verdict(code, "warn", title, text, "Stop it, or give it another node_id and an empty data folder.")
 
@@ -348,7 +353,7 @@ def _problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
 def _links(members: Sequence[Observed], leader: Observed | None, up: Mapping[str, bool | None]) -> Iterator[Verdict]:
     """Followers need each other only for an election, so nothing else shows that their link is broken."""
     unlinked = {
-        node.node_id: _list((node.status or {}).get("unlinked_ids"))
+        node.node_id: node.texts("unlinked_ids")
         for node in members
         if node.suffrage == "Voter" and up[node.node_id] and not _has_just_started(node)
     }
@@ -399,8 +404,8 @@ def _lag(members: Sequence[Observed], leader: Observed | None, up: Mapping[str, 
 
 
 def _files(members: Sequence[Observed]) -> Iterator[Verdict]:
-    refused = {node.node_id: _list((node.status or {}).get("refused_files")) for node in members}
-    if texts := [f"{name} cannot use its new {', '.join(map(str, each))}." for name, each in refused.items() if each]:
+    refused = {node.node_id: node.texts("refused_files") for node in members}
+    if texts := [f"{name} cannot use its new {', '.join(each)}." for name, each in refused.items() if each]:
         step = (
             "Correct the file before the node restarts. Its log says what is wrong; meanwhile it uses the old content."
         )
@@ -437,10 +442,6 @@ def _versions(members: Sequence[Observed]) -> Iterator[Verdict]:
 
 def _number(value: object) -> int | None:
     return value if type(value) is int and abs(value) < 2**64 else None
-
-
-def _list(value: object) -> list[object]:
-    return value if isinstance(value, list) else []
 
 
 def _failed_links(node: Observed, cause: str) -> list[str]:

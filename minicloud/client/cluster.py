@@ -7,10 +7,11 @@ configured servers (the addresses that the user gave), and matches them to membe
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from minicloud.client import responses
 from minicloud.client.errors import ClientError, ErrorResponse, FailedAttempt, NotFound, Unavailable
@@ -18,20 +19,10 @@ from minicloud.client.requests import ClientRequest
 from minicloud.client.results import ClusterMember, ClusterMembers, NodeReport
 from minicloud.client.routing import MEMBERS, Router, check_version
 from minicloud.client.servers import member_server
-from minicloud.client.transport import NodeResponse, Transport
+from minicloud.client.transport import Transport
 
 _STATUS = ClientRequest("GET", "/raft/status")
 _CLUSTER_STATUS = ClientRequest("GET", "/cluster/status")
-
-
-@frozen
-class _ConfiguredServers:
-    """The status of the configured servers."""
-
-    outcomes: Mapping[str, NodeResponse | FailedAttempt]
-    """Maps the base URL of each server to its response."""
-    by_node: Mapping[str, str]
-    """Maps the id of each node that responded to its base URL."""
 
 
 class ClusterQuery:
@@ -53,7 +44,9 @@ class ClusterQuery:
         for server in self._servers_to_try(leader, response.server):
             outcome = await self._router.send_once(server, MEMBERS, self._remaining_s())
             if not isinstance(outcome, FailedAttempt) and outcome.header("Minicloud-Node") == leader.node_id:
-                return _members_or(found, outcome)
+                with suppress(ClientError):
+                    return responses.members(outcome)
+                break
         return found
 
     async def reports(self) -> list[NodeReport]:
@@ -62,24 +55,44 @@ class ClusterQuery:
         A configured server that is no member is included if it has a problem, or if the nodes are in different clusters.
         """
         known = await self.members()
-        configured = await self._ask_configured()
-        reports = await self._transport.together(
-            self._report(member, known.server, configured) for member in known.members
-        )
-        reports += _strangers(configured, reports)
-        reports = await self._transport.together(
-            self._with_cluster(each, len(configured.outcomes) > 1) for each in reports
-        )
+        servers = self._router.configured
+        configured = dict(zip(servers, await self._transport.together(map(self._ask, servers)), strict=True))
+        reports = await self._transport.together(self._report(each, known.server, configured) for each in known.members)
+        for each in configured.values():  # A server that is no member may have the node id of one.
+            if each.node_id and _who(each) not in map(_who, reports):
+                reports.append(each)
+        reports = await self._transport.together(self._with_cluster(each, len(servers) > 1) for each in reports)
         clusters = {each.cluster_id for each in reports} - {""}
-        return [each for each in reports if each.member or len(clusters) > 1 or (each.status or {}).get("problem")]
+        return [each for each in reports if each.member or len(clusters) > 1 or _has_problem(each)]
+
+    async def _ask(self, server: str, request: ClientRequest = _STATUS) -> NodeReport:
+        """Return what a server says about itself. ``node_id`` is empty if no node has responded."""
+        outcome = await self._router.send_once(server, request, self._remaining_s())
+        if isinstance(outcome, FailedAttempt):
+            return NodeReport("", server, None, outcome.reason, None)
+        try:
+            status = responses.json_object(outcome)
+        except ClientError as error:
+            return NodeReport("", server, None, str(error), None)
+        return NodeReport(_text(status, "node_id"), server, status, "", None, _text(status, "cluster_id"))
+
+    async def _report(self, member: ClusterMember, named_by: str, configured: Mapping[str, NodeReport]) -> NodeReport:
+        # Two servers may have the same id. The one that is a copy, or was displaced, reports a problem.
+        namesakes = (each for each in configured.values() if each.node_id == member.node_id)
+        report, advertised = min(namesakes, key=_has_problem, default=None), member_server(member.http_addr, named_by)
+        # The configured server may be a copy of the member, or have lost its id to another machine.
+        if advertised is not None and (report is None or _has_problem(report)):
+            listed = configured.get(advertised) or await self._ask(advertised)
+            if report is None or (listed.node_id == member.node_id and not _has_problem(listed)):
+                report = listed
+        report = report or NodeReport("", "", None, "it has no HTTP address", None)
+        return evolve(report, node_id=member.node_id, member=member)
 
     async def _with_cluster(self, report: NodeReport, has_several: bool) -> NodeReport:
         """Add the id of the node's cluster. Version 0.2 tells it only in another route, which we ask if several servers are given."""
-        document = report.status or {}
-        if report.status is not None and "cluster_id" not in document and has_several:
-            document = _status(await self._router.send_once(report.server, _CLUSTER_STATUS, self._remaining_s()))
-        cluster_id = document.get("cluster_id")
-        return evolve(report, cluster_id=cluster_id) if isinstance(cluster_id, str) else report
+        if report.status is None or "cluster_id" in report.status or not has_several:
+            return report
+        return evolve(report, cluster_id=(await self._ask(report.server, _CLUSTER_STATUS)).cluster_id)
 
     async def dismiss(self, cluster_id: str) -> None:
         """Tell the configured servers and all members to ignore a cluster. It is enough that one of them has met it."""
@@ -122,86 +135,20 @@ class ClusterQuery:
         if advertised is not None:
             yield advertised
 
-    async def _ask_configured(self) -> _ConfiguredServers:
-        servers = self._router.configured
-        outcomes = dict(zip(servers, await self._transport.together(map(self._ask_status, servers)), strict=True))
-        by_node: dict[str, str] = {}
-        for server, outcome in outcomes.items():
-            node_id = _node_id(outcome)
-            # Two servers may have the same id. The one that is a copy, or was displaced, reports a problem.
-            if node_id is not None and (
-                node_id not in by_node or _has_problem(outcomes[by_node[node_id]]) > _has_problem(outcome)
-            ):
-                by_node[node_id] = server
-        return _ConfiguredServers(outcomes, by_node)
-
-    async def _report(self, member: ClusterMember, named_by: str, configured: _ConfiguredServers) -> NodeReport:
-        server = configured.by_node.get(member.node_id) or member_server(member.http_addr, named_by)
-        if server is None:
-            return NodeReport(member.node_id, "", None, "it has no HTTP address", member)
-        advertised = member_server(member.http_addr, named_by)
-        if advertised is not None and advertised != server and _has_problem(configured.outcomes[server]):
-            # The configured server may be a copy of the member, or have lost its id to another machine.
-            listed = configured.outcomes.get(advertised) or await self._ask_status(advertised)
-            if _node_id(listed) == member.node_id and not _has_problem(listed):
-                return NodeReport(member.node_id, advertised, _status(listed), "", member)
-        outcome = configured.outcomes.get(server) or await self._ask_status(server)
-        if isinstance(outcome, FailedAttempt):
-            return NodeReport(member.node_id, server, None, outcome.reason, member)
-        try:
-            return NodeReport(member.node_id, server, responses.json_object(outcome), "", member)
-        except ClientError as error:
-            return NodeReport(member.node_id, server, None, str(error), member)
-
-    async def _ask_status(self, server: str) -> NodeResponse | FailedAttempt:
-        return await self._router.send_once(server, _STATUS, self._remaining_s())
-
     def _remaining_s(self) -> float:
         return self._deadline - self._transport.now()
 
 
-def _strangers(configured: _ConfiguredServers, members: Iterable[NodeReport]) -> list[NodeReport]:
-    """Return reports for the configured servers that have responded and are not members. One may have the node id of a member."""
-    seen = [_who(each.status) for each in members if each.status]
-    reports: list[NodeReport] = []
-    for server, outcome in configured.outcomes.items():
-        node_id, status = _node_id(outcome), _status(outcome)
-        if node_id is not None and _who(status) not in seen:
-            seen.append(_who(status))
-            reports.append(NodeReport(node_id, server, status, "", None))
-    return reports
+def _who(report: NodeReport) -> list[object]:
+    return [(report.status or {}).get(name) for name in ("node_id", "cluster_id", "problem")]
 
 
-def _who(status: Mapping[str, Any]) -> tuple[object, ...]:
-    return status.get("node_id"), status.get("cluster_id"), status.get("problem")
+def _has_problem(report: NodeReport) -> bool:
+    return bool((report.status or {}).get("problem"))
 
 
-def _members_or(found: ClusterMembers, response: NodeResponse) -> ClusterMembers:
-    """Return the members in the response. If the response is an error, return ``found``."""
-    try:
-        return responses.members(response)
-    except ClientError:
-        return found
-
-
-def _status(outcome: NodeResponse | FailedAttempt) -> Mapping[str, Any]:
-    """Return the status in a response; empty if there is none."""
-    if isinstance(outcome, FailedAttempt):
-        return {}
-    try:
-        return responses.json_object(outcome)
-    except ClientError:
-        return {}
-
-
-def _has_problem(outcome: NodeResponse | FailedAttempt) -> bool:
-    return bool(_status(outcome).get("problem"))
-
-
-def _node_id(outcome: NodeResponse | FailedAttempt) -> str | None:
-    """Return the id of the node that responded, or None if no node did."""
-    node_id = _status(outcome).get("node_id")
-    return node_id if isinstance(node_id, str) else None
+def _text(status: Mapping[str, Any], name: str) -> str:
+    return value if isinstance(value := status.get(name), str) else ""
 
 
 def _is_too_old(error: ClientError) -> bool:
