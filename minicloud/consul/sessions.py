@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
-from itertools import islice
 from typing import Any
 from urllib.parse import unquote
 
@@ -13,7 +12,7 @@ from twisted.internet.defer import Deferred
 
 from minicloud.consul.api import ConsulApi, route
 from minicloud.consul.documents import answer, json_text, read_lines, session_problem
-from minicloud.consul.listing import long_list
+from minicloud.consul.listing import json_array, long_list
 from minicloud.consul.parsing import (
     SECOND_NS,
     ReadQuery,
@@ -29,6 +28,7 @@ from minicloud.consul.parsing import (
 from minicloud.consul.writing import write
 from minicloud.durations import format_ttl
 from minicloud.http.messages import LazyResponse, Response, Result
+from minicloud.http.output import PieceSender
 from minicloud.http.problems import Code
 from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease, Session
 from minicloud.kv.leases import Lease
@@ -257,23 +257,9 @@ def _respond(
     lines = read_lines(node, quiet_index or node.store.revision, query.stale)
     if len(leases) > MAX_PAGE_ITEMS:
         again = partial(_respond, api, request, find, 0)
-        return long_list(api.site, request, lines, partial(_SessionItems, node, leases), again)
+        starts = range(0, len(leases), MAX_BLOCK_KEYS)
+        parts = ([_document(node, each) for each in leases[at : at + MAX_BLOCK_KEYS]] for at in starts)
+        return long_list(api.site, request, lines, partial(PieceSender, json_array(parts)), again)
     return LazyResponse(
         200, header_lines=lines, build=lambda: json_text([_document(node, lease) for lease in leases], query.pretty)
     )
-
-
-class _SessionItems:
-    """Many sessions (implements Items)."""
-
-    def __init__(self, node: Node, leases: list[Lease]) -> None:
-        self._node = node
-        self._leases = iter(leases)
-
-    def next_items(self) -> list[SessionDocument] | None:
-        """Return the next sessions."""
-        return [_document(self._node, lease) for lease in islice(self._leases, MAX_BLOCK_KEYS)] or None
-
-    def free_in_steps(self) -> Iterator[None]:
-        """Do nothing: most of the leases are still in the store."""
-        return iter(())

@@ -363,6 +363,8 @@ class Connection(Protocol):
         self._request = None
         self.since = now
         self.served += 1
+        if request.on_end and self.stream is None:
+            request.end()
 
     def _begin_stream(self, request: Request, response: StreamedResponse) -> None:
         """Send the head of a streamed response, and start the stream.
@@ -370,13 +372,11 @@ class Connection(Protocol):
         The request is recorded in the metrics now, so that a long stream does not distort the latencies.
         """
         self.output.write(response.encode(request, self._server.common_lines, keeps_alive=False)[0])
-        self._count(response.status)
         self.phase = Phase.STREAMING
         self._streamed_request = request
-        self.stream = Stream(
-            self.output, self._server.turns, self.close, self.abort, is_chunked=not request.is_http_1_0
-        )
+        self.stream = Stream(self.output, self._server.turns, self.close, self.abort, request)
         self.stream.filler = response.filler
+        self._count(response.status)
         response.begin(self.stream)
 
     def reject(self, problem: Problem) -> None:
@@ -451,6 +451,7 @@ class Connection(Protocol):
         request = self._request
         if request is not None:
             self._server.release_body(request)
+            request.end()
         self.output.discard()
         if self.stream is not None:
             self.stream.lost()

@@ -78,6 +78,8 @@ class Request:
     progress: Mapping[str, Any] = _NO_PROGRESS
     """How far the application has got, such as ``{"written": 500}`` for an import. If the server rejects the request partway through
     its body, the error response includes these fields."""
+    on_end: tuple[Callable[[Request], object], ...] = ()
+    """Called when the response or the stream has ended, or the client is gone. See ``Places``."""
     request_id: bytes = b""
     """Echoed in the response. The server generates one if the client sent none."""
     started_at: float = 0.0
@@ -109,6 +111,12 @@ class Request:
             self._body += piece
         else:
             self._body = bytearray(self._body) + piece
+
+    def end(self) -> None:
+        """Call ``on_end``."""
+        callbacks, self.on_end = self.on_end, ()
+        for callback in callbacks:
+            callback(self)
 
     def failed(self, problem: Problem) -> Response:
         """Return the response if the request fails with this problem."""

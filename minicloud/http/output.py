@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from twisted.internet.interfaces import IPullProducer, IPushProducer, ISSLTransport, ISystemHandle
 from zope.interface import implementer
@@ -172,13 +172,14 @@ class Stream:
     """
 
     def __init__(
-        self, output: Output, turns: Turns, close: Callable[[], object], abort: Callable[[], object], is_chunked: bool
+        self, output: Output, turns: Turns, close: Callable[[], object], abort: Callable[[], object], request: Any
     ) -> None:
         self._output = output
         self._close = close
         self.abort = abort
         """Aborts the connection, so that the client sees that the body is incomplete."""
-        self._is_chunked = is_chunked
+        self._request = request
+        self._is_chunked = not request.is_http_1_0
         self._is_over = False
         self.turns = turns
         """Code that writes much data to the stream should schedule its work here, to stay within the time budget of each reactor turn."""
@@ -222,29 +223,28 @@ class Stream:
         if not self._is_over:
             self._is_over = True
             self.on_end()
+            self._request.end()
 
 
 # Sends a large body at the client's pace, building one piece per reactor turn.
 
 
-class Pieces(Protocol):
-    """A large body."""
-
-    def next_piece(self) -> bytes | None:
-        """Return the next piece, which may be empty, or None at the end. Must not take more than a few milliseconds."""
-
-    def free_in_steps(self) -> Iterator[None]:
-        """Free the remaining data, a little per iteration. Called once, even if the whole body was sent."""
-
-
 class PieceSender:
-    """Sends one body and ends the stream. If the client disconnects, the unsent data is freed.
+    """Sends one body and ends the stream. A piece may be empty, and must not take more than a few milliseconds.
 
+    ``freeing`` frees the remaining data, a little per iteration, also if the client disconnects.
     If the callback ``then`` is given, it is called after the body, and the stream stays open.
     """
 
-    def __init__(self, pieces: Pieces, stream: Stream, then: Callable[[], object] | None = None) -> None:
+    def __init__(
+        self,
+        pieces: Iterator[bytes],
+        stream: Stream,
+        freeing: Iterable[None] = (),
+        then: Callable[[], object] | None = None,
+    ) -> None:
         self._pieces = pieces
+        self._freeing = freeing
         self._stream = stream
         self._then = then
         self._rest: Iterator[None] | None = None
@@ -272,7 +272,7 @@ class PieceSender:
 
     def _send_piece(self) -> None:
         try:
-            piece = self._pieces.next_piece()
+            piece = next(self._pieces, None)
         except Exception:
             self._stream.abort()  # otherwise the client would wait forever
             raise
@@ -286,7 +286,7 @@ class PieceSender:
             self._continue()
 
     def _begin_to_free(self) -> None:
-        self._rest = self._pieces.free_in_steps()
+        self._rest = iter(self._freeing)
         self._continue()
 
     def _free(self, rest: Iterator[None]) -> None:

@@ -14,6 +14,7 @@ from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
 from minicloud import __version__
 from minicloud.http.messages import Postponed, Response, Result
+from minicloud.http.places import Places
 from minicloud.http.problems import Code, Problem
 from minicloud.http.sender import Sender
 from minicloud.kv.records import Change
@@ -27,7 +28,7 @@ from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.leader_tolerance import LeaderTolerance
-from minicloud.web.limits import CATCH_UP_TIMEOUT_S
+from minicloud.web.limits import CATCH_UP_TIMEOUT_S, MAX_EXPORTS, MAX_IMPORTS, MAX_WATCHER_SHARE
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
 from minicloud.web.problems import Unconfirmed, token_gone
@@ -97,12 +98,10 @@ class Site:
         self.events = Events(
             node, self.raft_status, rates, sender, settings.scheme, reactor, wall_clock, report_requests
         )
-        self.exports = 0
-        """Number of exports in progress."""
-        self.imports = 0
-        """Number of imports in progress."""
-        self.watch_streams = 0
-        """Number of clients that watch keys through a stream."""
+        elsewhere, connections = "on this node; try again, or ask another node.", settings.max_connections
+        self.exports = Places(MAX_EXPORTS, f"clients are reading many keys {elsewhere}")
+        self.imports = Places(MAX_IMPORTS, f"imports are in progress {elsewhere}")
+        self.watch_streams = Places(connections * MAX_WATCHER_SHARE, f"clients watch keys {elsewhere}")
         self.polls: dict[Deferred[bool], None] = {}
         """Requests that wait for a key to change."""
         self.lock_waits: dict[Deferred[Response], None] = {}

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from hashlib import sha256
+from itertools import chain
 
 import msgspec
 from twisted.internet.defer import Deferred
@@ -31,12 +32,20 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.node.errors import NodeError
-from minicloud.web.limits import MAX_IMPORTS
+from minicloud.web.exports import Batches
 from minicloud.web.options import ClusterOptions
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest, require_type
 from minicloud.web.rights import reads_all
-from minicloud.web.routes.bulk import NDJSON_TYPE, BadLine, BodyLines, ExportedLines, KeyLines, puts_of, stream_lines
+from minicloud.web.routes.bulk import (
+    NDJSON_TYPE,
+    BadLine,
+    BodyLines,
+    KeyLines,
+    export,
+    key_lines,
+    puts_of,
+)
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -48,39 +57,21 @@ from minicloud.wire.handshake import OFFSET_FORMAT
 @route("GET", "/raft/backup", Access.WRITER, options=ReadOptions, returns=NDJSON_TYPE, rights=reads_all)
 def raft_backup(site: Site, request: KvRequest[ReadOptions]) -> Result:
     """Return a backup of all keys."""
-    return read(site.node, request, request.options, partial(stream_lines, site, partial(_Backup, site)))
+    return read(site.node, request, request.options, partial(export, site, request, KeyRange(), partial(_backup, site)))
 
 
-class _Backup:
-    """The lines of one backup (implements Pieces)."""
+def _backup(site: Site, batches: Batches) -> Iterator[bytes]:
+    node, now = site.node, datetime.fromtimestamp(int(site.wall_clock()), UTC)
+    start = BackupStart(node.status().cluster_id, node.store.revision, len(node.store), f"{now:%Y-%m-%dT%H:%M:%SZ}")
+    return _with_checksum(chain([json_line(start.document())], key_lines(node, batches)), start.keys)
 
-    def __init__(self, site: Site) -> None:
-        self._lines = ExportedLines(site, KeyRange(), contains="", keys_only=False)
-        now = datetime.fromtimestamp(int(site.wall_clock()), UTC)
-        self._start = BackupStart(
-            site.node.status().cluster_id,
-            self._lines.revision,
-            len(site.node.store),
-            f"{now:%Y-%m-%dT%H:%M:%SZ}",
-        )
-        self._pieces = self._build()
 
-    def _build(self) -> Iterator[bytes]:
-        checksum = sha256()
-        piece: bytes | None = json_line(self._start.document())
-        while piece is not None:
-            checksum.update(piece)
-            yield piece
-            piece = self._lines.next_piece()
-        yield json_line(end_document(self._start.keys, checksum.hexdigest()))
-
-    def next_piece(self) -> bytes | None:
-        """Return the next few hundred lines."""
-        return next(self._pieces, None)
-
-    def free_in_steps(self) -> Iterator[None]:
-        """Free the unsent keys."""
-        return self._lines.free_in_steps()
+def _with_checksum(pieces: Iterator[bytes], keys: int) -> Iterator[bytes]:
+    checksum = sha256()
+    for piece in pieces:
+        checksum.update(piece)
+        yield piece
+    yield json_line(end_document(keys, checksum.hexdigest()))
 
 
 class BackupKeys:
@@ -164,7 +155,6 @@ class _RestoreRequest:
 
         If this raises ProposalUnresolved, the store may or may not have been replaced.
         """
-        self._site.imports += 1
         try:
             min_revision, warning = self._min_revision(await self._stage_all()), ""
             if min_revision and self._site.node.cluster_format < OFFSET_FORMAT:
@@ -177,7 +167,6 @@ class _RestoreRequest:
             raise
         finally:
             self._lines.close()
-            self._site.imports -= 1
         self._site.log_change(self._request, f"replaced all keys by the {outcome.restored} of a backup")
         if warning:
             _log.warn("{warning}", warning=warning)
@@ -230,8 +219,7 @@ def _ignore_node_error(failure: Failure) -> None:
 
 def _begin(site: Site, request: KvRequest) -> None:
     require_type(request, NDJSON_TYPE.decode("ascii"))
-    if site.imports >= MAX_IMPORTS:
-        raise Code.OVERLOADED(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
+    site.imports.take(request)
     # If this process was just paused, the request may be old and could overwrite newer writes.
     site.node.check_age()
     request.streams_body = True

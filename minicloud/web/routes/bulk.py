@@ -13,20 +13,18 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_response
-from minicloud.http.output import Pieces, PieceSender, Stream
 from minicloud.http.problems import Code, Problem
 from minicloud.inputs.entries import Entry, from_line
 from minicloud.inputs.text import BadInput, GarbledText, Recoder, reject_garbled
 from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import PutManyDone
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.views import FrozenView
+from minicloud.node.node import Node
+from minicloud.web.exports import Batches, send_keys
 from minicloud.web.limits import (
     LONGEST_ESCAPE,
-    MAX_EXPORTS,
     MAX_IMPORTED_BYTES,
     MAX_IMPORTED_KEYS,
-    MAX_IMPORTS,
     MAX_LINE_FRAME_BYTES,
     MAX_LINES_AHEAD_BYTES,
 )
@@ -46,56 +44,20 @@ NDJSON_TYPE = b"application/x-ndjson"
 _encode_lines = msgspec.json.Encoder().encode_lines
 
 
-def export(site: Site, keys: KeyRange, contains: str, keys_only: bool, header_lines: bytes) -> Response:
-    """Stream the keys of a range, filtered by ``contains``. Raises Problem (503)."""
-    return stream_lines(site, partial(ExportedLines, site, keys, contains, keys_only), header_lines)
-
-
-def stream_lines(site: Site, freeze: Callable[[], Pieces], header_lines: bytes) -> Response:
-    """Return a stream of lines of JSON. Raises Problem (503).
-
-    ``freeze`` captures the store's current state and returns its lines. It is called in the reactor turn that sends the response
-    header, so the lines match the header's ``Minicloud-Revision``.
-    """
-    if site.exports >= MAX_EXPORTS:
-        raise Code.OVERLOADED(f"{MAX_EXPORTS} exports are in progress on this node; try again, or ask another node.")
-
-    def begin(stream: Stream) -> None:
-        PieceSender(freeze(), stream)
-
+def export(
+    site: Site, request: KvRequest, keys: KeyRange, encode: Callable[[Batches], Iterator[bytes]], header_lines: bytes
+) -> Response:
+    """Stream the keys of a range as lines of JSON. Raises Problem (503)."""
+    site.exports.take(request)
+    begin = partial(send_keys, site.node, keys, encode)
     return StreamedResponse(200, content_type=NDJSON_TYPE, header_lines=NO_STORE + header_lines, begin=begin)
 
 
-class ExportedLines:
-    """The lines of an export, all of one revision (implements Pieces)."""
-
-    def __init__(self, site: Site, keys: KeyRange, contains: str, keys_only: bool) -> None:
-        self._site = site
-        self._view: FrozenView = site.node.store.freeze_range(keys)
-        self.revision = self._view.revision
-        self._first, self._end = keys.first, keys.end
-        self._contains = contains
-        self._item = item_without_value if keys_only else item
-        site.exports += 1
-
-    def next_piece(self) -> bytes | None:
-        """Return the lines of the next few hundred keys."""
-        records = self._view.next_records()
-        if not records:
-            return None
-        first, end, contains = self._first, self._end, self._contains
-        return _encode_lines(
-            [
-                self._item(self._site.node, key, record)
-                for key, record in records.items()
-                if key >= first and (end is None or key < end) and contains in key
-            ]
-        )
-
-    def free_in_steps(self) -> Iterator[None]:
-        """Free the rest of the view."""
-        self._site.exports -= 1
-        return self._view.free_in_steps()
+def key_lines(node: Node, batches: Batches, contains: str = "", keys_only: bool = False) -> Iterator[bytes]:
+    """Yield the lines of each batch, filtered by ``contains``."""
+    show = item_without_value if keys_only else item
+    for batch in batches:
+        yield _encode_lines([show(node, key, record) for key, record in batch.items() if contains in key])
 
 
 # Parses the body of an import or restore: JSON lines, one key per line.
@@ -234,7 +196,6 @@ class _Import:
 
     async def run(self) -> Response:
         """Write all lines. Raises Problem with the number of keys written so far."""
-        self._site.imports += 1
         try:
             while batch := await self._lines.next_batch():
                 response = await self._write(batch)
@@ -244,7 +205,6 @@ class _Import:
             raise problem.amended(written=self._written) from None
         finally:
             self._lines.close()
-            self._site.imports -= 1
         return json_response(ImportDocument(self._written, self._revision))
 
     async def _write(self, batch: list[bytes]) -> Response | None:
@@ -309,8 +269,8 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     site.node.check_age()
     request.streams_body = True
     response = begin_write(site, request)
-    if response is None and site.imports >= MAX_IMPORTS:
-        raise Code.OVERLOADED(f"{MAX_IMPORTS} imports are in progress on this node; try again, or ask another node.")
+    if response is None:
+        site.imports.take(request)
     return response
 
 

@@ -35,7 +35,7 @@ from minicloud.web.limits import (
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import check_read
-from minicloud.web.routes.bulk import NDJSON_TYPE, export
+from minicloud.web.routes.bulk import NDJSON_TYPE, export, key_lines
 from minicloud.web.routes.items import KeyDocument, item, item_without_value
 from minicloud.web.routes.reads import ReadOptions, read
 from minicloud.web.routing import Access, route
@@ -122,14 +122,14 @@ def entries(store: Store, keys: KeyRange, delimiter: str) -> Iterator[Entry]:
     while rest is not None:
         rolled_up = None
         for key, record in store.items(rest):
-            rolled_up = _rolled_up(key, keys.prefix, delimiter)
+            rolled_up = rolled_up_into(key, keys.prefix, delimiter)
             yield (key, record) if rolled_up is None else (rolled_up, None)
             if rolled_up is not None:
                 break
         rest = None if rolled_up is None else beyond(keys, rolled_up)
 
 
-def _rolled_up(key: str, prefix: str, delimiter: str) -> str | None:
+def rolled_up_into(key: str, prefix: str, delimiter: str) -> str | None:
     """Return the prefix into which a key is rolled up, or None if the key is an entry of its own."""
     place = key.find(delimiter, len(prefix)) if delimiter else -1
     return None if place < 0 else key[: place + len(delimiter)]
@@ -254,7 +254,8 @@ def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
     options = request.options
     if prefers(request.headers, NDJSON_TYPE):
         options.reject("an export", "limit", "cursor", "delimiter", "count", "values_up_to")
-        respond = partial(export, site, options.keys, options.contains, options.keys_only)
+        lines = partial(key_lines, site.node, contains=options.contains, keys_only=options.keys_only)
+        respond = partial(export, site, request, options.keys, lines)
     else:
         respond = partial(_respond, site, options, options.keys)
     return read(site.node, request, options, respond)

@@ -7,25 +7,23 @@ the node's history of changes, and is disconnected if the history no longer reac
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from attrs import frozen
 from msgspec import to_builtins
 
 from minicloud.http.messages import Headers, Response, Result
-from minicloud.http.output import PieceSender, Stream
+from minicloud.http.output import Stream
 from minicloud.http.problems import Code
-from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change, Record
-from minicloud.kv.store import Store
-from minicloud.kv.views import FrozenView
 from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
 from minicloud.node.node import Node
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
-from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS, MAX_WATCHER_SHARE
+from minicloud.web.exports import is_many, send_keys
+from minicloud.web.limits import HEARTBEAT_S
 from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, convert, matching, option
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
@@ -132,8 +130,8 @@ def watch_keys(site: Site, request: KvRequest[WatchOptions]) -> Result:
     position = _last_event(request.headers) or options.position
     if position is not None:
         resuming = options_after(site.node, options, position.revision)
-        return read(site.node, request, resuming, partial(_resume, site, options.keys, position))
-    return read(site.node, request, options, partial(_begin, site, options.keys, options.initial))
+        return read(site.node, request, resuming, partial(_resume, site, request, position))
+    return read(site.node, request, options, partial(_begin, site, request))
 
 
 def _last_event(headers: Headers) -> Position | None:
@@ -145,29 +143,22 @@ def _last_event(headers: Headers) -> Position | None:
     return convert("Last-Event-ID", _POSITION, text) if text else None
 
 
-def _resume(site: Site, keys: WatchedKeys, position: Position, header_lines: bytes) -> Response:
+def _resume(site: Site, request: KvRequest[WatchOptions], position: Position, header_lines: bytes) -> Response:
     history = site.node.watch_buffer
     if position.revision > site.node.store.revision or not history.covers(position):
         raise HistoryCompacted(history.start.revision)
-    _check_room(site)
-    return event_stream(partial(_send_changes, site, keys, position), header_lines)
+    site.watch_streams.take(request)
+    return event_stream(partial(_send_changes, site, request.options.keys, position), header_lines)
 
 
-def _begin(site: Site, keys: WatchedKeys, initial: bool, header_lines: bytes) -> Response:
-    _check_room(site)
-    if not initial:
+def _begin(site: Site, request: KvRequest[WatchOptions], header_lines: bytes) -> Response:
+    keys = request.options.keys
+    site.watch_streams.take(request)
+    if not request.options.initial:
         return event_stream(partial(_send_changes, site, keys, None), header_lines)
-    if site.exports >= MAX_EXPORTS and _few_records(site.node.store, keys) is None:
-        raise Code.OVERLOADED(
-            f"{MAX_EXPORTS} clients are reading many keys from this node; try again, or ask another node."
-        )
-    return event_stream(partial(_send_current, site, keys), header_lines)
-
-
-def _check_room(site: Site) -> None:
-    limit = int(site.settings.max_connections * MAX_WATCHER_SHARE)
-    if site.watch_streams >= limit:
-        raise Code.OVERLOADED(f"{limit} clients watch keys on this node; ask another node.")
+    if keys.is_prefix and is_many(site.node, KeyRange(keys.name)):
+        site.exports.take(request)  # Streams with few keys do not count.
+    return event_stream(partial(_send_current, site, request), header_lines)
 
 
 def _id_block(position: Position) -> bytes:
@@ -192,7 +183,6 @@ class _ChangeSender:
         """Whether ``_send`` is scheduled for a later reactor turn."""
         self._watch = site.node.watch(keys, self._continue, after)
         self._watch.on_snapshot = partial(stream.turns.run, self._send_position)
-        site.watch_streams += 1
         stream.on_room = self._continue
         stream.on_end = self._end
         self._heartbeat = site.reactor.callLater(HEARTBEAT_S, self._beat)
@@ -242,7 +232,6 @@ class _ChangeSender:
 
     def _end(self) -> None:
         self._is_over = True
-        self._site.watch_streams -= 1
         self._watch.stop()
         self._heartbeat.cancel()
 
@@ -250,57 +239,19 @@ class _ChangeSender:
 # The current keys
 
 
-def _few_records(store: Store, keys: WatchedKeys) -> dict[str, Record] | None:
-    """Return the records of the watched keys, or None if there are too many to copy at once."""
-    if not keys.is_prefix:
-        record = store.get(keys.name)
-        return {} if record is None else {keys.name: record}
-    prefix = KeyRange(keys.name)
-    return dict(store.items(prefix)) if store.count(prefix) <= MAX_BLOCK_KEYS else None
-
-
-def _send_current(site: Site, keys: WatchedKeys, stream: Stream) -> None:
+def _send_current(site: Site, request: KvRequest[WatchOptions], stream: Stream) -> None:
     """Send the watched keys as they are now, then a ``synced`` event, then all later changes."""
+    node, keys, revision = site.node, request.options.keys, site.node.store.revision
     stream.write(RETRY_LINE + b"\n")
-    current = _CurrentKeys(site, keys)
 
     def follow() -> None:
-        revision = current.revision
+        site.exports.release(request)
         stream.write(encode_event(b"synced", {"revision": revision}, b"%d" % revision))
         _ChangeSender(site, keys, Position(revision), stream)
 
-    PieceSender(current, stream, then=follow)
-
-
-class _CurrentKeys:
-    """Events with the current keys, all at one revision (implements Pieces)."""
-
-    def __init__(self, site: Site, keys: WatchedKeys) -> None:
-        store = site.node.store
-        self.revision = store.revision
-        self._site = site
-        self._prefix = keys.name
-        records = _few_records(store, keys)
-        self._is_export = records is None
-        """Whether this stream counts against MAX_EXPORTS. Streams with few keys do not."""
-        self._view = (
-            store.freeze_range(KeyRange(keys.name))
-            if records is None
-            else FrozenView(self.revision, len(records), 0, [records])
-        )
-        site.exports += self._is_export
-        site.watch_streams += 1
-
-    def next_piece(self) -> bytes | None:
-        """Return events for the next few hundred keys."""
-        records = self._view.next_records()
-        if not records:
-            return None
-        wanted = {key: record for key, record in records.items() if key.startswith(self._prefix)}
-        return encode_current(self._site.node, wanted)
-
-    def free_in_steps(self) -> Iterator[None]:
-        """Free the rest of the view."""
-        self._site.exports -= self._is_export
-        self._site.watch_streams -= 1
-        return self._view.free_in_steps()
+    if keys.is_prefix:
+        send_keys(node, KeyRange(keys.name), partial(map, partial(encode_current, node)), stream, follow)
+    else:
+        record = node.store.get(keys.name)
+        stream.write(encode_current(node, {} if record is None else {keys.name: record}))
+        follow()

@@ -1,6 +1,5 @@
 import pytest
 
-from minicloud.consul import listing
 from minicloud.kv import store
 from minicloud.kv.commands import Delete, Put, Step, Steps
 from minicloud.kv.store import Store
@@ -74,7 +73,7 @@ def test_a_long_list_is_streamed_at_one_revision_and_waits_for_its_turn(consul, 
     keys = [folder + name for folder in folders for name in "ab"]
     consul.world.fill(["o", *keys, "q"])
     assert document(consul.streamed(consul.send("GET", "kv/p/?keys&separator=/"))) == folders
-    monkeypatch.setattr(listing, "MAX_EXPORTS", 0)
+    monkeypatch.setattr(consul.world.servers[consul.world.id_of("follower")].application.exports, "limit", 0)
     connection = consul.blocked("kv/p/?recurse")
     monkeypatch.undo()
     consul.world.wait_for(lambda: has_response(connection), "the head")

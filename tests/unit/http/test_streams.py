@@ -235,7 +235,9 @@ class Body:
 
 def begin_body(stage, *pieces):
     body = Body(*pieces)
-    stage.echo.routes[b"/export"] = lambda request: StreamedResponse(200, begin=partial(PieceSender, body))
+    stage.echo.routes[b"/export"] = lambda request: StreamedResponse(
+        200, begin=partial(PieceSender, iter(body.next_piece, None), freeing=body.free_in_steps())
+    )
     connection = stage.connect()
     connection.request("GET", "/export")
     return body, connection

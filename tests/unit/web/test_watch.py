@@ -8,7 +8,7 @@ from minicloud.http.limits import TURN_BUDGET_S
 from minicloud.kv import watch_buffer as buffer_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
-from minicloud.web.limits import HEARTBEAT_S, MAX_EXPORTS
+from minicloud.web.limits import HEARTBEAT_S
 from tests.sim.stage import elect, isolate, leader_of, rejoin, settle, world_of
 from tests.support.world import RealWorld
 from tests.unit.web.watchers import Watcher
@@ -202,16 +202,28 @@ def test_one_key_can_be_watched_from_its_current_value_on(world):
 def test_clients_that_read_many_current_keys_are_limited_and_others_are_not(world):
     world.fill([f"many/{number}" for number in range(MAX_BLOCK_KEYS + 1)])
     site = world.servers[world.id_of("leader")].application
-    site.exports = MAX_EXPORTS
+    site.exports.limit = 0
     assert world.ask("GET", "/watch?initial").problem == "overloaded"
     few = Watcher(world, "?initial&prefix=few/")
     assert few.keys() == [("synced", None)]
-    site.exports = 0
+    site.exports.limit = 1
     many = Watcher(world, "?initial")
     for watcher in (few, many):
         watcher.connection.disconnect()
     world.pass_time(0.1)
-    assert (site.exports, site.watch_streams) == (0, 0)
+    assert (len(site.exports), len(site.watch_streams)) == (0, 0)
+
+
+def test_few_large_current_keys_wait_for_a_slow_client_which_counts_as_a_watcher(world):
+    world.apply(*[Put(f"large/{number}", bytes(200_000)) for number in range(4)])
+    site, connection = world.servers[world.id_of("leader")].application, world.connect()
+    connection.request("GET", "/watch?initial&stale&prefix=large/")
+    connection.protocol.output.pauseProducing()
+    world.pass_time(0.1)
+    assert (connection.protocol.output.waiting_bytes, len(site.watch_streams)) == (0, 1)
+    assert b"large/" not in connection.transport.value()
+    connection.protocol.output.resumeProducing()
+    world.wait_for(lambda: b"synced" in connection.transport.value(), "all keys arrive")
 
 
 # Slow clients and limits

@@ -1,0 +1,43 @@
+"""Sends many keys at one revision, however slowly the client reads: exports, backups, the start of a watch, and Consul's long lists.
+
+A route takes one of ``Site.exports``, and calls ``send_keys`` when its stream begins. That is in the reactor turn that sends the
+response header, so the keys match the header's ``Minicloud-Revision``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TypeAlias
+
+from minicloud.http.output import PieceSender, Stream
+from minicloud.kv.ordered import MAX_BLOCK_KEYS
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
+from minicloud.kv.views import FrozenView
+from minicloud.node.node import Node
+
+Batches: TypeAlias = Iterator[dict[str, Record]]
+"""A few hundred keys at a time, in order. A batch may be empty."""
+
+
+def is_many(node: Node, keys: KeyRange) -> bool:
+    """Return whether a range has too many keys to copy at once."""
+    return node.store.count(keys) > MAX_BLOCK_KEYS
+
+
+def send_keys(
+    node: Node,
+    keys: KeyRange,
+    encode: Callable[[Batches], Iterator[bytes]],
+    stream: Stream,
+    then: Callable[[], object] | None = None,
+) -> None:
+    """Send a range as it is now. ``encode`` makes a piece of the body from each batch. For ``then``, see PieceSender."""
+    store, first, end = node.store, keys.first, keys.end
+    # A few keys are copied: a view would keep whole blocks alive, and make the next write to each block copy it.
+    view = store.freeze_range(keys) if is_many(node, keys) else FrozenView(0, 0, 0, [dict(store.items(keys))])
+    batches = (
+        {key: record for key, record in records.items() if key >= first and (end is None or key < end)}
+        for records in iter(view.next_records, {})
+    )
+    PieceSender(encode(batches), stream, view.free_in_steps(), then)
