@@ -88,6 +88,15 @@ class Leases:
         """Return the number of a lease's keys."""
         return len(self._keys.get(lease_id, ()))
 
+    def first_to_end(self, leases: Iterable[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
+        """Return as many of ``Expire.leases`` as have MAX_DELETED_KEYS keys. The smallest come first, so large ones delay no other."""
+        chosen, keys = [], 0
+        for lease in sorted(leases, key=lambda lease: self.count_keys(lease[0])):
+            if keys < MAX_DELETED_KEYS:
+                keys += self.count_keys(lease[0])
+                chosen.append(lease)
+        return tuple(chosen)
+
     def hold_of(self, lease_id: int) -> Hold:
         """Return ``Extras.hold`` for the keys of a live lease."""
         session = self._live[lease_id].session

@@ -5,6 +5,9 @@ A timer starts after the node has applied the write, so no key expires early.
 
 The timers count only the time in which the cluster has a leader, see :mod:`minicloud.node.ttl_time`.
 
+Timers run in two *lanes*: one for locks, leases and tokens, and one for all other keys. Each lane has its own share of every tick and of
+every Expire, so no import delays the end of a lock.
+
 ``UnfinishedRestore`` drops the keys that a stalled restore has uploaded so far. A restore stalls when its client disconnects or
 the leader changes.
 """
@@ -13,7 +16,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from itertools import islice, takewhile
 from typing import TypeAlias
@@ -24,16 +27,17 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import MAX_DELETED_KEYS, Abandon, Command, Expire
+from minicloud.kv.commands import Abandon, Command, Expire
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import ExpireDone, Outcome
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Record
+from minicloud.kv.records import Record, extras_of
 from minicloud.kv.store import LEASE_TIMER, TOKEN_TIMER, Store
 from minicloud.kv.tokens import Token
 from minicloud.node.contact import LeaderContact
 from minicloud.node.errors import NodeError
+from minicloud.node.quota import locks_of
 from minicloud.node.ttl_time import TtlTime
 from minicloud.raft.core import Raft
 from minicloud.raft.role import Role
@@ -47,6 +51,10 @@ SAMPLE_S = 1.0
 MAX_KEYS_PER_TICK = 1000
 """Limit on the changed keys that one tick handles, and separately on the due keys. It keeps a tick within a few milliseconds."""
 
+MAX_BACKLOG_KEYS = 100_000
+"""Limit on the changed keys that wait for their timers. Beyond it, a tick handles as many more as have changed since the last one.
+That slows the writers down."""
+
 RETRY_S = 1.0
 """Delay before retrying a failed Expire. An Expire can fail because this node is overloaded, for example."""
 
@@ -56,7 +64,7 @@ RECHECK_S = 0.25
 Timed: TypeAlias = Record | Lease | Token
 """What can have a ttl. Below, the name of a lease or a token in ``Store.ttl_changes`` counts as a key."""
 
-_ALL = KeyRange()
+_VITAL, _BULK = _LANES = "v", "b"
 _PLACE_DIGITS = 20
 
 
@@ -96,6 +104,14 @@ class Expiry:
         """The keys that have a timer, sorted by due time in cluster time, see ``_place``."""
         self._estimated: dict[str, None] = {}
         """The keys that were queued before a checkpoint had their start. The next checkpoint may give them an earlier place."""
+        self._outdated: dict[str, None] = {}
+        """Those of them for which that checkpoint has come."""
+        self._vital_changes: list[str] = []
+        """Like ``Store.ttl_changes``, for the locks, leases and tokens among them."""
+        self._seen: tuple[list[str], int] = [], 0
+        """``Store.ttl_changes``, and its length after the last tick. A snapshot or a restore brings another list."""
+        self._seen_index = 0
+        """``Store.applied_index`` at the last tick."""
         self.time = TtlTime(raft, contact, now)
         self._term = 0
         """The term in which this node leads; 0 if it does not lead."""
@@ -113,19 +129,16 @@ class Expiry:
 
     def tick(self, store: Store) -> None:
         """Propose to remove expired keys and old outcomes, or a checkpoint, if one of these is due. Called at each tick."""
-        has_ttls = bool(store.ttl_changes or self._timers.count)
+        has_ttls = bool(store.ttl_changes or self._vital_changes or self._timers.count)
+        seen_index, self._seen_index = self._seen_index, store.applied_index
         if self.time.tick(store, has_ttls):
-            store.ttl_changes += self._estimated
+            self._outdated |= self._estimated
             self._estimated = {}
         if not (has_ttls or store.outcomes):
             return
         now = self._now()
         self._notice_leadership()
-        if store.ttl_changes:
-            changed = store.ttl_changes[-MAX_KEYS_PER_TICK:]
-            del store.ttl_changes[-MAX_KEYS_PER_TICK:]
-            for key in changed:
-                self._review(store, key)
+        self._follow_changes(store, seen_index)
         if now < self._not_before_s:
             return
         expired = [(key, ttl_revision) for key in self._due(store) if (ttl_revision := self._review(store, key))]
@@ -136,7 +149,8 @@ class Expiry:
             self._not_before_s = math.inf
             keys = tuple(each for each in expired if each[0][0] not in (LEASE_TIMER, TOKEN_TIMER))
             tokens = tuple((key[1:], revision) for key, revision in expired if key[0] == TOKEN_TIMER)
-            command = Expire(keys, outcomes_through, checkpoint, tuple(_leases(store, expired)), tokens)
+            leases = [(int(key[1:]), revision) for key, revision in expired if key[0] == LEASE_TIMER]
+            command = Expire(keys, outcomes_through, checkpoint, store.leases.first_to_end(leases), tokens)
             self._propose(command, DEFAULT_TIMEOUT_S).addCallbacks(partial(self._done, store), self._failed)
 
     def _done(self, store: Store, outcome: Outcome) -> None:
@@ -158,6 +172,25 @@ class Expiry:
 
     # Keys
 
+    def _follow_changes(self, store: Store, seen_index: int) -> None:
+        """Update the timers of the keys that have changed, oldest first in each lane."""
+        changes, (seen, seen_count) = store.ttl_changes, self._seen
+        new = changes[seen_count:] if changes is seen else changes
+        vital = [name for name in new if name[0] <= TOKEN_TIMER]
+        if new:
+            log = self._raft.log
+            entries = log.between(max(seen_index + 1, log.first_index), store.applied_index)
+            vital += [key for entry in entries if entry.data is not None for key in locks_of(entry.data)]
+        self._vital_changes += vital
+        # What a snapshot or a restore brings is no sign that the timers fall behind.
+        more_vital = len(vital) if changes is seen else 0
+        more_bulk = len(new) if changes is seen and len(changes) > MAX_BACKLOG_KEYS else 0
+        urgent = _take(self._vital_changes, MAX_KEYS_PER_TICK + more_vital)
+        outdated = [self._outdated.popitem()[0] for _ in range(min(MAX_KEYS_PER_TICK, len(self._outdated)))]
+        for key in _take(changes, MAX_KEYS_PER_TICK + more_bulk) | dict.fromkeys(outdated) | urgent:
+            self._review(store, key, key in urgent)
+        self._seen = changes, len(changes)
+
     def _began_s(self, record: Timed, timer: _Timer | None) -> float:
         if timer is None or timer.ttl_revision != record.ttl_revision:
             return self.time.applied_s(record.ttl_revision)
@@ -171,7 +204,7 @@ class Expiry:
         )
         return record.ttl_ms / 1000 - age_s
 
-    def _review(self, store: Store, key: str) -> int:
+    def _review(self, store: Store, key: str, is_vital: bool = False) -> int:
         """Update or remove a key's timer. Return the key's ``ttl_revision`` if the key has expired, otherwise 0."""
         record, timer = store.timed(key), self._timers.get(key)
         if timer is not None:
@@ -179,11 +212,14 @@ class Expiry:
             self._timers.remove(key)
         if record is None or not record.ttl_ms:
             self._estimated.pop(key, None)
+            self._outdated.pop(key, None)
             return 0
         began_s = self._began_s(record, timer)
         left_s = self._left_s(store, record, began_s)
         wait_s = left_s if left_s > 0 or self._term else RECHECK_S
-        place = _place(self.time.cluster_s(store.clock) + wait_s, key)
+        was_vital = timer is not None and timer.place[0] == _VITAL and timer.ttl_revision == record.ttl_revision
+        is_vital = is_vital or was_vital or not isinstance(record, Record) or extras_of(record).is_lock
+        place = _place(_VITAL if is_vital else _BULK, self.time.cluster_s(store.clock) + wait_s, key)
         self._timers.put(key, _Timer(record.ttl_revision, began_s, place))
         self._queue.put(place, key)
         if record.ttl_revision > store.clock.covered:
@@ -194,13 +230,17 @@ class Expiry:
         """Return the queued keys that are due."""
         if not self._queue.count:
             return []
-        end = _place(self.time.cluster_s(store.clock), "")
-        places = takewhile(lambda item: item[0] < end, self._queue.items(_ALL))
+        now_s = self.time.cluster_s(store.clock)
+        return [key for lane in _LANES for key in self._due_in(lane, _place(lane, now_s, ""))]
+
+    def _due_in(self, lane: str, end: str) -> list[str]:
+        places = takewhile(lambda item: item[0] < end, self._queue.items(KeyRange(lane)))
         return [key for _place, key in islice(places, MAX_KEYS_PER_TICK)]
 
     def _next_due_s(self) -> float:
         """Return the cluster time at which the next key is due."""
-        return next((int(place[:_PLACE_DIGITS]) / 1000 for place, _key in self._queue.items(_ALL)), math.inf)
+        firsts = [place for lane in _LANES for place, _key in islice(self._queue.items(KeyRange(lane)), 1)]
+        return min((int(place[1 : 1 + _PLACE_DIGITS]) / 1000 for place in firsts), default=math.inf)
 
     # Outcomes
 
@@ -217,18 +257,16 @@ class Expiry:
         return revision if now - sampled_s >= OUTCOME_S and revision >= store.outcomes.oldest_revision else 0
 
 
-def _leases(store: Store, expired: list[tuple[str, int]]) -> Iterator[tuple[int, int]]:
-    """Yield the expired leases until they have MAX_DELETED_KEYS keys. The others are still due at the next tick."""
-    keys = 0
-    for name, ttl_revision in expired:
-        if name[0] == LEASE_TIMER and keys < MAX_DELETED_KEYS:
-            keys += store.leases.count_keys(int(name[1:]))
-            yield int(name[1:]), ttl_revision
+def _take(names: list[str], count: int) -> dict[str, None]:
+    """Remove the first names from a list, and return each once."""
+    taken = dict.fromkeys(names[:count])
+    del names[:count]
+    return taken
 
 
-def _place(due_s: float, key: str) -> str:
-    """Return a string that sorts by time, to the millisecond, and then by key."""
-    return f"{max(0, int(due_s * 1000)):0{_PLACE_DIGITS}}{key}"
+def _place(lane: str, due_s: float, key: str) -> str:
+    """Return a string that sorts by lane, then by time, to the millisecond, and then by key."""
+    return f"{lane}{max(0, int(due_s * 1000)):0{_PLACE_DIGITS}}{key}"
 
 
 class UnfinishedRestore:

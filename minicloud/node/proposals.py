@@ -125,13 +125,16 @@ class Proposals:
         if type(command) is not Put:
             check_size(command)
         size = len(command)
-        if self.pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES:
+        is_expire = type(command) is Expire  # It comes one at a time, and no load may keep a lock from ending.
+        if not is_expire and (self.pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES):
             on_outcome(Overloaded(self.pending))
         elif self._raft.lead is None and (leader := self._leader()) is not None:
             on_outcome(NotLeader(leader))
         else:
             now = self._now()
-            self._new.append(_Proposal(command, size, on_outcome, now, now + timeout_s))
+            self._new.insert(
+                0 if is_expire else len(self._new), _Proposal(command, size, on_outcome, now, now + timeout_s)
+            )
             self.pending += 1
             self._pending_bytes += size
 
@@ -146,9 +149,9 @@ class Proposals:
             return
         log, commit_index = self._raft.log, self._raft.commit_index
         if log.bytes_after(commit_index) > self._quota.budget.in_flight_bytes(MAX_UNCOMMITTED_BYTES):
-            self._fail(new, Overloaded(log.last_index - commit_index))
-            self.deliver()
-            return
+            others = [proposal for proposal in new if type(proposal.command) is not Expire]
+            self._fail(others, Overloaded(log.last_index - commit_index))
+            new = [proposal for proposal in new if type(proposal.command) is Expire]
         if log.configuration.format < FORMAT:
             new = self._understood(new, log.configuration.format)
         size_bytes = self._pending_bytes + ENTRY_OVERHEAD_BYTES * len(new)

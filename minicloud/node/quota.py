@@ -54,6 +54,9 @@ MIN_RESERVE_BYTES = 16 * 1024
 MAX_LOCK_BYTES = 4096
 """How much of the reserve one write may take. A lock's value only names its holder."""
 
+MAX_TRANSACTION_LOCKS = 8
+"""A transaction that gives a ttl to more keys than this is a bulk write."""
+
 BULKY_SHARE = 0.75
 """Share of the room for remembered results that any transaction may fill. The rest is kept for smaller results."""
 
@@ -294,13 +297,26 @@ def _frees_or_renews(store: Store, write: Command) -> bool:
     return isinstance(write, Delete | DeletePrefix | RevokeLease | RevokeToken)
 
 
-def _is_conditional_lease(write: Command) -> bool:
+def _is_conditional_lease(write: Command | Get) -> bool:
     """Return whether a write looks like taking or renewing a lock: it sets a ttl, and only under a condition."""
     if isinstance(write, Transaction):
         return bool(write.conditions) and any(isinstance(each, Put) and each.ttl_ms for each in write.then)
     if not isinstance(write, Put) or not write.ttl_ms:
         return False
     return write.precondition != ALWAYS or (write.fence is not None and write.fence.key == write.key)
+
+
+def locks_of(command: Command) -> list[str]:
+    """Return the keys that a command seems to take or renew as locks."""
+    write = _inner(command)
+    if isinstance(write, Acquire) or (isinstance(write, Put) and _is_conditional_lease(write)):
+        return [write.key]
+    if isinstance(write, Transaction) and (
+        write.conditions or write.fence or any(map(_is_conditional_lease, write.then))
+    ):
+        keys = [each.key for each in write.then if isinstance(each, Put) and each.ttl_ms]
+        return keys if len(keys) <= MAX_TRANSACTION_LOCKS else []
+    return []
 
 
 def _is_lock(write: KeyWrite, effect: Effect) -> bool:

@@ -35,6 +35,8 @@ RESEND_S = 1.0
 RESPONSE_TIMEOUT_S = 10.0
 """How long to wait for a response before giving up a transfer. Consensus then probes the follower again."""
 
+MAX_CHUNKS_IN_FLIGHT = 24
+"""Limit on the unconfirmed chunks for one follower. In base64, that is as much as it may have of entries: 8 MiB."""
 
 SILENCE_S = 12.0
 """How long an incomplete snapshot is kept without a new chunk. Slightly longer than the sender's RESPONSE_TIMEOUT_S."""
@@ -49,8 +51,19 @@ class _OutgoingTransfer:
     heard_s: float
     sent_s: float = 0.0
     offset: int = 0
-    """Where the next chunk begins. The follower has everything before it."""
-    is_due: bool = True
+    """The follower has everything before this offset."""
+    sent_offset: int = 0
+    """Where the next chunk begins."""
+    window: int = 0
+    """How many chunks may be in flight. It grows by one with each that the follower stores, so no drain reads many at once."""
+    is_retry_due: bool = True
+    """Whether to send the chunk at ``offset``, whatever is in flight."""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether to send a chunk now."""
+        end = min(self.source.total_bytes, self.offset + self.window * MAX_CHUNK_BYTES)
+        return self.is_retry_due or self.sent_offset < end
 
     def chunk(self, term: int) -> InstallSnapshot:
         """Return the next chunk. Raises Damaged.
@@ -58,12 +71,18 @@ class _OutgoingTransfer:
         Once the follower has the whole snapshot, we resend the last byte to ask whether it has installed the snapshot.
         """
         total = self.source.total_bytes
-        offset = min(self.offset, total - 1)
-        return InstallSnapshot(term, self.source.meta, offset, self.source.read(offset, MAX_CHUNK_BYTES), total)
+        if self.is_retry_due:
+            self.sent_offset, self.window, self.is_retry_due = min(self.offset, total - 1), 0, False
+        offset, data = self.sent_offset, self.source.read(self.sent_offset, MAX_CHUNK_BYTES)
+        self.sent_offset += MAX_CHUNK_BYTES
+        return InstallSnapshot(term, self.source.meta, offset, data, total)
 
 
 class SnapshotSender:
-    """The snapshot transfers of this leader, with one chunk in flight for each follower."""
+    """The snapshot transfers of this leader, with a window of chunks in flight for each follower.
+
+    A follower ignores a chunk that does not continue what it has. So after a loss, all chunks from there on are sent again.
+    """
 
     def __init__(self, gate: Gate, storage: Storage, now: Callable[[], float]) -> None:
         self._raft = gate.raft
@@ -97,8 +116,13 @@ class SnapshotSender:
         total = transfer.source.total_bytes
         # Send the next chunk at once if the follower made progress. If not, wait for RESEND_S, so as not to flood a
         # follower that cannot store chunks.
-        transfer.is_due = transfer.offset < reply.next_offset < total
+        if reply.next_offset > transfer.offset:
+            transfer.window = min(max(2, transfer.window + 1), MAX_CHUNKS_IN_FLIGHT)
+            transfer.sent_s, transfer.is_retry_due = self._now(), False
+        elif reply.next_offset < transfer.offset:
+            transfer.window, transfer.sent_offset = 0, 0
         transfer.offset = min(reply.next_offset, total)
+        transfer.sent_offset = max(transfer.sent_offset, transfer.offset)
 
     def still_arriving(self, peer: str) -> None:
         """Record that the follower is still receiving the current chunk. This restarts both timeouts, so the chunk is not resent yet."""
@@ -119,7 +143,7 @@ class SnapshotSender:
             elif now - transfer.sent_s > RESEND_S:
                 if transfer.offset == 0 and self._has_newer(transfer):
                     self._fail(peer)
-                transfer.is_due = True
+                transfer.is_retry_due = True
         return any(transfer.is_due for transfer in self._transfers.values())
 
     def _has_newer(self, transfer: _OutgoingTransfer) -> bool:
@@ -139,8 +163,7 @@ class SnapshotSender:
                 continue  # _fail_all has dropped it earlier in this loop
             if self._is_over(peer):
                 self._drop(peer)
-            elif transfer.is_due:
-                transfer.is_due = False
+            while peer in self._transfers and transfer.is_due:
                 transfer.sent_s = self._now()
                 self._send_chunk(peer, transfer, network)
 

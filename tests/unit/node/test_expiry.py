@@ -2,9 +2,22 @@
 
 import pytest
 
-from minicloud.kv.commands import Add, Delete, Keyed, Put
+from minicloud.kv.commands import (
+    Acquire,
+    Add,
+    Condition,
+    CreateToken,
+    Delete,
+    DeletePrefix,
+    GrantLease,
+    Keyed,
+    Precondition,
+    Put,
+    PutMany,
+    Transaction,
+)
 from minicloud.node import expiry
-from minicloud.node.errors import OutcomesFull
+from minicloud.node.errors import OutcomesFull, Suspended
 from tests.sim.stage import check, elect, leader_of, others, result, settle, world_of
 
 
@@ -140,11 +153,75 @@ def test_an_expire_that_is_rejected_is_proposed_again(monkeypatch):
     world = world_of()
     elect(world)
     put(world, ttl_ms=500)
-    monkeypatch.setattr("minicloud.node.proposals.MAX_PENDING", 0)
+    monkeypatch.setattr(leader_of(world).node._driver, "rejection", lambda: Suspended("for this test"))
     world.run(0.6)
     assert exists(world)
     monkeypatch.undo()
     world.until(lambda: is_gone(world), expiry.RETRY_S + 0.1, "it expires")
+
+
+@pytest.mark.parametrize("limit", ["MAX_PENDING", "MAX_PENDING_BYTES", "MAX_UNCOMMITTED_BYTES"])
+def test_keys_expire_while_the_leader_rejects_writes_as_too_many(monkeypatch, limit):
+    world = world_of()
+    elect(world)
+    put(world, ttl_ms=500)
+    monkeypatch.setattr(f"minicloud.node.proposals.{limit}", -1)
+    world.until(lambda: is_gone(world), 0.7, "it expires")
+
+
+# Under a bulk load: each import below has twenty times the keys that a tick handles
+
+
+def begin_import(world, prefix, ttl_ms):
+    leader_of(world).node.propose(PutMany(tuple((f"{prefix}{number}", b"", ttl_ms) for number in range(100))), 5.0)
+
+
+@pytest.mark.parametrize("bulk_ttl_ms", [1, 600_000])
+def test_imports_delay_no_lock_lease_or_token(monkeypatch, bulk_ttl_ms):
+    monkeypatch.setattr(expiry, "MAX_KEYS_PER_TICK", 5)
+    world = world_of(1)
+    node = elect(world).node
+    vital = [
+        Acquire("queued", b"", 100, "ticket"),
+        Keyed("id", b"", Put("conditional", b"", Precondition(exists=False), ttl_ms=100)),
+        Transaction((Condition("in a transaction", exists=False),), (Put("in a transaction", b"", ttl_ms=100),)),
+        GrantLease(100),
+        CreateToken("brief", bytes(32), ttl_ms=100),
+    ]
+    for number in range(45):
+        begin_import(world, f"cache/{number}/", bulk_ttl_ms)
+        if number == 20:
+            for command in vital:
+                node.propose(command, 5.0)
+        world.run(0.01)
+        left = [node.store.get(key) for key in ("queued", "conditional", "in a transaction")]
+        left = [*filter(None, left), *node.store.leases, *node.store.tokens]
+        assert number != 25 or len(left) == len(vital)
+    assert left == []
+    assert len(node.store) > 4000
+
+
+def test_the_backlog_of_timers_is_bounded(monkeypatch):
+    monkeypatch.setattr(expiry, "MAX_KEYS_PER_TICK", 5)
+    monkeypatch.setattr(expiry, "MAX_BACKLOG_KEYS", 300)
+    world = world_of()
+    leader = elect(world)
+    for number in range(15):
+        begin_import(world, f"cache/{number}/", 600_000)
+        leader.node.propose(DeletePrefix("cache/"), 5.0)
+        world.run(0.02)
+        for process in world.up:
+            assert len(process.node.store.ttl_changes) + process.node._expiry._timers.count < 1000
+
+
+def test_large_leases_delay_no_small_one(monkeypatch):
+    monkeypatch.setattr("minicloud.kv.leases.MAX_DELETED_KEYS", 2)
+    world = world_of(1)
+    leases = elect(world).node.store.leases
+    large, other, small = (propose(world, GrantLease(60_000)).lease for _ in range(3))
+    for number, lease in enumerate((large, large, other, other, small)):
+        propose(world, Put(f"k{number}", b"", lease=lease))
+    assert leases.first_to_end([(large, 1), (other, 2), (small, 3)]) == ((small, 3), (large, 1))
 
 
 # Requests with an Idempotency-Key
