@@ -23,6 +23,15 @@ MAX_BYTES = 16 * 1024 * 1024
 MAX_DELAY_S = 0.1
 """Target queueing delay, on top of the round-trip time of the idle link. It equals the default heartbeat interval."""
 
+PROBE_BYTES = 4096
+"""Size of a link's first piece. Even a new TCP connection sends that at once, so its confirmation tells the round-trip time."""
+
+MAX_LEAP_BYTES = 512 * 1024
+"""How far the window may grow in its first round trip, see ``Window._leap``."""
+
+FAR_S = 0.05
+"""From this round-trip time on, doubling the first window takes long enough for a writer to notice."""
+
 
 class Window:
     """A send window. It grows while the queueing delay is below MAX_DELAY_S, and shrinks above it."""
@@ -39,6 +48,8 @@ class Window:
         """The round-trip time of the idle link. Updated when a round trip is shorter, or when nothing else was in flight."""
         self._is_draining = False
         """Whether sending is paused until all expected confirmations have arrived."""
+        self._is_new = True
+        """Whether the link may be far, and its first full window is not confirmed yet."""
 
     @property
     def has_room(self) -> bool:
@@ -48,6 +59,8 @@ class Window:
     @property
     def piece_bytes(self) -> int:
         """Size of a piece. It grows with the window, to reduce the overhead on fast links."""
+        if self._is_new and len(self._expected) < 3:
+            return PROBE_BYTES * max(1, len(self._expected))
         return max(PIECE_BYTES, self.bytes // 8)
 
     def sent(self, size_bytes: int) -> bool:
@@ -72,9 +85,21 @@ class Window:
         was_full = 2 * self._in_flight >= self.bytes  # the window grows only if at least half of it is in use
         self._in_flight -= size_bytes
         growth = max(-0.5, 1 - (took_s - self._idle_s) / MAX_DELAY_S)
+        self._is_new = self._is_new and self._idle_s >= FAR_S
+        if self._is_new:
+            if others + size_bytes >= FIRST_BYTES:
+                self._leap(others + size_bytes, took_s - self._idle_s)
+            return True
         if was_full or growth < 0:
             self.bytes = min(MAX_BYTES, max(FIRST_BYTES, self.bytes + int(growth * size_bytes)))
         # If the delay is long although we sent little, the link itself may have become slower.
         # Let it drain, so that we can measure ``_idle_s`` again.
         self._is_draining = growth < 0 and others < FIRST_BYTES
         return True
+
+    def _leap(self, size_bytes: int, delay_s: float) -> None:
+        """Skip some doublings on a far link. Its first window was sent at once, so the delay of its end tells the link's speed."""
+        self._is_new = False
+        carried_bytes = size_bytes * MAX_DELAY_S / delay_s if delay_s > 0 else MAX_LEAP_BYTES
+        # A long delay may also come from TCP's own slow start, which doubles.
+        self.bytes = int(min(MAX_LEAP_BYTES, max(2 * FIRST_BYTES, carried_bytes)))

@@ -67,6 +67,26 @@ def test_a_follower_installs_two_snapshots_in_a_row():
     check(world)
 
 
+@pytest.mark.parametrize("loses_a_chunk", [False, True])
+def test_a_far_follower_gets_many_chunks_in_each_round_trip(monkeypatch: pytest.MonkeyPatch, loses_a_chunk: bool):
+    monkeypatch.setattr("minicloud.node.snapshot_transfer.MAX_CHUNK_BYTES", 100)
+    world, traffic = start(**SMALL, election_timeout_ms=(500, 1000))
+    write(world, "large", size_bytes=15_000)
+    late = world.process(some_follower(world))
+    chunks = traffic.hold(InstallSnapshot)
+    fall_behind(world, traffic, late.node_id)
+    world.until(lambda: chunks.held, ELECTION_S, "the transfer of a snapshot")
+    assert chunks.held[0].message.total_bytes > 200 * 100, "one chunk at a time would take 30 s"
+    chunks.end()
+    world.network.set_conditions(delay_s=(0.075, 0.075))
+    if loses_a_chunk:
+        lost = traffic.hold(InstallSnapshot, where=lambda sent: sent.message.offset == 5000)
+        world.until(lambda: lost.held, 3.0, "the loss")
+        lost.end()
+    world.until(lambda: late.node.store.get("large"), 4.0, "the snapshot is installed")
+    check(world)
+
+
 def test_a_leader_without_a_file_descriptor_sends_its_snapshot_later(monkeypatch: pytest.MonkeyPatch):
     world, traffic = start(**SMALL)
     leader, late = leader_of(world), world.process(some_follower(world))

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from twisted.internet.testing import StringTransport
 
 from minicloud.peer.lines import LAST_PIECE, MARK, MAX_UNSENT_BYTES, NEWLINE, PIECE, LineProtocol
-from minicloud.peer.window import FIRST_BYTES, PIECE_BYTES, Window
+from minicloud.peer.window import FIRST_BYTES, Window
 
 
 class Reader:
@@ -159,7 +159,7 @@ def test_a_protocol_has_room_until_its_limit_is_exceeded():
 def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
     reader = Reader()
     protocol, transport = reader.protocol, reader.transport
-    long, fitting = bytes(range(11, 256)) * 300, FIRST_BYTES // PIECE_BYTES
+    long = bytes(range(11, 256)) * 300
     protocol.use_window(Window(lambda: 0.0))
     protocol.send_in_order(b"first")
     protocol.send_in_order(long)
@@ -167,7 +167,7 @@ def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
     protocol.send_line(b"urgent")
     first, *pieces, urgent = transport.value().split(NEWLINE)[:-1]
     assert (first, urgent) == (b"first", b"urgent")
-    assert len(pieces) == fitting and all(piece.startswith(PIECE) for piece in pieces)
+    assert sum(len(piece[1:]) for piece in pieces) == FIRST_BYTES and all(piece.startswith(PIECE) for piece in pieces)
     while protocol.confirmed():
         pass
     *pieces, last = [line for line in transport.value().split(NEWLINE)[1:-1] if line != b"urgent"]

@@ -62,3 +62,8 @@ def test_small_messages_do_not_widen_the_window():
 
 def test_an_unexpected_confirmation_is_noticed():
     assert not Window(lambda: 0.0).confirmed()
+
+
+def test_the_first_megabyte_takes_three_round_trips_on_a_far_and_fast_link():
+    link = SlowLink(1e9, 0.15)
+    assert link.send(1_000_000 * 4 // 3) < 3.5 * 0.15
