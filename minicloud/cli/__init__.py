@@ -5,8 +5,8 @@ the code that commands share. A command is a plain function: ``invocation`` give
 wait for that client, whose reactor runs in a thread.
 
 ``output`` writes results to stdout, ``screen`` draws tables and progress bars, ``listing`` writes listings page by page, and
-``status_report`` shows the status of members. ``load`` runs benchmarks, ``import_files`` reads the files of ``import``, and
-``failures`` explains errors.
+``status_report`` shows the status of members. ``load`` runs benchmarks, ``import_files`` reads the files of ``import`` and ``apply``,
+``settings_files`` writes those of ``export --format``, and ``failures`` explains errors.
 
 ``programs`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when cloudctl dies.
 

@@ -54,6 +54,11 @@ def temporary_file() -> BinaryIO:
     return cast(BinaryIO, SpooledTemporaryFile(MAX_SPOOLED_BYTES))
 
 
+def name_of(file: str) -> str:
+    """Return how messages call an input."""
+    return "stdin" if file == "-" else file
+
+
 def size_of(stream: IO[bytes]) -> int:
     """Return the length of a file in bytes, and keep its position."""
     position = stream.tell()

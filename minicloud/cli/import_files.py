@@ -1,4 +1,4 @@
-"""The formats that ``cloudctl import`` reads, and how it tells them apart.
+"""The formats that ``cloudctl import`` and ``apply`` read, and how they tell them apart.
 
 Prepares an import: checks all keys of a file, and converts them to the lines of an export.
 """
@@ -16,7 +16,7 @@ import msgspec
 
 from minicloud import backups
 from minicloud.durations import format_ttl
-from minicloud.inputs import entries, env_text, json_text, yaml_text
+from minicloud.inputs import entries, env_text, json_text, toml_text, yaml_text
 from minicloud.inputs.entries import Entry, check_key
 from minicloud.inputs.text import BadInput, TextFile, decode
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
@@ -32,7 +32,11 @@ _YAML_LINE = re.compile(r"---|%YAML|- |[^\s=]+( [^\s=]+)*\s*:(\s|$)")
 _OTHER_OUTPUT = re.compile(r'"ClusterID" : |[^\s:"\'=]+:\S')
 """How ``etcdctl get -w fields`` and ``consul kv get -recurse`` begin. Both can be valid YAML, with other keys than they mean."""
 _USE_EXPORTS = "expected the output of 'consul kv export' or of 'etcdctl get -w json' (API version 3)"
-_SECTION = re.compile(r"\[\[?[A-Za-z_][\w. -]*\]\]?")
+_SECTION = re.compile(r"""^[ \t]*\[\[?[ \t]*[A-Za-z_][\w. "'-]*\]\]?[ \t]*(#.*)?$""", re.MULTILINE)
+_DIALECTS = (
+    "in single quotes, python-dotenv reads two backslashes as one, and a shell as two. "
+    "Choose with --format dotenv or --format env"
+)
 _ENTRY_FIELDS = frozenset({"key", "value", "value_base64"})
 
 
@@ -43,12 +47,19 @@ _encode = msgspec.json.Encoder().encode
 
 
 class KeyFile:
-    """A file with keys, in any format."""
+    """A file with keys, in any format.
 
-    def __init__(self, file: TextFile, name: str = "", chosen: str | None = None) -> None:
+    ``document``: which one of a YAML file, from 1. ``only_settings``: refuse exports and backups, and what is ambiguous.
+    """
+
+    def __init__(
+        self, file: TextFile, name: str = "", chosen: str | None = None, document: int = 0, only_settings: bool = False
+    ) -> None:
         self._file = file
         self._name = os.path.basename(name).lower()
         self._chosen = chosen
+        self._number = document
+        self._only_settings = only_settings
         self.format = chosen or ""
         """Unless it was chosen, it is known once the first entry has been read."""
         self.warnings: list[str] = []
@@ -57,9 +68,14 @@ class KeyFile:
     def entries(self) -> _Entries:
         """Yield the keys with their values. Raises BadInput and OSError."""
         self.format = self._chosen or self._detect()
-        return {"ndjson": self._lines, "backup": self._backup, "yaml": self._yaml, "env": self._env}.get(
-            self.format, self._json
-        )()
+        if self._number and self.format != "yaml":
+            raise BadInput(f"--document is for YAML, but this is {self.format}")
+        readers = {"ndjson": self._lines, "backup": self._backup, "yaml": self._yaml, "toml": self._toml}
+        return (readers | {"env": self._env, "dotenv": self._env}).get(self.format, self._json)()
+
+    def _refuse_as_settings(self, what: str) -> None:
+        if self._only_settings:
+            raise BadInput(f"expected settings, but this is {what}, which 'cloudctl import' reads")
 
     def _first_lines(self) -> list[tuple[int, bytes]]:
         """Return the first two lines that are neither blank nor a comment, with their numbers."""
@@ -71,26 +87,35 @@ class KeyFile:
         found, text = backups.read_object(first), decode(first, number).strip()
         if found.get("format") == backups.FORMAT:
             return "backup"
-        if not text or (others and _is_entry(found)):
+        if not text:
+            return "yaml" if self._only_settings else "ndjson"
+        if others and _is_entry(found):
             return "ndjson"
+        return self._detect_settings(number, text, found)
+
+    def _detect_settings(self, number: int, text: str, found: dict[str, Any]) -> str:
         if self._name.endswith(".properties"):
             env_text.reject_other_meaning_as_properties(self._file.text())
             return "env"
         if self._name.endswith((".yaml", ".yml")) and not _is_entry(found):
             return "yaml"
-        if text.startswith(("{", "[", "/*")) and not _SECTION.fullmatch(text):
+        is_section, is_ini = _SECTION.fullmatch(text), self._name.endswith(".ini")
+        if (is_section and not is_ini) or (self._name.endswith(".toml") and not text.startswith("{")):
+            return "toml"
+        if text.startswith(("{", "[", "/*")) and not is_section:
             return "json"
-        if env_text.NAME.match(text) and not self._name.endswith((".toml", ".ini")):
-            return "env"
+        if env_text.NAME.match(text) and not is_ini:
+            return "toml" if _has_sections(self._file.text()) else "env"
         if _YAML_LINE.match(text):
             if _OTHER_OUTPUT.match(text):
                 raise BadInput(f"{_USE_EXPORTS}. If the file has settings, use --format yaml", number)
             return "yaml"
-        raise BadInput("expected JSON, YAML or NAME=value; 'cloudctl import --help' lists the formats", number)
+        raise BadInput("expected JSON, YAML, TOML or NAME=value; 'cloudctl import --help' lists the formats", number)
 
     # One entry on each line
 
     def _lines(self) -> _Entries:
+        self._refuse_as_settings("an export")
         for number, line in self._file.lines():
             try:
                 yield number, entries.from_line(line)
@@ -98,6 +123,7 @@ class KeyFile:
                 yield from _edited_line(number, line)
 
     def _backup(self) -> _Entries:
+        self._refuse_as_settings("a backup")
         try:
             backups.verify(self._file)
         except backups.BadBackup as error:
@@ -124,6 +150,11 @@ class KeyFile:
 
     def _document(self, line: int, document: dict[str, Any]) -> _Entries:
         is_free = not self._chosen
+        if self._only_settings:
+            is_one_line = not self._first_lines()[1:]
+            if is_free and _is_export(document, is_one_line):
+                raise BadInput("expected settings, but this is an export. If it has settings, use --format json")
+            return _settings(document)
         if self.format == "etcd" or (is_free and isinstance(document.get("header"), dict) and _is_etcd(document)):
             return self._etcd(document)
         if is_free and isinstance(document.get("items"), list) and "revision" in document and len(document) <= 4:
@@ -139,6 +170,7 @@ class KeyFile:
         return _settings(document)
 
     def _list(self, numbered: Iterable[tuple[int, Any]]) -> _Entries:
+        self._refuse_as_settings("a list, such as an export")
         items = list(numbered)
         if not self._chosen and any(_is_consuls(item) for _, item in items):
             self.format = "consul"
@@ -177,16 +209,35 @@ class KeyFile:
 
     def _yaml(self) -> _Entries:
         text = self._file.text()
-        document, root = yaml_text.parse(text)
+        found = yaml_text.documents(text)
+        if self._number > len(found) or (not self._number and len(found) > 1):
+            lines = ", ".join(
+                f"{each} at line {root.start_mark.line + 1}" for each, (_, root) in enumerate(found[:9], 1)
+            )
+            raise BadInput(f"choose one of its {len(found)} YAML documents with --document N ({lines or 'none'})")
+        document, root = found[max(self._number, 1) - 1] if found else (None, None)
         yaml_text.reject_dropped_values(text, root)
         if root is not None and isinstance(document, list):
             return self._list((node.start_mark.line + 1, item) for node, item in zip(root.value, document, strict=True))
         if not isinstance(document, dict | None):
             raise BadInput("expected lines such as NAME: value, with a space after the colon")
+        if self._only_settings and not self._chosen and _is_export(document or {}, False):
+            raise BadInput("expected settings, but this is an export. If it has settings, use --format yaml")
         return _settings(document or {})
 
+    def _toml(self) -> _Entries:
+        return _settings(toml_text.parse(self._file.text()))
+
     def _env(self) -> _Entries:
-        for line, name, value in env_text.assignments(self._file.text()):
+        if self.format == "dotenv":
+            found, disputed = list(env_text.assignments(self._file.text(), like_dotenv=True)), 0
+        else:
+            found, disputed = env_text.in_any_dialect(self._file.text())
+        if disputed and not self._chosen:
+            if self._only_settings:
+                raise BadInput(_DIALECTS, disputed)
+            self.warn(f"Line {disputed} was read as a shell does: {_DIALECTS}.")
+        for line, name, value in found:
             if "${" in value:
                 self.warn("Variables such as ${NAME} are stored as they are written, not expanded.")
             yield line, Entry(name, value.encode("utf-8"))
@@ -217,6 +268,28 @@ def _lone_entry(found: dict[str, Any]) -> Entry:
 def _is_entry(found: dict[str, Any]) -> bool:
     """Return whether an object is meant as an entry. One field is enough, so that a misspelled entry is not taken for settings."""
     return any(name.lower() in _ENTRY_FIELDS for name in found)
+
+
+def _is_export(document: dict[str, Any], is_one_line: bool) -> bool:
+    """Return whether an object is one key of an export, a listing, or etcd's output. ``export --format`` writes none of these."""
+    header = document.get("header")
+    is_etcd = isinstance(header, dict) and _is_etcd(document)
+    revision = (document["header"] if is_etcd else document).get("revision")
+    names = {name.lower() for name in document}
+    is_entry = "key" in names and bool(names & {"value", "value_base64"})
+    if isinstance(revision, json_text.Literal):
+        return is_entry or is_etcd or isinstance(document.get("items"), list)
+    return is_entry and is_one_line
+
+
+def _has_sections(text: str) -> bool:
+    """Return whether a line such as ``[server]`` is in a text of assignments, and is no part of a value in quotes."""
+    if _SECTION.search(text):
+        try:
+            env_text.in_any_dialect(text)
+        except BadInput:
+            return True
+    return False
 
 
 def _is_consuls(item: Any) -> bool:

@@ -17,6 +17,8 @@ _COMMENT = re.compile(_STRING + r"|//.*|/\*(?s:.*?)\*/|(/\*(?s:.*))")
 _LAST_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
 """These match strings and unclosed comments in groups, so that their contents stay as they are."""
 
+NUMBER_OR_BOOLEAN = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+
 _LONGEST_QUOTE = 60
 """Error messages truncate a value to this many characters."""
 

@@ -6,16 +6,15 @@ The text may hold secrets, so no error quotes a value.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 import yaml
 
-from minicloud.inputs.json_text import Literal
+from minicloud.inputs.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
-
-_JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 
 _DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
 """What follows a key if YAML takes the text of its value for a comment, an anchor or a tag."""
@@ -85,7 +84,7 @@ class _Loader(yaml.SafeLoader):
 
 def _as_written(loader: _Loader, node: yaml.ScalarNode) -> str:
     text = str(loader.construct_scalar(node))
-    if _JSON_LITERAL.fullmatch(text):
+    if NUMBER_OR_BOOLEAN.fullmatch(text):
         return Literal(text)
     return Unquoted(text) if node.tag.endswith(":bool") else text
 
@@ -106,10 +105,25 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
 
     The document consists of dicts, lists, None, text and, for ``!!binary``, bytes.
     """
-    try:
+    with _explained(text):
         loader = _Loader(text)
         root = loader.get_single_node()
         return None if root is None else loader.construct_document(root), root
+
+
+def documents(text: str) -> list[tuple[Any, yaml.Node]]:
+    """Return each document that is not empty, as :func:`parse` does."""
+    with _explained(text):
+        loader = _Loader(text)
+        roots = [root for root in yaml.compose_all(text, _Loader) if not _is_empty(root)]
+        return [(loader.construct_document(root), root) for root in roots]
+
+
+@contextmanager
+def _explained(text: str) -> Iterator[None]:
+    """Turn PyYAML's errors into BadInput."""
+    try:
+        yield
     except yaml.MarkedYAMLError as error:
         if copied := re.search(r"^ *([\w.-]+:)?\xa0", text, re.MULTILINE):
             line = text.count("\n", 0, copied.start()) + 1

@@ -42,6 +42,8 @@ FILES = {
     "edited JSON": '/* settings */\n{\n"db": {"name": "Größe", // a "name"\n"port": 5432,},\n}\n',
     "edited lines": '// keys\n{"key":"db/name","value":"Größe"}\n# more\n{"key":"db/port","value":5432,},\n',
     "YAML": "# settings\ndb:\n  name: Größe\n  port: 5432\n",
+    "YAML between markers": "---\ndb:\n  name: Größe\n  port: 5432\n---\n# nothing\n",
+    "TOML": '# settings\n[db] # first\nname = "Größe"\nport = 5_432\n',
     "env": '# settings\ndb/name="Größe"\nexport db/port=5432 # default\n',
 }
 
@@ -118,6 +120,50 @@ def test_the_format_decides_what_is_ambiguous() -> None:
     assert read(settings, "json") == {"key": b"a", "region": b"eu"}
 
 
+def test_toml_keeps_fractions_and_times_as_they_are_written() -> None:
+    text = """a = 1.10
+    b = 0x10
+    c = [1_0.5, true, "x", inf, {d = 1}]
+    e = 1979-05-27 07:32:00.123456789Z
+    f = 1979-05-27
+    g = 'C:\\temp "C:\\temp"'
+    [h."i.j"]
+    k = false
+    """
+    assert read(text) == {
+        "a": b"1.10",
+        "b": b"16",
+        "c": b'[10.5,true,"x","inf",{"d":1}]',
+        "e": b"1979-05-27 07:32:00.123456789Z",
+        "f": b"1979-05-27",
+        "g": b'C:\\temp "C:\\temp"',
+        "h/i.j/k": b"false",
+    }
+
+
+def test_a_section_in_a_value_does_not_make_a_file_toml() -> None:
+    assert read("A='x\n[y]\n'\nB=z\n") == {"A": b"x\n[y]\n", "B": b"z"}
+
+
+def test_one_of_several_yaml_documents_can_be_chosen(run, network: Network) -> None:
+    text = "a: 1\n---\n---\n# staging\na: 2\n"
+    for options in ((), ("--document", "3")):
+        assert "its 2 YAML documents with --document N (1 at line 1, 2 at line 5)" in run("import", text, *options).err
+    assert "--document is for YAML" in run("import", "a=1", "--document", "1").err
+    assert (run("import", text, "--document", "2").status, sent(network)) == (0, {"a": b"2"})
+
+
+def test_a_file_that_only_python_dotenv_can_have_written_is_read_in_its_way() -> None:
+    assert read("A='^\\\\d+$'\nB='it\\'s'\n") == {"A": b"^\\d+$", "B": b"it's"}
+
+
+@pytest.mark.parametrize(("chosen", "value"), [((), b"\\\\d"), (("env",), b"\\\\d"), (("dotenv",), b"\\d")])
+def test_where_a_shell_and_python_dotenv_disagree_the_user_is_told(run, network: Network, chosen, value) -> None:
+    done = run("import", "A='\\d'\nB='\\\\d'\n", *(f"--format={each}" for each in chosen))
+    assert sent(network) == {"A": b"\\d", "B": value}
+    assert ("Line 2" in done.err and "--format dotenv" in done.err) == (not chosen)
+
+
 def properties(text: str, chosen: str | None = None) -> dict[str, bytes]:
     file = KeyFile(TextFile(BytesIO(text.encode())), "App.Properties", chosen)
     return {entry.key: entry.value for _, entry in file.entries()}
@@ -169,6 +215,11 @@ def test_empty_values_of_consul_and_etcd() -> None:
         ("passwords: [&abc]\n", "line 1: YAML drops text that begins with #"),
         ("password:\n  &abc\n", "line 1: YAML drops text that begins with #"),
         ("a: [!!binary /w==]\n", '"a": expected text, not !!binary'),
+        ("[a]\nb = text\n", "line 2, column 5: expected valid TOML: text needs straight quotes"),
+        ("[a]\nb = 1\nb = 2\n", "this name occurs twice"),
+        ('[a]\nb = "C:\\data"\n', "a backslash begins an escape"),
+        ('[a]\nb = ["C:\\temp"]\n', "line 2: in double quotes, a backslash begins an escape"),
+        ("A='it\\'s'\nB\n", "line 2: expected NAME=value"),
         ("A=1\nB\n", "line 2: expected NAME=value"),
         ('A=1\nB="C:\\temp"\n', "line 2: in double quotes, a backslash begins an escape"),
         ('A=1\nB=".\\temp\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
@@ -179,7 +230,7 @@ def test_empty_values_of_consul_and_etcd() -> None:
         ('app/a:{"x": 1}\n', "line 1: expected the output of 'consul kv export'"),
         ('"ClusterID" : 1\n"Key" : "a"\n"Value" : "x"\n', "'etcdctl get -w json'"),
         ('{"action":"get","node":{"key":"/a","value":"1"}}', "(API version 3)"),
-        ("key,value\na,1\n", "line 1: expected JSON, YAML or NAME=value"),
+        ("key,value\na,1\n", "line 1: expected JSON, YAML, TOML or NAME=value"),
         (b"A=1\nB=caf\xe9\n", "line 2: expected text in UTF-8 or UTF-16"),
         (b"\x1f\x8b\x08\0", "compressed"),
         (BACKUP.replace("5432", "5433"), "the backup is damaged at line 4"),

@@ -1,0 +1,103 @@
+"""Writes keys as a file of settings, which ``apply`` and ``import`` read as the same keys."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import click
+import yaml
+
+from minicloud.inputs.text import WINDOWS_PATH
+
+MAX_DEPTH = 8
+"""How many levels of a key become levels of the file. The rest stays one name, because parsers limit the depth."""
+
+MAX_NAMED = 10
+"""How many of the keys that a format cannot hold are named."""
+
+_VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_NOT_IN_ENV = re.compile(r"[\x00-\x08\x0b-\x1f\x7f\ufeff]")
+_NOT_IN_SINGLE_QUOTES = re.compile(r"'|\\\\|\\\Z")
+"""What a shell, compose and python-dotenv do not all read alike there."""
+
+
+class _Unfit(ValueError):
+    """The format cannot hold a key. The message says why."""
+
+
+class _Dumper(yaml.SafeDumper):
+    def represent_text(self, text: str) -> yaml.ScalarNode:
+        """Write lines as a block, and escape other special characters, some of which PyYAML would take for line ends."""
+        style = None if text.isprintable() else "|" if text.replace("\n", "").isprintable() else '"'
+        return self.represent_scalar("tag:yaml.org,2002:str", text, style)
+
+
+_Dumper.add_representer(str, _Dumper.represent_text)
+
+
+def dump(form: str, values: Mapping[str, bytes], prefix: str) -> bytes:
+    """Return the file for keys without their ``prefix``. Raises click.ClickException, which names what the format cannot hold."""
+    convert: Callable[[str, bytes], str | bytes] = {"yaml": _for_yaml, "json": _text, "env": _assignment}[form]
+    fitting, unfit = {}, []
+    for name, value in values.items():
+        try:
+            fitting[name] = convert(name, value)
+        except _Unfit as error:
+            unfit.append(f"\n  {prefix + name!r}: {error}")
+    if unfit:
+        more = f"\n  and {len(unfit) - MAX_NAMED} more" if len(unfit) > MAX_NAMED else ""
+        raise click.ClickException(f"{form} cannot hold these keys, but yaml can:{''.join(unfit[:MAX_NAMED])}{more}")
+    if form == "env":
+        return "".join(map(str, fitting.values())).encode()
+    if form == "json":
+        return json.dumps(_nested(fitting), indent=2, ensure_ascii=False).encode() + b"\n"
+    options: dict[str, Any] = {"allow_unicode": True, "explicit_start": True, "sort_keys": False, "width": 2**30}
+    return str(yaml.dump(_nested(fitting), Dumper=_Dumper, **options)).encode()
+
+
+def _nested(values: Mapping[str, Any], depth: int = 1) -> dict[str, Any]:
+    """Group the names by their first level. If that level has a value of its own, as ``db`` beside ``db/port``, they stay whole."""
+    level: dict[str, Any] = {}
+    for name, value in values.items():
+        first, _, rest = name.partition("/")
+        if first and rest and first not in values and depth < MAX_DEPTH:
+            level.setdefault(first, {})[rest] = value
+        else:
+            level[name] = value
+    return {name: _nested(item, depth + 1) if isinstance(item, dict) else item for name, item in level.items()}
+
+
+def _text(name: str, value: bytes) -> str:
+    try:
+        return value.decode("utf-8")
+    except UnicodeDecodeError:
+        raise _Unfit("the value is not text") from None
+
+
+def _for_yaml(name: str, value: bytes) -> str | bytes:
+    """Return bytes for ``!!binary``. That includes text whose escapes would be refused as a mistyped Windows path."""
+    try:
+        text = value.decode("utf-8")
+    except UnicodeDecodeError:
+        return value
+    is_like_path = not text.isprintable() and WINDOWS_PATH.match(yaml.safe_dump(text[:300], default_style='"'), 1)
+    return value if is_like_path else text
+
+
+def _assignment(name: str, value: bytes) -> str:
+    """Return a line from which neither a shell nor compose expands or runs anything."""
+    text = _text(name, value)
+    if not _VARIABLE.fullmatch(name):
+        raise _Unfit("the name of a variable has only A-Z a-z 0-9 _, and no digit first")
+    if _NOT_IN_ENV.search(text):
+        raise _Unfit("the value has a control character")
+    if not _NOT_IN_SINGLE_QUOTES.search(text):
+        return f"{name}={shlex.quote(text)}\n"
+    if "`" in text:
+        raise _Unfit("a shell and compose have no common way to write ` together with ' or these backslashes")
+    escaped = re.sub(r'[\\"$]', r"\\\g<0>", text)
+    return f'{name}="{escaped}"\n'
