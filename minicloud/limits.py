@@ -8,6 +8,10 @@ MAX_VALUE_BYTES_LIMIT = 8 * 1024 * 1024
 """Upper limit of the setting ``max_value_bytes``. A large value delays the heartbeats that are sent after it.
 At this size and on a fast link, the delay is well below a second."""
 
+MAX_MEMBERS = 64
+"""Limit on the members of a configuration. It bounds the number of links (one for each pair of members), and the time that
+the leader spends on heartbeats."""
+
 MAX_PAGE_ITEMS = 1000
 """Limit on the items in one page of a key listing. A node builds such a page in a few milliseconds."""
 
@@ -27,7 +31,7 @@ MAX_SECRETS = 8
 """How many tokens, and how many cluster secrets, a node accepts at once. A rotation needs two."""
 
 CERTIFICATE_WARNING_S = 30 * 24 * 60 * 60
-"""How long before a certificate expires the warnings begin. ``alerts.yml`` has the same number."""
+"""How long before a certificate expires the warnings begin, at most. ``alerts.yml`` has the same number."""
 
 
 def is_token(text: str) -> bool:

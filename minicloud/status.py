@@ -45,6 +45,8 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     disk_total_bytes: int | None = None
     certificate_expires_in_seconds: int | None = None
     """Time until the first of this node's certificates expires; negative if it has. None without TLS."""
+    certificate_renew_in_seconds: int | None = None
+    """Time until the first of them is due for renewal; negative if it is. None without TLS."""
     refused_files: list[str] = []
     """The settings whose files have changed, but cannot be used. The node keeps what it loaded before."""
     store_bytes: int = 0

@@ -413,7 +413,8 @@ def _files(members: Sequence[Observed]) -> Iterator[Verdict]:
 
 
 def _certificates(members: Sequence[Observed]) -> Iterator[Verdict]:
-    left = {node.node_id: node.number("certificate_expires_in_seconds") for node in members}
+    due = [node for node in members if (node.number("certificate_renew_in_seconds") or 0) <= 0]
+    left = {node.node_id: node.number("certificate_expires_in_seconds") for node in due}
     soon = {name: left_s for name, left_s in left.items() if left_s is not None and left_s < CERTIFICATE_WARNING_S}
     text = " ".join(f"A certificate of {name} {_expiry(left_s)}." for name, left_s in soon.items())
     step = "Replace the certificate and its key. The node reloads them; its log names the file."

@@ -218,7 +218,9 @@ groups:
             snapshot_trailing_entries, add it to each 100000 in this rule.
 
       - alert: MinicloudCertificateExpiring
-        expr: tls_certificate_expires_in_seconds{job="minicloud"} < 30 * 24 * 3600
+        expr: >-
+          tls_certificate_expires_in_seconds{job="minicloud"} < 30 * 24 * 3600
+          unless tls_certificate_renew_in_seconds{job="minicloud"} > 0
         for: 5m
         labels:
           severity: warning

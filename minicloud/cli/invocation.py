@@ -34,6 +34,11 @@ class Invocation:
             client = _connect(self.options)
         except ValueError as error:
             raise click.UsageError(str(error)) from None
+        except OSError as error:
+            if self.options.folder.ca_file is None:
+                raise
+            reason = f"expected certificates in PEM ({error.strerror or error})"
+            raise click.UsageError(f"{self.options.folder.ca_file}: {reason}") from None
         self.has_connected = True
         return client
 
@@ -52,7 +57,13 @@ def _connect(options: SharedOptions) -> TwistedClient:
     startup.import_twisted(options.servers)
     from minicloud.client import TwistedClient
 
-    return TwistedClient(options.servers, token=options.token, timeout_s=options.timeout_s, reactor=waiting.reactor())
+    return TwistedClient(
+        options.servers,
+        token=options.token,
+        timeout_s=options.timeout_s,
+        ca_file=options.folder.ca_file,
+        reactor=waiting.reactor(),
+    )
 
 
 def with_invocation(command: Callable[..., int | None]) -> Callable[..., int | None]:

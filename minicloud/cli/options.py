@@ -15,6 +15,13 @@ from attrs import frozen
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds
+from minicloud.inputs.client_folder import (
+    CLIENT_VARIABLE,
+    NO_FOLDER,
+    ClientFolder,
+    folder_in_environment,
+    read_client_folder,
+)
 from minicloud.inputs.secret_lines import first_of, secrets_in
 from minicloud.inputs.text import BadInput, to_utf8
 from minicloud.limits import MAX_SECRETS, is_token
@@ -42,6 +49,8 @@ class SharedOptions:
     output: str | None
     """One of FORMATS, or None if the command chooses."""
     timeout_s: float
+    folder: ClientFolder = NO_FOLDER
+    """``servers`` and ``token`` already have what it gives."""
 
 
 def _remember(ctx: click.Context, param: click.Parameter, value: Any) -> None:
@@ -135,7 +144,7 @@ class WholeNumber(click.IntRange):
 
 def shared_options(command: _Command) -> _Command:
     """Add the shared options to a command, or to the group of all commands."""
-    for option in (_timeout, _output, _token_file, _servers):
+    for option in (_timeout, _output, _token_file, _servers, _client):
         command = option(expose_value=False)(command)
     return command
 
@@ -150,6 +159,15 @@ _servers = partial(
     metavar="URL[,URL...]",
     callback=_remember,
     help=f"Servers to try, in this order.  [env: MINICLOUD_SERVER; default: {DEFAULT_SERVER}]",
+)
+_client = partial(
+    click.option,
+    "--client",
+    "client_folder",
+    type=click.Path(file_okay=False),
+    metavar="DIR",
+    callback=_remember,
+    help=f"Folder with servers, token and CA, as 'cloudctl init' writes it.  [env: {CLIENT_VARIABLE}]",
 )
 _token_file = partial(
     click.option,
@@ -181,13 +199,19 @@ _timeout = partial(
 def collect(ctx: click.Context) -> SharedOptions:
     """Return the options from the command line, the environment or the defaults, in this order. Raises click.UsageError."""
     given: dict[str, Any] = ctx.ensure_object(dict)
-    from_environment = os.environ.get("MINICLOUD_SERVER", "")
-    token_file = given.get("token_file")
+    token_file, named = given.get("token_file"), given.get("client_folder")
+    try:
+        folder = read_client_folder(named) if named else folder_in_environment()
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+    first = folder if named else NO_FOLDER
+    servers = first.servers or os.environ.get("MINICLOUD_SERVER") or folder.servers or DEFAULT_SERVER
     return SharedOptions(
-        servers=given.get("servers") or ((from_environment,) if from_environment else (DEFAULT_SERVER,)),
-        token=_token_from_environment() if token_file is None else _read_token(token_file),
+        servers=given.get("servers") or (servers,),
+        token=_read_token(token_file) if token_file else first.token or _token_from_environment() or folder.token,
         output=given.get("output"),
         timeout_s=given.get("timeout_s", DEFAULT_TIMEOUT_S),
+        folder=folder,
     )
 
 

@@ -12,6 +12,7 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.errors import LeaseLost
 from minicloud.durations import format_ttl, parse_seconds
+from minicloud.inputs.client_folder import folder_in_environment
 from minicloud.inputs.secret_lines import first_of
 from minicloud.limits import MAX_TOKEN_BYTES, is_token
 
@@ -94,11 +95,12 @@ def check_token(token: str) -> None:
 
 
 def from_environment() -> dict[str, Any]:
-    """Return the arguments ``servers`` and ``token`` from the variables that cloudctl reads."""
+    """Return the arguments ``servers``, ``token`` and perhaps ``ca_file`` from the variables that cloudctl reads."""
+    folder = folder_in_environment()
     return {
-        "servers": os.environ.get("MINICLOUD_SERVER") or DEFAULT_SERVER,
-        "token": first_of(os.environ.get("AUTH_TOKEN", "").strip()),
-    }
+        "servers": os.environ.get("MINICLOUD_SERVER") or folder.servers or DEFAULT_SERVER,
+        "token": first_of(os.environ.get("AUTH_TOKEN", "").strip()) or folder.token,
+    } | ({"ca_file": folder.ca_file} if folder.ca_file else {})
 
 
 def reading_environment(
@@ -107,10 +109,15 @@ def reading_environment(
     """Return the method ``from_env`` for a client's ``__init__``. Editors and ``help`` show the arguments of ``init`` for it."""
 
     def from_env(cls: Any, /, *arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Client:
-        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. An argument overrides its variable."""
+        """Return a client for the servers in MINICLOUD_SERVER, with the token in AUTH_TOKEN. An argument overrides its variable.
+
+        What neither gives comes from the folder in MINICLOUD_CLIENT, as ``cloudctl init`` writes it.
+        """
         found = from_environment()
         if arguments:
             del found["servers"]
+        if options.get("ssl_context"):
+            found.pop("ca_file", None)
         client: _Client = cls(*arguments, **found | options)
         return client
 

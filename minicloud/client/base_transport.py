@@ -18,6 +18,7 @@ from minicloud.client.requests import MAX_RESPONSE_BYTES
 from minicloud.client.transport import Interruptible, run
 from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S
+from minicloud.trust import system_context
 
 OWN_CONNECTION = ("Connection", "close")
 """Marks a request that stays open. It gets a connection of its own, so that it holds up no other request."""
@@ -81,7 +82,7 @@ def tls_context(servers: Iterable[str], given: ssl.SSLContext | None) -> ssl.SSL
         return given
     # Loading the system's certificates takes tens of milliseconds, so do it only if it is necessary.
     needs_tls = any(server.startswith("https:") for server in servers)
-    return ssl.create_default_context() if needs_tls else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    return system_context() if needs_tls else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 def shut_down(own: socket.socket) -> None:

@@ -6,6 +6,7 @@ import difflib
 import os
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -98,6 +99,8 @@ class Section:
     values: Mapping[str, Sourced]
     prefix: str = ""
     """Prefix for key names in messages, such as ``tls.``."""
+    folder: Path | None = None
+    """Where the relative paths in the file begin; None for the working folder."""
 
     def has(self, name: str) -> bool:
         """Return whether the key is set and its value is not empty."""
@@ -137,6 +140,9 @@ class Section:
             value = _typed(value, is_milliseconds=declared.name.endswith("_ms"))
         elif not declared.repr and any(map(_is_unquoted_boolean, value if isinstance(value, list) else [value])):
             raise self.error(declared.name, "a secret, not a word for true or false; for no secret, omit the key")
+        is_path = kind in (PATH, PEM_FILE, FILE)
+        if self.folder and is_path and _is_path(value) and not self._origin(declared.name).startswith("environment: "):
+            value = str(self.folder / expand_home(value))
         try:
             if kind.is_valid(value):
                 return kind.convert(value)
@@ -144,7 +150,7 @@ class Section:
         except ValueError as error:
             expected, wrong = error.args if len(error.args) == 2 else (str(error), value)
         found = f", got {describe(wrong)}" if declared.repr else ""
-        if kind in (PATH, PEM_FILE, FILE) and isinstance(wrong, str) and _ESCAPED.search(wrong):
+        if is_path and isinstance(wrong, str) and _ESCAPED.search(wrong):
             is_pem = "-----BEGIN " in wrong
             found += "; save this text in a file" if is_pem else "; put a path with backslashes in single quotes"
         raise self.error(declared.name, expected + found)
@@ -155,7 +161,7 @@ class Section:
         inner = {
             str(each): Sourced(item, f"{self._origin(name)}.{without_secrets(each)}") for each, item in value.items()
         }
-        return Section(self.file, inner, f"{self.prefix}{name}.")
+        return Section(self.file, inner, f"{self.prefix}{name}.", self.folder)
 
     def _origin(self, name: str) -> str:
         if name in self.values:

@@ -31,9 +31,8 @@ from minicloud.config.keys import (
 )
 from minicloud.config.secret_files import read_secrets
 from minicloud.config.sources import read_file, with_environment
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.limits import MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
 from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
-from minicloud.wire.limits import MAX_MEMBERS
 
 MIN_HEARTBEAT_MS = 10
 """Shortest heartbeat interval. More frequent heartbeats would keep an idle cluster busy."""
@@ -91,6 +90,8 @@ class Settings:
     advertise_addr: Address = setting(ADDRESS, Factory(lambda settings: settings.listen_addr, takes_self=True))
     raft_addr: Address = setting(ADDRESS, Factory(_default_raft_addr, takes_self=True))
     raft_listen_addr: Address = setting(ADDRESS, Factory(lambda settings: settings.raft_addr, takes_self=True))
+    relative_to: str = setting(one_of("working_folder", "config"), "working_folder")
+    """Where the relative paths in the config file begin. ``load_settings`` has applied it."""
     data_dir: Path = setting(PATH, Factory(lambda settings: Path("data") / settings.node_id, takes_self=True))
     bootstrap: bool = setting(BOOLEAN, False)
     bootstrap_expect: int = setting(integer(0, MAX_MEMBERS), 0)
@@ -146,7 +147,11 @@ def load_settings(path: Path | None, environ: Mapping[str, str]) -> Settings:
     """
     in_file = {} if path is None else read_file(path)
     section = Section(str(path or ""), with_environment(in_file, environ, variables_of(Settings)))
+    if path is not None and section.has("relative_to") and section.values["relative_to"].value == "config":
+        section = evolve(section, folder=path.absolute().parent)
     settings = _with_secret_files(section, section.read(Settings))
+    if section.folder and not section.has("data_dir"):
+        settings = evolve(settings, data_dir=section.folder / settings.data_dir)
     _check_files(section, settings)
     _check_addresses(section, settings)
     _check_exposure(section, settings)

@@ -19,7 +19,7 @@ from minicloud.text import printable
 
 ENVIRONMENT_PREFIX = "MINICLOUD_"
 
-_SERVER_OF_CLOUDCTL = "MINICLOUD_SERVER"
+_FOR_CLIENTS = ("MINICLOUD_SERVER", "MINICLOUD_CLIENT")
 
 _FROM_KUBERNETES = re.compile(
     r"MINICLOUD_(\w+_)?(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=\d+|PORT(_\d+_[A-Z]+)?=\w+://.*|PORT_\d+_[A-Z]+_[A-Z]+=.*)"
@@ -226,7 +226,7 @@ def _is_unicode(text: str) -> bool:
 
 
 def _is_for_others(name: str, text: str) -> bool:
-    return name == _SERVER_OF_CLOUDCTL or _FROM_KUBERNETES.fullmatch(f"{name}={text}") is not None
+    return name in _FOR_CLIENTS or _FROM_KUBERNETES.fullmatch(f"{name}={text}") is not None
 
 
 def describe(value: Any) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Iterable
+from functools import cached_property
 from http.cookiejar import CookieJar
 from math import inf
 from socket import gaierror
@@ -27,7 +28,8 @@ from twisted.python.failure import Failure
 from twisted.web import client as web_client
 from twisted.web._newclient import ParseError, RequestNotSent
 from twisted.web.http_headers import Headers
-from twisted.web.iweb import IAgent, IResponse
+from twisted.web.iweb import IAgent, IPolicyForHTTPS, IResponse
+from zope.interface import implementer
 
 from minicloud.http.bodies import ArrivingBody, BodyTooLong, PieceReader, WholeBody, collect_body, reject_body
 from minicloud.http.connecting import HandshakeFailed, HttpEndpoints, PromptReactor
@@ -117,11 +119,31 @@ def make_pool(reactor: Any) -> Any:
 
 def make_agent(reactor: Any, pool: Any, authority: bytes = b"") -> IAgent:
     """Return the agent for treq. ``authority`` holds CA certificates (PEM) to trust instead of the system's."""
-    trusted = [trust_root(authority)] if authority else []
+    policy = _twisted_web.BrowserLikePolicyForHTTPS(trust_root(authority)) if authority else _SystemPolicy()
     connecting = PromptReactor(reactor) if sys.platform == "win32" else reactor
-    endpoints = HttpEndpoints(connecting, _twisted_web.BrowserLikePolicyForHTTPS(*trusted), CONNECT_TIMEOUT_S)
+    endpoints = HttpEndpoints(connecting, policy, CONNECT_TIMEOUT_S)
     agent: IAgent = _twisted_web.Agent.usingEndpointFactory(reactor, endpoints, pool)
     return agent
+
+
+@implementer(IPolicyForHTTPS)
+class _SystemPolicy:
+    """Trusts the system's authorities. pyOpenSSL finds them by itself only on Linux and the like."""
+
+    @cached_property
+    def _policy(self) -> Any:
+        from twisted.internet.ssl import Certificate, trustRootFromCertificates  # See ``connecting``.
+
+        from minicloud import trust
+
+        if trust.openssl_finds_authorities():
+            return _twisted_web.BrowserLikePolicyForHTTPS()
+        authorities = map(Certificate.load, trust.system_context().get_ca_certs(binary_form=True))
+        return _twisted_web.BrowserLikePolicyForHTTPS(trustRootFromCertificates(list(authorities)))
+
+    def creatorForNetloc(self, hostname: bytes, port: int) -> Any:
+        """Return the maker of TLS connections to a server."""
+        return self._policy.creatorForNetloc(hostname, port)
 
 
 def trust_root(authority: bytes) -> Any:

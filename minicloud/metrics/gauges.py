@@ -63,9 +63,10 @@ class NodeGauges(Collector):
 
 @frozen
 class CredentialGauges(Collector):
-    """The state of a node's secrets and certificates. Both functions return values by the name of a setting."""
+    """The state of a node's secrets and certificates. The functions return values by the name of a setting."""
 
     seconds_left: Callable[[], Mapping[str, float]]
+    seconds_to_renew: Callable[[], Mapping[str, float]]
     failures: Callable[[], Mapping[str, bool]]
 
     def collect(self) -> Iterable[Metric]:
@@ -73,14 +74,20 @@ class CredentialGauges(Collector):
         left = GaugeMetricFamily(
             "tls_certificate_expires_in_seconds", "Time until a certificate in use expires.", labels=["setting"]
         )
-        for name, seconds in self.seconds_left().items():
-            left.add_metric([f"tls.{name}"], round(seconds))
+        due = GaugeMetricFamily(
+            "tls_certificate_renew_in_seconds",
+            "Time until a certificate in use is due for renewal.",
+            labels=["setting"],
+        )
+        for family, times in ((left, self.seconds_left()), (due, self.seconds_to_renew())):
+            for name, seconds in times.items():
+                family.add_metric([f"tls.{name}"], round(seconds))
         failed = GaugeMetricFamily(
             "credentials_reload_failed", "1 if the files are bad, and older ones are in use.", labels=["setting"]
         )
         for name, has_failed in self.failures().items():
             failed.add_metric([name], has_failed)
-        return left, failed
+        return left, due, failed
 
 
 @frozen

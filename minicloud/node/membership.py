@@ -15,6 +15,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from minicloud.limits import MAX_MEMBERS
 from minicloud.node.driver import Driver
 from minicloud.node.errors import (
     ChangeInProgress,
@@ -35,7 +36,6 @@ from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
-from minicloud.wire.limits import MAX_MEMBERS
 
 CHANGE_TIMEOUT_S = 1.0
 """How long a change waits for the previous change to commit, which normally takes milliseconds.

@@ -25,8 +25,8 @@ from collections.abc import Sequence
 
 from attrs import define
 
+from minicloud.limits import MAX_MEMBERS
 from minicloud.wire.handshake import FIRST_FORMAT, Challenge, Hello, Proof
-from minicloud.wire.limits import MAX_MEMBERS
 
 ACCEPTOR = "acceptor"
 DIALLER = "dialler"

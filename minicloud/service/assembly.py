@@ -108,7 +108,10 @@ class Assembly:
         local, secret = self._participation.local_peer(self._memory.max_store_bytes), self._credentials.secrets[0]
         self._links = PeerLinks(reactor, local, secret, self.node, self._participation, self._random, self._endpoints)
         self._metrics.register(NodeGauges(self.node, self._storage))
-        self._metrics.register(CredentialGauges(self._credentials.seconds_left, self._credentials.failures))
+        credentials = self._credentials
+        self._metrics.register(
+            CredentialGauges(credentials.seconds_left, credentials.seconds_to_renew, credentials.failures)
+        )
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self.server = self._make_server()
         self.node.respond_together(self.server.respond_together)
@@ -130,6 +133,8 @@ class Assembly:
         self._meter.describe(status)
         left_s = min(self._credentials.seconds_left().values(), default=None)
         status.certificate_expires_in_seconds = None if left_s is None else round(left_s)
+        due_s = min(self._credentials.seconds_to_renew().values(), default=None)
+        status.certificate_renew_in_seconds = None if due_s is None else round(due_s)
         status.refused_files = [name for name, has_failed in self._credentials.failures().items() if has_failed]
 
     def _make_node(self, on_failed: Callable[[Exception], None]) -> Node:

@@ -24,10 +24,9 @@ from twisted.logger import Logger
 from minicloud.config import ConfigError, Settings
 from minicloud.config.secret_files import read_secrets
 from minicloud.errors import StartError
-from minicloud.limits import CERTIFICATE_WARNING_S
 from minicloud.peer.proofs import secret_from_token
 from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
-from minicloud.service.certificates import Chain, names_host, names_node
+from minicloud.service.certificates import FOR_HTTPS, FOR_PEERS, Chain, Expiry, names_host, names_node
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 
 LOOK_INTERVAL_S = 0.5
@@ -94,8 +93,8 @@ class Credentials:
         self._chains: dict[str, Chain] = {}
         """The certificates in use, by the prefix of their settings under ``tls``."""
         self._warned_at_s: dict[tuple[str, float], float] = {}
-        self.expiries: dict[str, float] = {}
-        """When the certificates in use expire, in Unix time, by their setting under ``tls``."""
+        self.expiries: dict[str, Expiry] = {}
+        """When the certificates in use expire, by their setting under ``tls``."""
         self._looking = LoopingCall(self._look)
         self._looking.clock = clock
         self._sources = self._make_sources()
@@ -126,7 +125,11 @@ class Credentials:
 
     def seconds_left(self) -> dict[str, float]:
         """Return the time until each of ``expiries``; negative if it has passed."""
-        return {name: at - self._wall_clock() for name, at in self.expiries.items()}
+        return {name: each.at - self._wall_clock() for name, each in self.expiries.items()}
+
+    def seconds_to_renew(self) -> dict[str, float]:
+        """Return the time until the warning about each of ``expiries`` begins; negative if it has."""
+        return {name: each.warn_at - self._wall_clock() for name, each in self.expiries.items()}
 
     def failures(self) -> dict[str, bool]:
         """Return for each watched setting whether its files are bad, so that older contents are in use."""
@@ -174,16 +177,16 @@ class Credentials:
     def _warn_of_expiry(self) -> None:
         """Log each certificate that expires soon, once a day."""
         now_s = self._clock.seconds()
-        for name, left_s in self.seconds_left().items():
-            key = name, self.expiries[name]
-            if left_s < CERTIFICATE_WARNING_S and now_s >= self._warned_at_s.get(key, -inf) + DAY_S:
+        for name, expiry in self.expiries.items():
+            key = name, expiry.at
+            if self._wall_clock() > expiry.warn_at and now_s >= self._warned_at_s.get(key, -inf) + DAY_S:
                 self._warned_at_s[key] = now_s
                 _log.warn(
                     "the certificate in {path} (tls.{name}) {expires} on {date}: renew it. The node needs no restart",
                     path=str(getattr(self._settings.tls, name)),
                     name=name,
-                    expires="expires" if left_s > 0 else "has expired",
-                    date=f"{datetime.fromtimestamp(self.expiries[name], UTC):%Y-%m-%d %H:%M} UTC",
+                    expires="expires" if self._wall_clock() < expiry.at else "has expired",
+                    date=f"{datetime.fromtimestamp(expiry.at, UTC):%Y-%m-%d %H:%M} UTC",
                 )
 
     # Loading
@@ -233,10 +236,15 @@ class Credentials:
             # OpenSSL has accepted the files, and it is the more lenient of the two parsers.
             _log.warn("cannot tell when the certificate in {path} expires: {error}", path=str(path), error=str(error))
             return
-        if old is not None and (flaws := new.flaws(now, name, has_name) - old.flaws(now, name, has_name)):
-            raise StartError(f"tls.{prefix}cert: the certificate in {path} {' and '.join(sorted(flaws))}")
+        usages = FOR_PEERS if prefix else FOR_HTTPS
+        if flaws := new.flaws(now, name, has_name, usages) - (old.flaws(now, name, has_name, usages) if old else set()):
+            problem = f"tls.{prefix}cert: the certificate in {path} {' and '.join(sorted(flaws))}"
+            if old is not None:
+                raise StartError(problem)
+            if prefix:
+                _log.warn("{problem}; other nodes may refuse it", problem=problem)
         self._chains[prefix] = new
-        expiries = self.expiries | {f"{prefix}cert": new.expires_at, f"{prefix}ca": new.authority_expires_at}
+        expiries = self.expiries | {f"{prefix}cert": new.expiry, f"{prefix}ca": new.authority_expiry}
         self.expiries = {setting: at for setting, at in expiries.items() if at is not None}
 
 

@@ -36,7 +36,7 @@ WITHHELD = "[withheld]"
 SHOWN_SETTINGS = """
     node_id listen_addr advertise_addr raft_addr raft_listen_addr data_dir bootstrap bootstrap_expect bootstrap_from auth_reads
     allow_open_writes allowed_hosts follower_writes max_value_bytes max_store_bytes election_timeout_ms heartbeat_ms
-    snapshot_entries snapshot_trailing_entries log_format tls.cert tls.key tls.ca tls.peer_cert tls.peer_key tls.peer_ca
+    snapshot_entries snapshot_trailing_entries log_format relative_to tls.cert tls.key tls.ca tls.peer_cert tls.peer_key tls.peer_ca
 """
 """Of any other setting, the report tells only whether it is set. Those in ``tls`` are paths of files that exist."""
 

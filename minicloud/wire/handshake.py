@@ -21,9 +21,9 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
-from minicloud.limits import MAX_SECRETS
+from minicloud.limits import MAX_MEMBERS, MAX_SECRETS
 from minicloud.wire.fields import ENCODER, Count, HostPort, Id, OptionalId, Positive, decode_line
-from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES, MAX_MEMBERS
+from minicloud.wire.limits import MAX_DETAIL_CHARACTERS, MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES
 
 PROTOCOL_VERSION = 1
 """Version of the protocol between peers. It changes when members with the old version could misunderstand the new one."""

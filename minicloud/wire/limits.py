@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from minicloud.kv.commands import REVISION_BYTES
 from minicloud.kv.keys import MAX_KEY_BYTES
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.limits import MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
 
 MAX_INT = 2**63 - 1
 """Largest number in a line, so that any language can store it in a signed 64-bit integer."""
@@ -25,10 +25,6 @@ MAX_NAME_CHARACTERS = 256
 
 MAX_PREFIXES = 32
 """Limit on the prefixes of a token. Each request is checked against them."""
-
-MAX_MEMBERS = 64
-"""Limit on the members of a configuration. It bounds the number of links (one for each pair of members), and the time that
-the leader spends on heartbeats."""
 
 MAX_ADDRESS_CHARACTERS = 320
 """Longest ``host:port``. A host name has up to 253 characters (RFC 1035, section 2.3.4)."""

@@ -6,12 +6,12 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta
 
+from minicloud.limits import MAX_MEMBERS
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import Count, HostPort, Id, Line, OptionalId, Positive, is_host_port, is_id
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
-from minicloud.wire.limits import MAX_MEMBERS
 
 SuffrageName: TypeAlias = Literal["Voter", "Learner"]
 

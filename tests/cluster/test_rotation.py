@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import json
-import shlex
 import socket
 import ssl
 import threading
@@ -14,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import document
 from tests.support.certificates import Authority
 from tests.support.cluster import NAMES, Cluster, Node, cluster_in, wait_for
 from tests.support.processes import CLOUDCTL, run
@@ -154,14 +152,9 @@ def test_a_secret_that_is_derived_from_the_token_changes_with_it(tmp_path: Path)
 
 
 def back_up_as_cron_does(cluster: Cluster, token_file: Path, keys: int) -> None:
-    """Run the guide's line, with the addresses and paths of this cluster."""
-    (line,) = [block.text for block in document.blocks("docs/operations.md") if block.language == "crontab"]
-    line = line.replace("/var/backups/minicloud-$(date +\\%a)", "nightly").replace(
-        "/etc/minicloud/token", token_file.name
-    )
-    for number, port in enumerate(cluster.ports, start=1):
-        line = line.replace(f"10.0.0.{number}:9001", f"127.0.0.1:{port}")
-    assert "10.0.0." not in line
-    done = run(cluster.folder, CLOUDCTL, *shlex.split(line)[6:], "--timeout", "30")
+    """Take a backup with the file of a node's tokens."""
+    servers = ",".join(f"http://127.0.0.1:{port}" for port in cluster.ports)
+    options = ("-s", servers, "--token-file", token_file.name, "--timeout", "30")
+    done = run(cluster.folder, CLOUDCTL, "backup", "nightly.ndjson", *options)
     assert done.returncode == 0, done.stderr
     assert json.loads((cluster.folder / "nightly.ndjson").read_text().splitlines()[0])["keys"] == keys

@@ -97,8 +97,8 @@ NEW_MACHINE = f"""\
 ip address add 10.0.0.1/24 dev lo
 export PATH=/mnt/python/bin:$PATH LD_LIBRARY_PATH=/mnt/python/lib PYTHONPATH=/mnt/packages
 export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
-export MINICLOUD_BOOTSTRAP_EXPECT=1
-systemctl import-environment LD_LIBRARY_PATH PYTHONPATH MINICLOUD_BOOTSTRAP_EXPECT
+export MINICLOUD_BOOTSTRAP_EXPECT=1 MINICLOUD_JOIN_URL=[]
+systemctl import-environment LD_LIBRARY_PATH PYTHONPATH MINICLOUD_BOOTSTRAP_EXPECT MINICLOUD_JOIN_URL
 mkdir --parents /opt/minicloud/bin
 printf '#!/opt/minicloud/bin/python\\n{RUN_TWISTD}\\n' > /opt/minicloud/bin/twistd
 chmod +x /opt/minicloud/bin/twistd
@@ -108,15 +108,18 @@ cd /srv/source
 """Prepares the machine of the guide. It has no network, so it borrows Python and the dependencies of minicloud.
 For the same reason, its node must not wait for two others."""
 
-READY = "curl -sS --fail-with-body --retry 60 --retry-all-errors --retry-delay 1 http://10.0.0.1:9001/readyz ||"
+READY = "curl -sS --fail-with-body --retry 60 --retry-all-errors --retry-delay 1 https://10.0.0.1:9001/readyz"
+READY += " --cacert prod/client/ca.pem ||"
 READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
 
 
 @pytest.mark.thorough
 def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path: Path) -> None:
-    steps_and_config = [*examples("docs/deployment.md"), *examples("docs/configuration.md")]
-    blocks = {found.block.mark: found.block.text for found in steps_and_config}
-    (source / "node.yaml").write_text(blocks["node.yaml"])
+    in_production = examples("docs/production.md")
+    blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/deployment.md")]}
+    init = in_production[0].block.text
+    subprocess.run([sys.executable, "-m", "minicloud.cli", *init.split()[1:]], cwd=source, check=True)
+    shutil.copytree(source / "prod/node1", source / "node1")
     folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
     steps = NEW_MACHINE + blocks["systemd"] + READY + "systemctl stop minicloud\n" + blocks["systemd-recover"]
     output = run_with_systemd(steps, tmp_path, folders)

@@ -27,13 +27,22 @@ class Authority:
         builder = self._builder(name, self._key).add_extension(x509.BasicConstraints(True, None), True)
         self.file = self._write(f"{name}.pem", builder.add_extension(_SIGNS_CERTIFICATES, True))
 
-    def issue(self, *names: str, expired: bool = False, until: datetime.datetime = _END) -> tuple[Path, Path]:
+    def issue(
+        self,
+        *names: str,
+        expired: bool = False,
+        since: datetime.datetime = _START,
+        until: datetime.datetime = _END,
+        extension: x509.ExtensionType | None = None,
+    ) -> tuple[Path, Path]:
         """Return the files of a certificate and of its key. The same names give the same files.
 
         The certificate is for these DNS names and 127.0.0.1. Without names, it has no subject alternative name at all.
         """
         key = ec.generate_private_key(ec.SECP256R1())
-        builder = self._builder("a node", key, _START.replace(year=2021) if expired else until)
+        builder = self._builder("a node", key, _START.replace(year=2021) if expired else until, since)
+        if extension is not None:
+            builder = builder.add_extension(extension, False)
         if names:
             alternatives = [x509.IPAddress(ipaddress.ip_address("127.0.0.1")), *map(x509.DNSName, names)]
             builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), False)
@@ -52,7 +61,11 @@ class Authority:
         return PeerTls(str(certificate), str(key), str(self.file))
 
     def _builder(
-        self, subject: str, key: ec.EllipticCurvePrivateKey, until: datetime.datetime = _END
+        self,
+        subject: str,
+        key: ec.EllipticCurvePrivateKey,
+        until: datetime.datetime = _END,
+        since: datetime.datetime = _START,
     ) -> x509.CertificateBuilder:
         builder = x509.CertificateBuilder().subject_name(_common_name(subject)).issuer_name(_common_name(self._name))
         builder = builder.public_key(key.public_key()).serial_number(x509.random_serial_number())
@@ -61,7 +74,7 @@ class Authority:
         builder = builder.add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), False
         )
-        return builder.not_valid_before(_START).not_valid_after(until)
+        return builder.not_valid_before(since).not_valid_after(until)
 
     def _write(self, name: str, builder: x509.CertificateBuilder) -> Path:
         path = self._folder / name

@@ -20,6 +20,7 @@ GUIDES = (
     "docs/dashboard.md",
     "docs/guarantees.md",
     "docs/configuration.md",
+    "docs/production.md",
     "docs/operations.md",
     "docs/deployment.md",
     "docs/security.md",

@@ -100,6 +100,8 @@ def test_causes_come_before_effects_and_outages_before_warnings() -> None:
         ({"applied_index": 4000}, "healthy", "ok"),
         ({"applied_index": 3999}, "lagging", "warn"),
         ({"certificate_expires_in_seconds": 30 * DAY_S}, "healthy", "ok"),
+        ({"certificate_expires_in_seconds": 7 * DAY_S, "certificate_renew_in_seconds": 4 * DAY_S}, "healthy", "ok"),
+        ({"certificate_expires_in_seconds": DAY_S, "certificate_renew_in_seconds": -1}, "certificate_expires", "warn"),
         ({"certificate_expires_in_seconds": 0}, "certificate_expires", "bad"),
         ({"refused_files": []}, "healthy", "ok"),
         ({"refused_files": ["auth_token_file"]}, "refused_file", "warn"),

@@ -38,6 +38,8 @@ ELSEWHERE = {
     "systemd": "tests/shipped/test_packaging.py",
     "systemd-recover": "tests/shipped/test_packaging.py",
     "kubernetes": "tests/shipped/test_kubernetes.py",
+    "kubernetes-update": "tests/shipped/test_kubernetes.py",
+    "production": "tests/shipped/guides/test_production.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
     "cron-job": "tests/shipped/guides/test_python_programs.py",

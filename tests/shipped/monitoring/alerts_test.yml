@@ -179,6 +179,10 @@ tests:
     input_series:
       - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '2592090-60x9 7776000x5'}
       - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.ca"}', values: '99000000-60x15'}
+      - {series: 'tls_certificate_renew_in_seconds{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '90-60x9 5184000x5'}
+      # A fresh one of seven days.
+      - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.peer_cert"}', values: '604800-60x15'}
+      - {series: 'tls_certificate_renew_in_seconds{job="minicloud", instance="node1:9001", setting="tls.peer_cert"}', values: '403200-60x15'}
       - {series: 'credentials_reload_failed{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '0x1 1x7 0x5'}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 1m, exp_samples: []}

@@ -7,6 +7,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
@@ -150,3 +152,42 @@ def test_the_ca_that_signed_the_certificate_expires_too(tmp_path: Path) -> None:
     node = Certified(tmp_path, "peer_", datetime(2099, 11, 1, tzinfo=UTC), until=datetime(2200, 1, 1, tzinfo=UTC))
     (line,) = node.wait(40 * DAY_S, 1)
     assert "(tls.peer_ca) expires on 2100-01-01" in line
+
+
+@pytest.mark.parametrize(
+    ("prefix", "extension", "lacks"),
+    [
+        ("peer_", x509.ExtendedKeyUsage([Usage.SERVER_AUTH]), "clientAuth"),
+        ("peer_", x509.ExtendedKeyUsage([Usage.CLIENT_AUTH]), "serverAuth"),
+        ("peer_", x509.ExtendedKeyUsage([Usage.ANY_EXTENDED_KEY_USAGE]), "clientAuth"),
+        ("peer_", x509.KeyUsage(False, False, True, False, False, False, False, False, False), "digitalSignature"),
+        ("peer_", x509.ExtendedKeyUsage([Usage.CLIENT_AUTH, Usage.SERVER_AUTH]), ""),
+        ("", x509.ExtendedKeyUsage([Usage.CLIENT_AUTH]), "serverAuth"),
+        ("", x509.ExtendedKeyUsage([Usage.SERVER_AUTH]), ""),
+    ],
+)
+def test_a_certificate_is_reloaded_only_with_the_usages_that_it_needs(
+    tmp_path: Path, prefix: str, extension: x509.ExtensionType, lacks: str
+) -> None:
+    node = Certified(tmp_path, prefix)
+    node.authority.issue("node1", extension=extension)
+    (line,) = node.wait()
+    assert (f"lacks {lacks}" if lacks else "reloaded") in line
+    assert len(node.changes) == (not lacks)
+
+
+def test_a_node_that_starts_with_a_flawed_peer_certificate_says_so(tmp_path: Path) -> None:
+    with capturedLogs() as events:
+        Certified(tmp_path, "peer_", extension=x509.ExtendedKeyUsage([Usage.SERVER_AUTH]))
+    (line,) = map(formatEvent, events)
+    assert line.endswith("lacks clientAuth in its extendedKeyUsage; other nodes may refuse it")
+
+
+@each_use
+@pytest.mark.parametrize(("days", "quiet_days"), [(0.75, 0.5), (7, 14 / 3), (90, 60), (825, 795)])
+def test_the_warning_follows_the_lifetime(tmp_path: Path, prefix: str, days: float, quiet_days: float) -> None:
+    node = Certified(tmp_path, prefix, since=NOW, until=NOW + timedelta(days))
+    assert node.credentials.seconds_to_renew()[f"{prefix}cert"] == pytest.approx(quiet_days * DAY_S, abs=1)
+    assert node.wait(quiet_days * DAY_S - 60, 1) == []
+    (line,) = node.wait(120, 1)
+    assert "renew it" in line

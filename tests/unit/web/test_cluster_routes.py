@@ -80,6 +80,7 @@ def test_raft_status_of_the_leader(world):
         "disk_free_bytes",
         "disk_total_bytes",
         "certificate_expires_in_seconds",
+        "certificate_renew_in_seconds",
         "refused_files",
         "store_bytes",
         "max_store_bytes",

@@ -1,0 +1,68 @@
+"""Reads the folder ``client`` that ``cloudctl init`` writes, for ``cloudctl`` and the Python clients."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from attrs import field, frozen
+
+from minicloud.inputs.secret_lines import secrets_in
+from minicloud.inputs.text import BadInput, decode, to_utf8
+
+CLIENT_VARIABLE = "MINICLOUD_CLIENT"
+"""Names the folder."""
+
+SERVERS_FILE, TOKEN_FILE, CA_FILE = "servers", "token", "ca.pem"
+
+MAX_FILE_BYTES = 1024 * 1024
+"""Limit on each file. That is four times a system's list of CAs."""
+
+
+@frozen
+class ClientFolder:
+    """What a client needs to reach a cluster."""
+
+    path: str
+    """Absolute."""
+    servers: str
+    """URLs, separated by commas."""
+    token: str = field(repr=False)
+    """Empty if the folder has no such file."""
+    ca_file: str | None
+    """None if the folder has no such file: the system's authorities apply."""
+
+
+NO_FOLDER = ClientFolder("", "", "", None)
+
+
+def folder_in_environment() -> ClientFolder:
+    """Return the content of the folder that CLIENT_VARIABLE names, or NO_FOLDER. Raises ValueError."""
+    folder = os.environ.get(CLIENT_VARIABLE)
+    return read_client_folder(folder) if folder else NO_FOLDER
+
+
+def read_client_folder(folder: str | Path) -> ClientFolder:
+    """Return the content of a folder. Raises ValueError, which names the file and quotes no token."""
+    path = Path(os.path.expanduser(folder)).absolute()
+    token_file, ca_file = path / TOKEN_FILE, path / CA_FILE
+    servers = ",".join(_values(path / SERVERS_FILE))
+    token = _values(token_file)[0] if token_file.exists() else ""
+    return ClientFolder(str(path), servers, token, str(ca_file) if ca_file.exists() else None)
+
+
+def _values(path: Path) -> list[str]:
+    try:
+        with path.open("rb") as file:
+            content = file.read(MAX_FILE_BYTES + 1)
+        if len(content) > MAX_FILE_BYTES:
+            raise BadInput(f"expected at most {MAX_FILE_BYTES} bytes")
+        if values := secrets_in(decode(to_utf8(content)), "auth_token"):
+            return values
+        raise BadInput("expected one value on each line, found none")
+    except OSError as error:
+        raise ValueError(
+            f"{path}: {error.strerror or error}; expected the folder 'client' of 'cloudctl init'"
+        ) from None
+    except BadInput as error:
+        raise ValueError(f"{path}: {error}") from None
