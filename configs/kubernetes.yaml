@@ -52,7 +52,9 @@ spec:
   serviceName: minicloud-peers
   replicas: 3
   podManagementPolicy: Parallel   # the first pod cannot become ready alone
-  minReadySeconds: 10
+  # With Parallel, a rolling update deletes a ready pod even while another is down, which loses the quorum.
+  # Evict the pods instead, which respects the disruption budget. null clears the default that Kubernetes has stored.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: minicloud}
   template:

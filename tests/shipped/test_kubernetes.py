@@ -3,6 +3,7 @@
 import contextlib
 import copy
 import itertools
+import json
 import os
 import re
 import subprocess
@@ -66,6 +67,7 @@ def test_the_objects_refer_to_each_other() -> None:
     assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)
     assert all(PORTS[port["targetPort"]] == port["port"] for port in peers["ports"] + clients["ports"])
     assert (SET["podManagementPolicy"], budget["maxUnavailable"]) == ("Parallel", 1)
+    assert SET["updateStrategy"]["type"] == "OnDelete", "a rolling update would ignore the budget"
     assert ("Secret", POD["volumes"][0]["secret"]["secretName"]) in NAMED
     volumes = {POD["volumes"][0]["name"], SET["volumeClaimTemplates"][0]["metadata"]["name"]}
     assert {each["name"] for each in CONTAINER["volumeMounts"]} == volumes
@@ -159,7 +161,7 @@ def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_address
         pods.write("first", secret["auth_token"])
         cluster_id = first.status()["cluster_id"]
 
-        for name in reversed(PODS):  # a rolling update
+        for name in reversed(PODS):  # an update
             assert pods.terminate(name) == 0
             pods.start(name)
             pods.publish(name)
@@ -177,3 +179,28 @@ def test_the_pods_form_one_cluster_and_keep_it_through_restarts_with_new_address
             assert node.status()["cluster_id"] == cluster_id
             assert {node.get(key) for key in ("first", *PODS, "rotated", "last")} == {b"kept"}
         pods.check_logs()
+
+
+KUBECTL = """
+sleep() { echo waited >> calls; }
+kubectl() {
+  case $1-$2 in
+    get-statefulset) echo shop ;;
+    get-pods) echo minicloud-0 minicloud-1 minicloud-2 ;;
+    create-*) echo "$3 $(cat)" >> calls; [ $(wc -l < calls) != 3 ] ;;
+    *) echo $1 >> calls ;;
+  esac
+}
+"""
+"""Refuses the second eviction, as the disruption budget does until the first pod is ready again."""
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="the commands are for a POSIX shell")
+def test_the_update_of_the_guide_only_evicts_and_waits_for_its_turn(tmp_path: Path) -> None:
+    (steps,) = [block.text for block in document.blocks("docs/deployment.md") if block.mark == "kubernetes-update"]
+    subprocess.run(["bash", "-ec", KUBECTL + steps], cwd=tmp_path, check=True)
+    body = {"apiVersion": "policy/v1", "kind": "Eviction"}
+    first, second, third = (
+        f"/api/v1/namespaces/shop/pods/{pod}/eviction {json.dumps(body | {'metadata': {'name': pod}})}" for pod in PODS
+    )
+    assert (tmp_path / "calls").read_text().splitlines() == ["apply", first, second, "waited", second, third]
