@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from minicloud.consul.blocking import Reads
 from minicloud.consul.parsing import check_scope
 from minicloud.http.messages import NO_STORE, TEXT_TYPE, Response
 from minicloud.http.problems import Code, Problem
@@ -49,7 +48,6 @@ class ConsulApi:
     def __init__(self, site: Site) -> None:
         self.site = site
         self.node = site.node
-        self.reads = Reads(site)
         self.routes = RouteTable(self.app)
         self.execute: Callable[[str, Any], Any] = self.app.execute_endpoint
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from minicloud.consul.api import ConsulApi, route
-from minicloud.consul.blocking import Respond
+from minicloud.consul.blocking import Respond, read_or_wait
 from minicloud.consul.documents import Empty, answer, entry, json_text, read_lines, session_problem
 from minicloud.consul.listing import listing
 from minicloud.consul.parsing import ReadQuery, WriteQuery, read_query, write_query
@@ -58,9 +58,7 @@ def get_keys(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     query = request.options
     is_prefix = query.recurse or query.keys
     respond: Respond = partial(listing, api.site, request) if is_prefix else partial(_one_key, api, request)
-    if query.index:
-        return api.reads.wait(request, WatchedKeys(request.key, is_prefix), respond)
-    return api.reads.read(request, query.stale, respond)
+    return read_or_wait(api.site, request, WatchedKeys(request.key, is_prefix), respond)
 
 
 def _one_key(api: ConsulApi, request: KvRequest[ReadQuery], quiet_index: int) -> Response:

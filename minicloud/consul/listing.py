@@ -64,6 +64,7 @@ def long_list(
     if len(site.exports) >= site.exports.limit and not is_late:
         return deferLater(site.reactor, RETRY_S, lambda: None).addCallback(lambda _: again())
     site.exports.take(request)
+    request.wait_s = 0.0  # a stopping node lets the list finish
     return StreamedResponse(200, header_lines=header_lines, begin=begin)
 
 

@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl
 import msgspec
 from attrs import frozen
 
+from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Verb
 from minicloud.kv.records import MAX_FLAGS
@@ -78,6 +79,7 @@ class WriteQuery:
     session: str
     recurse: bool
     pretty: bool
+    timeout_s: float = DEFAULT_TIMEOUT_S
 
 
 @lru_cache(KEPT_QUERIES)

@@ -11,6 +11,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from minicloud.consul.api import ConsulApi, route
+from minicloud.consul.blocking import read_or_wait
 from minicloud.consul.documents import answer, json_text, read_lines, session_problem
 from minicloud.consul.listing import json_array, long_list
 from minicloud.consul.parsing import (
@@ -244,16 +245,14 @@ def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
 
 def _show(api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list[Lease]]) -> Result:
     respond = partial(_respond, api, request, lambda: [each for each in find() if owns(request.token, each)])
-    if request.options.index:
-        return api.reads.wait(request, None, respond)
-    return api.reads.read(request, request.options.stale, respond)
+    return read_or_wait(api.site, request, None, respond)
 
 
 def _respond(
     api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list[Lease]], quiet_index: int
 ) -> Response | Deferred[Response]:
     node, query, leases = api.node, request.options, find()
-    api.reads.sessions_changed_at()  # so that a query with this index can wait
+    api.site.polls.leases_changed_at()  # so that a query with this index can wait
     lines = read_lines(node, quiet_index or node.store.revision, query.stale)
     if len(leases) > MAX_PAGE_ITEMS:
         again = partial(_respond, api, request, find, 0)

@@ -10,6 +10,7 @@ from typing import Any, NoReturn, cast, get_args
 import msgspec
 
 from minicloud.consul.api import ConsulApi, route
+from minicloud.consul.blocking import consistency
 from minicloud.consul.documents import Entry, encode, entry, json_text, leader_lines, session_problem
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
@@ -26,6 +27,7 @@ from minicloud.node.node import Node
 from minicloud.web.limits import MAX_TRANSACTION_BYTES
 from minicloud.web.request import KvRequest, value_too_large
 from minicloud.web.rights import any_token, authorize
+from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import lease_id, session_id
 from minicloud.web.site import Site
@@ -85,7 +87,8 @@ def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     if stale is None:
         return write(api, request, command, respond)
     authorize(api.node.store, request, command)
-    return api.reads.read(request, stale, lambda _: respond(api, request, _look_up(api.node, request, command)))
+    options = consistency(api.node, stale)
+    return read(api.node, request, options, lambda _: respond(api, request, _look_up(api.node, request, command)))
 
 
 def _operations(request: KvRequest) -> list[_KeyOperation | None]:

@@ -53,7 +53,7 @@ def _finish(
         return respond(api, request, outcome)
     forward: Callable[..., Any] = api.site.forwarder.try_leader
     again = partial(write, api, request, command, respond)
-    relayed = maybeDeferred(forward, Failure(outcome), request, True, DEFAULT_TIMEOUT_S)
+    relayed = maybeDeferred(forward, Failure(outcome), request)
     relayed.addBoth(partial(request.resume, _hold, api, request, again))
     return _PROPOSED
 

@@ -431,7 +431,9 @@ class Connection(Protocol):
         if self.phase in READING and not (self.output.is_blocked or self._is_body_paused):
             self.close()
         elif self._pending is not None and self._request is not None and self._request.needs_client:
-            self._pending.cancel()
+            self.reject(
+                Code.BAD_REQUEST("The client has closed its side of the connection. Keep it open while you wait.")
+            )
 
     def _disconnect(self) -> None:
         """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""

@@ -119,5 +119,6 @@ def make_server(
         on_stop=site.stop,
         on_stopped=sender.close,
     )
+    site.server = server
     settings.secrets.on_changed = node.on_tokens_removed = partial(server.interrupt_requests, site.lost_access)
     return server

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from functools import partial
 from math import inf
+from typing import Any
 from urllib.parse import quote
 
 from twisted.internet.defer import Deferred
@@ -27,6 +28,7 @@ from minicloud.web.limits import (
     VITAL_FORWARDS_SHARE,
     WAITING_FORWARDS_SHARE,
 )
+from minicloud.web.options import LeaderOptions
 from minicloud.web.request import KvRequest, has_body
 from minicloud.web.settings import WebSettings
 
@@ -37,6 +39,9 @@ _FORWARDED_FROM = FORWARDED_FROM.lower().encode("ascii")
 _REQUEST_HEADERS = ("Accept", "Content-Type", "If-Match", "If-None-Match", "Idempotency-Key", "Authorization")
 _RESPONSE_HEADERS = ("ETag", "Retry-After", "WWW-Authenticate", "Allow", "Cache-Control")
 _IDENTITY_HEADERS = ("Minicloud-Node", "Minicloud-Leader", "Minicloud-Revision")
+
+_SLOWEST_LEADER = 1.1
+"""The leader measures a forwarded wait with its own clock, which may be slower than ours by this factor."""
 
 _REWRITTEN = re.compile(r"(^|/)\.\.?(/|$)|\\")
 """Matches a key that a client would change when it resolves a ``Location``. Clients remove the segments ``.`` and ``..`` (RFC 3986,
@@ -61,13 +66,22 @@ class Forwarder:
         self._logged: tuple[Member, str] | None = None
         """The last logged failure, as (leader, reason)."""
 
+    def forwards(self, request: KvRequest) -> bool:
+        """Return whether to forward a request instead of redirecting it. Only writes of keys, leases and locks have the choice.
+
+        By default, a write with a token is forwarded, because HTTP clients drop ``Authorization`` on a redirect to another port.
+        """
+        options = request.options
+        if not isinstance(options, LeaderOptions) or options.forward:
+            return True
+        return not options.redirect and (self._settings.forward_writes or b"authorization" in request.headers)
+
     def try_leader(
-        self, failure: Failure, request: KvRequest, forward: bool, timeout_s: float
+        self, failure: Failure, request: KvRequest[Any], must_forward: bool = False
     ) -> Response | Deferred[Response] | Failure:
         """Forward a request that failed with NotLeader, or redirect the client. Return any other failure unchanged.
 
-        ``timeout_s`` is how long the leader may take, in seconds. Raises Problem if no leader is known, or if the request was forwarded
-        already.
+        Raises Problem if no leader is known, or if the request was forwarded already.
         """
         if not isinstance(failure.value, NotLeader):
             return failure
@@ -75,27 +89,34 @@ class Forwarder:
         _check_first_hop(request, leader)
         if leader is None or leader.node_id == self._node.node_id or not leader.http_addr:
             raise NotLeader(None)
-        return self._forward(request, leader, timeout_s) if forward else self._redirect(request, leader)
+        return (self._forward if must_forward or self.forwards(request) else self._redirect)(request, leader)
 
-    def forward_stream(self, request: KvRequest, timeout_s: float) -> Deferred[Response] | None:
+    def forward_stream(self, request: KvRequest) -> Deferred[Response] | None:
         """Forward a request to the leader while its body arrives. Return None if this node leads, or cannot locate the leader.
 
-        ``timeout_s`` is how long the leader may take, counted from the latest piece of the body. Raises Problem.
+        The request's timeout counts from the latest piece of the body. Raises Problem.
         """
         leader = self.other_leader()
         if leader is None:
             return None
         _check_first_hop(request, leader)
-        return self._forward(request, leader, timeout_s, is_stream=has_body(request))
+        return self._forward(request, leader, is_stream=has_body(request))
 
     def other_leader(self) -> Member | None:
         """Return the leader if it is another node, and its HTTP address is known."""
         leader = self._node.leader
         return None if leader is None or leader.node_id == self._node.node_id or not leader.http_addr else leader
 
-    def redirect_early(self, request: KvRequest, leader: Member) -> Response | None:
-        """Return a redirect to the leader, before the body is read. Return None if the request was forwarded to this node."""
-        return None if _FORWARDED_FROM in request.headers else self._redirect(request, leader)
+    def redirect_early(self, request: KvRequest) -> Response | None:
+        """Redirect a write to the leader before its body is read.
+
+        Return None if this node leads, cannot locate the leader, or will forward the write. Also return None if the write was forwarded to
+        this node.
+        """
+        leader = self.other_leader()
+        if leader is None or self.forwards(request) or _FORWARDED_FROM in request.headers:
+            return None
+        return self._redirect(request, leader)
 
     def _redirect(self, request: KvRequest, leader: Member) -> Response:
         """Return a 307, which preserves the method and body (RFC 9110, section 15.4.8)."""
@@ -111,9 +132,7 @@ class Forwarder:
     def _origin(self, leader: Member) -> str:
         return f"{self._settings.scheme}://{leader.http_addr}"
 
-    def _forward(
-        self, request: KvRequest, leader: Member, timeout_s: float, is_stream: bool = False
-    ) -> Deferred[Response]:
+    def _forward(self, request: KvRequest[Any], leader: Member, is_stream: bool = False) -> Deferred[Response]:
         # If this process was paused, the client may have retried elsewhere. Forwarding now could apply the write twice.
         self._node.check_age(has_begun=True)
         self._check_room(request)
@@ -121,7 +140,7 @@ class Forwarder:
             self._check_member(leader)
         self._in_flight += 1
         self._waiting += request.needs_client
-        total_s = timeout_s + FORWARD_MARGIN_S
+        total_s = request.options.timeout_s + request.wait_s * _SLOWEST_LEADER + FORWARD_MARGIN_S
         if not is_stream:
             return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
         body = ArrivingBody(request.pause_body)

@@ -44,8 +44,14 @@ HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
 MAX_POLL_PARTS = 20
-"""If the key of a long poll does not exist, the node searches the history for its deletion. This limits the number of search steps.
-One step covers up to 1,000 changes. The whole search takes about a millisecond."""
+"""If the key of a long poll does not exist, the node searches the history for its deletion. This limits the search steps in one reactor
+turn. One step covers up to 1,000 changes. They take about a millisecond together."""
+
+POLLS_CHECK_S = 0.1
+"""How often long polls learn of changed sessions and of a lost leader. One timer serves them all."""
+
+MAX_QUIET = 4096
+"""For how many keys and prefixes the last wait without a change is remembered. Each takes 1 kB at most."""
 
 # Locks
 

@@ -18,7 +18,7 @@ from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, PATTERN, parse
 from minicloud.http.problems import Code
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.web.limits import KEPT_QUERIES, MAX_QUERY_BYTES
-from minicloud.web.problems import CLUSTER_PROBLEMS, Answer
+from minicloud.web.problems import CHANGE_PROBLEMS, CLUSTER_PROBLEMS, Answer
 from minicloud.web.session_ids import SESSION_ID
 from minicloud.wire.limits import MAX_INT
 
@@ -188,3 +188,50 @@ _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 def percent_decode(raw: bytes) -> bytes | None:
     """Return the decoded bytes, or None if a percent sign is not followed by two hexadecimal digits."""
     return None if _BROKEN_ESCAPE.search(raw) else unquote_to_bytes(raw)
+
+
+@frozen
+class ReadOptions(ClusterOptions):
+    """The options of all reads: how new the state must be. By default, a read is linearizable."""
+
+    problems: ClassVar = (*CLUSTER_PROBLEMS, Code.READ_TIMEOUT)
+
+    stale: bool = option(FLAG, "Read this node's local state, which may be outdated.", False)
+    consistency: bool | None = option(
+        one_of(linearizable=False, stale=True),
+        "`linearizable` is the default. `consistency=stale` is the same as `?stale`.",
+        None,
+    )
+    min_revision: int | None = option(
+        REVISION, "Wait until this node has this revision, without asking the leader.", None
+    )
+
+    def __attrs_post_init__(self) -> None:
+        if self.stale and self.consistency is False:
+            raise Code.BAD_PARAMETER("stale and consistency=linearizable cannot be combined")
+        if self.min_revision is not None and (self.stale or self.consistency is not None):
+            raise Code.BAD_PARAMETER("min_revision cannot be combined with stale or consistency")
+        if self.consistency:
+            object.__setattr__(self, "stale", True)  # the instance is already frozen
+
+    def reaching(self, applied: int, revision: int) -> ReadOptions:
+        """Return the options for a client that resumes after ``revision``, on a node that has ``applied`` another.
+
+        A node that is behind uses a linearizable read, which makes it catch up. If it is still behind after that, this cluster has never
+        reached ``revision``: the client got it from another cluster.
+        """
+        return self if revision <= applied else ReadOptions(timeout_s=self.timeout_s)
+
+
+@frozen
+class LeaderOptions(ClusterOptions):
+    """The options of all writes."""
+
+    problems: ClassVar[tuple[Answer, ...]] = (307, *CHANGE_PROBLEMS)
+
+    forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
+    redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)
+
+    def __attrs_post_init__(self) -> None:
+        if self.forward and self.redirect:
+            raise Code.BAD_PARAMETER("forward and redirect cannot be combined")

@@ -23,7 +23,7 @@ KEY_TEMPLATE = "/kv/{key}"
 KEYS_TEMPLATE = "/kv"
 LOCK_TEMPLATE = "/locks/{key}"
 WAITING_FOR_LOCK = LOCK_TEMPLATE + "?wait"
-"""The ``route`` of a request that may wait for a lock. As a metrics label of its own, it does not skew the latency of writes."""
+"""The ``route`` of a request that may wait for a lock."""
 
 _Options = TypeVar("_Options", covariant=True, default=object)
 
@@ -67,6 +67,8 @@ class KvRequest(Request, Generic[_Options]):
     """Whether the request has passed ``check_access``. Until then, ``token`` means nothing."""
     is_confirmed: bool = False
     """Whether this node has caught up with the leader since the request arrived, see ``problems.Unconfirmed``."""
+    wait_s: float = 0.0
+    """How long the request may still wait for a change or a lock, see ``Site.begin_wait``."""
 
     @property
     def needs_client(self) -> bool:

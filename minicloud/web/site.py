@@ -17,8 +17,9 @@ from minicloud.http.messages import Postponed, Response, Result
 from minicloud.http.places import Places
 from minicloud.http.problems import Code, Problem
 from minicloud.http.sender import Sender
+from minicloud.http.server import Server
 from minicloud.kv.records import Change
-from minicloud.node.errors import NodeStopping
+from minicloud.node.errors import NodeError, NodeStopping
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.status import RaftStatusDocument
@@ -28,7 +29,8 @@ from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.leader_tolerance import LeaderTolerance
-from minicloud.web.limits import CATCH_UP_TIMEOUT_S, MAX_EXPORTS, MAX_IMPORTS, MAX_WATCHER_SHARE
+from minicloud.web.limits import CATCH_UP_TIMEOUT_S, MAX_EXPORTS, MAX_IMPORTS, MAX_WAITER_SHARE, MAX_WATCHER_SHARE
+from minicloud.web.long_polls import LongPolls, confirmed
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
 from minicloud.web.problems import Unconfirmed, token_gone
@@ -102,10 +104,8 @@ class Site:
         self.exports = Places(MAX_EXPORTS, f"clients are reading many keys {elsewhere}")
         self.imports = Places(MAX_IMPORTS, f"imports are in progress {elsewhere}")
         self.watch_streams = Places(connections * MAX_WATCHER_SHARE, f"clients watch keys {elsewhere}")
-        self.polls: dict[Deferred[bool], None] = {}
-        """Requests that wait for a key to change."""
-        self.lock_waits: dict[Deferred[Response], None] = {}
-        """Requests that wait for a lock, here or through the leader."""
+        self.lock_waits = Places(connections * MAX_WAITER_SHARE, "requests wait for locks already.")
+        self.polls = LongPolls(node, reactor)
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
         """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
         self.is_stopping = False
@@ -116,6 +116,7 @@ class Site:
         self._klein = self.app
         self._routes = RouteTable(self._klein)
         self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
+        self.server: Server
         self.dialect: Dialect | None = None
         self.debug: Callable[[], DebugDocument] = DebugDocument
 
@@ -123,10 +124,14 @@ class Site:
         """End the long polls and the waits for locks, because they would delay the shutdown. The server ends the streams."""
         self.events.stop()
         self.is_stopping = True
-        for poll in list(self.polls):
-            poll.errback(NodeStopping())
-        for waiting in list(self.lock_waits):
-            waiting.cancel()
+        self.server.interrupt_requests(lambda request: NodeStopping() if request.wait_s else None)
+
+    def begin_wait(self, request: KvRequest, wait_s: float) -> None:
+        """Mark a request that may wait for a change or a lock. It ends when the node stops. Raises NodeStopping."""
+        if self.is_stopping:
+            raise NodeStopping
+        request.wait_s = wait_s
+        request.route = request.route.partition("?")[0] + "?wait"  # a metrics label of its own, because of the latency
 
     def identity_lines(self, revision: int | None = None) -> bytes:
         """Return the header lines with this node's id, the leader's id and a revision (default: that of the store)."""
@@ -179,7 +184,7 @@ class Site:
         try:
             token = request.token = access_control.check_access(declared.access, headers, request.is_confirmed)
         except Unconfirmed:
-            raise Postponed(self._catch_up(request, "token")) from None
+            raise Postponed(Deferred.fromCoroutine(self._catch_up(request, "token"))) from None
         request.is_admitted = True
         if token is not None and declared.rights is only_administrator:
             only_administrator(token, request)  # at once, because nothing else about the request matters
@@ -206,20 +211,13 @@ class Site:
             return None
         return Code.UNAUTHORIZED("The token is no longer in this node's auth_token.")
 
-    def _catch_up(self, request: KvRequest, what: str) -> Deferred[None]:
-        """Fire when the store has all that was committed before the request arrived. Fails with Unconfirmed."""
-
-        def end(error: Exception | None) -> None:
-            if error is None:
-                request.is_confirmed = True
-                caught_up.callback(None)
-            else:
-                reason = self.explain(error)
-                caught_up.errback(error if reason is None else Unconfirmed(what, reason.detail))
-
-        caught_up: Deferred[None] = Deferred(lambda _: read.cancel())
-        read = self.node.begin_read(CATCH_UP_TIMEOUT_S, end)
-        return caught_up
+    async def _catch_up(self, request: KvRequest, what: str) -> None:
+        """Return when the store has all that was committed before the request arrived. Raises Unconfirmed."""
+        try:
+            await confirmed(self.node, CATCH_UP_TIMEOUT_S)
+        except NodeError as error:
+            raise Unconfirmed(what, str(self.explain(error))) from None
+        request.is_confirmed = True
 
     def _routes_for(self, request: KvRequest) -> RouteTable:
         return self._routes if request.dialect is None else request.dialect.routes
@@ -230,7 +228,7 @@ class Site:
         try:
             result: Result = execute(request.endpoint, request)
         except Unconfirmed:
-            caught_up = self._catch_up(request, "lease")
+            caught_up = Deferred.fromCoroutine(self._catch_up(request, "lease"))
             caught_up.addBoth(lambda failure: request.resume(lambda: failure or self.respond(request)))
             return _Waiting(caught_up.cancel)
         return result

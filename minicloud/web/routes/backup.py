@@ -33,7 +33,7 @@ from minicloud.kv.revisions import REVISION_GAP, first_revision
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.node.errors import NodeError
 from minicloud.web.exports import Batches
-from minicloud.web.options import ClusterOptions
+from minicloud.web.options import ClusterOptions, ReadOptions
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest, require_type
 from minicloud.web.rights import reads_all
@@ -46,7 +46,7 @@ from minicloud.web.routes.bulk import (
     key_lines,
     puts_of,
 )
-from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.handshake import OFFSET_FORMAT
@@ -141,10 +141,10 @@ class RestoreDocument(msgspec.Struct, omit_defaults=True):
 class _RestoreRequest:
     """One restore, running on the leader."""
 
-    def __init__(self, site: Site, request: KvRequest, timeout_s: float) -> None:
+    def __init__(self, site: Site, request: KvRequest[ClusterOptions]) -> None:
         self._site = site
         self._request = request
-        self._timeout_s = timeout_s
+        self._timeout_s = request.options.timeout_s
         self._id = secrets.token_hex(8)
         self._keys = BackupKeys()
         self._lines = BodyLines(request, self._keys.max_line_bytes)
@@ -243,6 +243,4 @@ def _begin(site: Site, request: KvRequest) -> None:
 )
 def raft_restore(site: Site, request: KvRequest[ClusterOptions]) -> Result:
     """Replace all keys by those of a backup."""
-    timeout_s = request.options.timeout_s
-    forwarded = site.forwarder.forward_stream(request, timeout_s)
-    return forwarded or Deferred.fromCoroutine(_RestoreRequest(site, request, timeout_s).run())
+    return site.forwarder.forward_stream(request) or Deferred.fromCoroutine(_RestoreRequest(site, request).run())

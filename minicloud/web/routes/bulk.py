@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from copy import copy
 from functools import partial
 from http import HTTPStatus
+from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred
@@ -32,7 +33,7 @@ from minicloud.web.problems import rejected
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest, has_body, require_type, value_too_large
 from minicloud.web.rights import authorize, writes
 from minicloud.web.routes.items import item, item_without_value
-from minicloud.web.routes.writes import WriteOptions, begin_write, forwards
+from minicloud.web.routes.writes import WriteOptions, begin_write
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 
@@ -218,11 +219,9 @@ class _Import:
             part = copy(self._request)
             part.add_to_body(b"\n".join(batch))
             # Once keys have been written, always forward: after a redirect, the client would resend the whole import.
-            forward = self._written > 0 or forwards(self._site, self._request)
-            return self._site.forwarder.try_leader(failure, part, forward, self._options.timeout_s)
+            return self._site.forwarder.try_leader(failure, part, must_forward=self._written > 0)
 
-        proposed = self._site.node.propose(command, self._options.timeout_s)
-        outcome = await proposed.addCallbacks(lambda outcome: outcome, send_to_leader)
+        outcome: Any = await self._site.node.propose(command, self._options.timeout_s).addErrback(send_to_leader)
         if isinstance(outcome, Response):
             return self._leaders_response(len(batch), outcome)
         if not isinstance(outcome, PutManyDone):

@@ -17,13 +17,13 @@ from minicloud.kv.tokens import Token
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
-from minicloud.web.options import LEASE, REVISION, TTL, OptionKind, integer, option
+from minicloud.web.options import LEASE, REVISION, TTL, LeaderOptions, OptionKind, ReadOptions, integer, option
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest, has_body
 from minicloud.web.rights import any_token, check_owner, reaches, writes
 from minicloud.web.routes.items import lease_number
-from minicloud.web.routes.reads import ReadOptions, read
-from minicloud.web.routes.writes import IDEMPOTENCY_KEY, LeaderOptions, begin_write, propose
+from minicloud.web.routes.reads import read
+from minicloud.web.routes.writes import IDEMPOTENCY_KEY, begin_write, propose
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_NAME_CHARACTERS

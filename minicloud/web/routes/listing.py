@@ -32,12 +32,12 @@ from minicloud.web.limits import (
     MAX_SEARCHED_KEYS,
     MAX_SHORT_VALUE_BYTES,
 )
-from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, integer, option, options_of
+from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, ReadOptions, integer, option, options_of
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routes.bulk import NDJSON_TYPE, export, key_lines
 from minicloud.web.routes.items import KeyDocument, item, item_without_value
-from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 

@@ -6,34 +6,27 @@ long as the request. The leader holds the waiting requests (:mod:`minicloud.node
 
 from __future__ import annotations
 
-from functools import partial
 from secrets import token_hex
 from typing import Literal
 
 import msgspec
 from attrs import frozen
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.python.failure import Failure
 
 from minicloud.durations import MAX_TIMEOUT_S, format_ttl, parse_seconds
-from minicloud.http.messages import Response, Result, json_line
+from minicloud.http.messages import Response, json_line
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Acquire, Leave
 from minicloud.kv.outcomes import Acquired, DeleteDone, NotAcquired, Outcome
-from minicloud.node.errors import NodeError, NodeStopping
-from minicloud.web.limits import MAX_WAITER_SHARE
-from minicloud.web.options import TIMEOUT, TTL, OptionKind, matching, one_of, option, percent_decode
+from minicloud.node.errors import NodeError, NotLeader
+from minicloud.web.options import TIMEOUT, TTL, LeaderOptions, OptionKind, matching, one_of, option, percent_decode
 from minicloud.web.problems import rejected
-from minicloud.web.request import LOCK_TEMPLATE, WAITING_FOR_LOCK, KvRequest, decode_key
+from minicloud.web.request import LOCK_TEMPLATE, KvRequest, decode_key
 from minicloud.web.rights import authorize, writes_key
 from minicloud.web.routes.items import VALUE_TYPE
-from minicloud.web.routes.writes import DeleteDocument, LeaderOptions, begin_write, forwards
+from minicloud.web.routes.writes import DeleteDocument, begin_write, on_leader
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.fields import is_id
-
-_SLOWEST_LEADER = 1.1
-"""The leader measures a forwarded wait with its own clock, which may be slower than ours by this factor."""
 
 _TICKET = OptionKind(
     "1 to 64 letters, digits, dots, underscores and hyphens",
@@ -102,38 +95,19 @@ def _begin(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
     begin=_begin,
     rights=writes_key,
 )
-def acquire_lock(site: Site, request: KvRequest[AcquireOptions]) -> Result:
+@on_leader
+async def acquire_lock(site: Site, request: KvRequest[AcquireOptions]) -> Response:
     """Wait for a lock, and take it. The body becomes the value of its key."""
-    options = request.options
-    if not options.wait_s or options.mode == "try":
-        return Deferred.fromCoroutine(_acquire(site, request, 0.0))
-    if site.is_stopping:
-        raise NodeStopping
-    request.route = WAITING_FOR_LOCK
-    waiting = Deferred.fromCoroutine(_acquire(site, request, options.wait_s))
-    site.lock_waits[waiting] = None
-    return waiting.addBoth(partial(_end_wait, site, waiting))
-
-
-def _end_wait(site: Site, waiting: Deferred[Response], result: Response | Failure) -> Response | Failure:
-    del site.lock_waits[waiting]
-    if not (isinstance(result, Failure) and result.check(CancelledError)):
-        return result
-    if site.is_stopping:
-        raise NodeStopping
-    raise Code.BAD_REQUEST("The client has closed its side of the connection. Keep it open while you wait for a lock.")
-
-
-async def _acquire(site: Site, request: KvRequest[AcquireOptions], wait_s: float) -> Response:
     options, key = request.options, request.key
-    until_s, may_wait_here = site.now() + wait_s, wait_s and site.forwarder.other_leader() is None
+    if options.wait_s and options.mode != "try":
+        site.begin_wait(request, options.wait_s)
+    until_s, may_wait_here = site.now() + request.wait_s, request.wait_s and site.forwarder.other_leader() is None
     try:
-        outcome = await _take_turn(site, request, wait_s)
-    except NodeError as error:
+        outcome = await _take_turn(site, request, request.wait_s)
+    except NotLeader:
         if may_wait_here:
-            wait_s = max(0.0, until_s - site.now())
-            _shorten_wait(request, wait_s)
-        return await _try_leader(site, request, error, wait_s)
+            _shorten_wait(request, max(0.0, until_s - site.now()))
+        raise
     if isinstance(outcome, NotAcquired):
         raise _lock_taken(key, outcome, outcome.is_queued and bool(options.ticket))
     if not isinstance(outcome, Acquired):
@@ -147,6 +121,7 @@ def _shorten_wait(request: KvRequest[AcquireOptions], left_s: float) -> None:
     """Change the target for a redirect or for forwarding, so that the next leader waits only for the time that is left."""
     others = [part for part in request.query.split(b"&") if percent_decode(part.partition(b"=")[0]) != b"wait"]
     request.query = b"&".join([*others, b"wait=" + format_ttl(left_s).encode("ascii")])
+    request.wait_s = left_s
     request.target = request.target.partition(b"?")[0] + b"?" + request.query
 
 
@@ -157,8 +132,8 @@ async def _take_turn(site: Site, request: KvRequest[AcquireOptions], wait_s: flo
         now = node.store.not_acquired(key, ticket)
         if now.is_permanent and not now.is_queued:
             wait_s = 0.0  # It is probably no lock at all. Say so, instead of waiting in silence.
-        elif not node.store.has_turn(key, ticket):
-            _check_room(site)
+        else:
+            site.lock_waits.take(request, may_exceed=node.store.has_turn(key, ticket))
     mode = options.mode if options.ticket or wait_s else "try"
     command = authorize(node.store, request, Acquire(key, request.body, options.ttl_ms, ticket, mode))
     outcome = None
@@ -173,12 +148,6 @@ async def _take_turn(site: Site, request: KvRequest[AcquireOptions], wait_s: flo
             leaving.addErrback(lambda failure: failure.trap(NodeError))
 
 
-def _check_room(site: Site) -> None:
-    limit = int(site.settings.max_connections * MAX_WAITER_SHARE)
-    if len(site.lock_waits) >= limit:
-        raise Code.OVERLOADED(f"{limit} requests wait for locks already.")
-
-
 def _lock_taken(key: str, outcome: NotAcquired, is_queued: bool) -> Problem:
     if outcome.is_permanent:
         detail = f"The key {key!r} never expires, so it is not a lock. Use another name, or delete the key."
@@ -187,14 +156,6 @@ def _lock_taken(key: str, outcome: NotAcquired, is_queued: bool) -> Problem:
     return Code.LOCK_TAKEN(
         detail, queued=is_queued, permanent=outcome.is_permanent, current_revision=outcome.current_revision
     )
-
-
-async def _try_leader(site: Site, request: KvRequest[LeaderOptions], error: NodeError, wait_s: float = 0.0) -> Response:
-    timeout_s = request.options.timeout_s + wait_s * _SLOWEST_LEADER
-    result = site.forwarder.try_leader(Failure(error), request, forwards(site, request), timeout_s)
-    if isinstance(result, Failure):
-        raise error
-    return await result if isinstance(result, Deferred) else result
 
 
 @route(
@@ -207,18 +168,11 @@ async def _try_leader(site: Site, request: KvRequest[LeaderOptions], error: Node
     begin=_begin,
     rights=writes_key,
 )
-def leave_lock(site: Site, request: KvRequest[LeaveOptions]) -> Result:
+@on_leader
+async def leave_lock(site: Site, request: KvRequest[LeaveOptions]) -> Response:
     """Leave the queue of a lock. If the ticket holds the lock, release it."""
-    return Deferred.fromCoroutine(_leave(site, request))
-
-
-async def _leave(site: Site, request: KvRequest[LeaveOptions]) -> Response:
-    options = request.options
-    command = authorize(site.node.store, request, Leave(request.key, (options.ticket,), releases=True))
-    try:
-        outcome = await site.node.leave(command, options.timeout_s)
-    except NodeError as error:
-        return await _try_leader(site, request, error)
+    command = authorize(site.node.store, request, Leave(request.key, (request.options.ticket,), releases=True))
+    outcome = await site.node.leave(command, request.options.timeout_s)
     assert isinstance(outcome, DeleteDone), "a Leave is never rejected"
     site.operations.deletes += outcome.deleted
     document = DeleteDocument(request.key, outcome.revision, outcome.deleted)

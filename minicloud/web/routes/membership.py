@@ -9,7 +9,6 @@ from typing import Annotated, ClassVar
 import msgspec
 from attrs import frozen
 from twisted.internet.defer import Deferred
-from twisted.python.failure import Failure
 
 from minicloud.addresses import RAFT_PORT_OFFSET, parse_address
 from minicloud.http.messages import Response
@@ -18,6 +17,7 @@ from minicloud.node.status import JoinLimit, JoinRequest
 from minicloud.web.options import FLAG, ClusterOptions, matching, option
 from minicloud.web.problems import CHANGE_PROBLEMS
 from minicloud.web.request import KvRequest, decode_json
+from minicloud.web.routes.writes import on_leader
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.fields import ID_PATTERN
@@ -81,7 +81,8 @@ class DismissBody(msgspec.Struct, forbid_unknown_fields=True):
     body=JoinBody,
     is_vital=True,
 )
-def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
+@on_leader
+async def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Response:
     """Add a node as a member."""
     body = decode_json(request, JoinBody)
     raft_addr = _address("raft_addr", body.raft_addr)
@@ -89,7 +90,7 @@ def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respons
     join_request = JoinRequest(
         body.node_id, raft_addr, http_addr, body.voter, body.instance_id, body.cluster_id, body.only
     )
-    return _on_leader(
+    return await _change(
         site, request, partial(site.node.join, join_request), f"joined the member {body.node_id} at {raft_addr}"
     )
 
@@ -102,10 +103,11 @@ def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respons
     body=RemoveBody,
     otherwise=(Code.UNKNOWN_MEMBER, Code.QUORUM_AT_RISK),
 )
-def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
+@on_leader
+async def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Response:
     """Remove a member."""
     body = decode_json(request, RemoveBody)
-    return _on_leader(
+    return await _change(
         site, request, partial(site.node.remove, body.node_id, body.force), f"removed the member {body.node_id}"
     )
 
@@ -118,11 +120,12 @@ def raft_remove(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Respo
     body=TransferBody | None,
     otherwise=(Code.UNKNOWN_MEMBER, Code.TRANSFER_FAILED, (504, Code.TRANSFER_FAILED)),
 )
-def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Deferred[Response]:
+@on_leader
+async def raft_transfer(site: Site, request: KvRequest[ChangeOptions]) -> Response:
     """Transfer leadership."""
     body = decode_json(request, TransferBody, may_be_empty=True)
     change = f"transferred the leadership to {body.node_id or 'another voter'}"
-    return _on_leader(site, request, partial(site.node.transfer, body.node_id), change)
+    return await _change(site, request, partial(site.node.transfer, body.node_id), change)
 
 
 @route(
@@ -141,22 +144,15 @@ def cluster_dismiss(site: Site, request: KvRequest) -> Response:
     return Response(204)
 
 
-def _on_leader(
+async def _change(
     site: Site, request: KvRequest[ChangeOptions], act: Callable[[float], Deferred[None]], change: str
-) -> Deferred[Response]:
-    """Carry out a request on the leader: here, or by forwarding it. ``change`` describes it for the log."""
+) -> Response:
+    """Carry out a change. ``change`` describes it for the log."""
     # If this process was just paused, the request may be old and could undo newer membership changes.
     site.node.check_age()
-    timeout_s = request.options.timeout_s
-
-    def done(_: None) -> Response:
-        site.log_change(request, change)
-        return Response(204)
-
-    def failed(failure: Failure) -> Response | Deferred[Response] | Failure:
-        return site.forwarder.try_leader(failure, request, forward=True, timeout_s=timeout_s)
-
-    return act(timeout_s).addCallbacks(done, failed)
+    await act(request.options.timeout_s)
+    site.log_change(request, change)
+    return Response(204)
 
 
 def _address(name: str, text: str) -> str:

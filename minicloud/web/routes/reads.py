@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import ClassVar, TypeVar
 
 from attrs import frozen
 from twisted.internet.defer import Deferred
@@ -17,20 +16,17 @@ from minicloud.durations import format_ttl
 from minicloud.http.messages import REVALIDATE, LazyResponse, Request, Response, Result, json_line
 from minicloud.http.problems import Code
 from minicloud.kv.records import ExtraRecord
-from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node.errors import NodeStopping
+from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.node import Node
 from minicloud.web.headers import CONDITIONS, is_outdated, mismatched, not_modified
-from minicloud.web.limits import MAX_POLL_PARTS
 from minicloud.web.options import (
-    FLAG,
     REVISION,
     TIMEOUT,
-    ClusterOptions,
+    ReadOptions,
     one_of,
     option,
 )
-from minicloud.web.problems import CLUSTER_PROBLEMS, condition_failed
+from minicloud.web.problems import condition_failed
 from minicloud.web.request import KEY_TEMPLATE, KvRequest
 from minicloud.web.rights import reads_key
 from minicloud.web.routes.items import VALUE_TYPE, KeyDocument, item
@@ -38,35 +34,6 @@ from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 
 # Read consistency, for single keys and listings.
-
-
-@frozen
-class ReadOptions(ClusterOptions):
-    """The options of all reads: how new the state must be. By default, a read is linearizable."""
-
-    problems: ClassVar = (*CLUSTER_PROBLEMS, Code.READ_TIMEOUT)
-
-    stale: bool = option(FLAG, "Read this node's local state, which may be outdated.", False)
-    consistency: bool | None = option(
-        one_of(linearizable=False, stale=True),
-        "`linearizable` is the default. `consistency=stale` is the same as `?stale`.",
-        None,
-    )
-    min_revision: int | None = option(
-        REVISION, "Wait until this node has this revision, without asking the leader.", None
-    )
-
-    def __attrs_post_init__(self) -> None:
-        if self.stale and self.consistency is False:
-            raise Code.BAD_PARAMETER("stale and consistency=linearizable cannot be combined")
-        if self.min_revision is not None and (self.stale or self.consistency is not None):
-            raise Code.BAD_PARAMETER("min_revision cannot be combined with stale or consistency")
-        if self.consistency:
-            object.__setattr__(self, "stale", True)  # the instance is already frozen
-
-    def at_least(self, revision: int) -> ReadOptions:
-        """Return options that wait until this node has applied ``revision``, without asking the leader."""
-        return ReadOptions(min_revision=max(revision, self.min_revision or 0), timeout_s=self.timeout_s)
 
 
 def read(node: Node, request: Request, options: ReadOptions, respond: Callable[[bytes], Result]) -> Result:
@@ -93,25 +60,11 @@ def _age_lines(node: Node) -> bytes:
     return b"" if last_contact_ms is None else b"Minicloud-Last-Contact-Ms: %d\r\n" % last_contact_ms
 
 
-def options_after(node: Node, options: ReadOptions, revision: int) -> ReadOptions:
-    """Return the read options for a client that resumes after ``revision``.
-
-    If this node has applied ``revision``, it need not ask the leader. Otherwise, use a linearizable read, which makes the node catch up.
-    If the node is still behind after that, this cluster has never reached ``revision``: the client got it from another cluster.
-    """
-    if revision <= node.store.revision:
-        return options.at_least(revision)
-    return ReadOptions(timeout_s=options.timeout_s)
-
-
 # The route
 
 
 SANDBOX = b"Content-Security-Policy: sandbox\r\n"
 """Stops a browser from running scripts in a value. Values are untrusted."""
-
-_WAITING = KEY_TEMPLATE + "?wait"
-"""A separate metrics label for reads that wait for a change, so that they do not skew the read latency."""
 
 
 @frozen
@@ -148,11 +101,11 @@ So the key may be in an entry that the node has not applied yet."""
 def get_key(site: Site, request: KvRequest[GetOptions]) -> Result:
     """Read a key."""
     options = request.options
-    respond = partial(_respond, site, request, options)
-    if options.wait_s:
-        request.route = _WAITING
-        return read_change(site, request, options, options.wait_s, options.after, respond)
-    return read(site.node, request, options, respond)
+    if not options.wait_s:
+        return read(site.node, request, options, partial(_respond, site, request, options))
+    site.begin_wait(request, options.wait_s)
+    first = options.reaching(site.node.store.revision, options.after or 0)
+    return read(site.node, request, first, lambda _: Deferred.fromCoroutine(_poll(site, request)))
 
 
 def _respond(site: Site, request: KvRequest, options: GetOptions, header_lines: bytes) -> Response:
@@ -184,83 +137,20 @@ def _respond(site: Site, request: KvRequest, options: GetOptions, header_lines: 
     return Response(200, record.value, VALUE_TYPE, lines + SANDBOX, identity)
 
 
-T = TypeVar("T")
+async def _poll(site: Site, request: KvRequest[GetOptions]) -> Response:
+    """Wait for the key to change, then respond. Return a 304 if it does not change.
 
-
-# Long polls
-
-
-def read_change(
-    site: Site,
-    request: KvRequest,
-    options: ReadOptions,
-    wait_s: float,
-    after: int | None,
-    respond: Callable[[bytes], Response],
-) -> Result:
-    """Wait up to ``wait_s`` for the key to change, then respond. Return a 304 if it does not change.
-
-    ``after`` is a revision: if the key has changed since then, respond at once. If ``after`` is None, wait for the next change,
-    unless ``If-None-Match`` shows that the client has missed one.
+    Without ``after``, wait for the next change, unless ``If-None-Match`` shows that the client has missed one.
     """
-    # By default, the read is linearizable: a node that is already partitioned fails instead of returning a wrong 304.
-    # With ``stale`` or ``min_revision``, this node may be behind the client's revision. If so, it must catch up first.
-    if after is not None and (options.stale or options.min_revision is not None):
-        options = options_after(site.node, options, after)
-    return read(site.node, request, options, partial(_wait_for_change, site, request, wait_s, after, respond))
-
-
-def _wait_for_change(
-    site: Site,
-    request: KvRequest,
-    wait_s: float,
-    after: int | None,
-    respond: Callable[[bytes], Response],
-    header_lines: bytes,
-) -> Result:
-    if site.is_stopping:
-        raise NodeStopping
-    key, headers = request.key, request.headers
-    record = site.node.store.get(key)
+    options, headers, store = request.options, request.headers, site.node.store
+    record = store.get(request.key)
     revision = None if record is None else record.revision
-    if is_outdated(headers, revision) if after is None else _may_have_changed(site.node, key, after):
-        return respond(header_lines)
+    keys, after = WatchedKeys(request.key, is_prefix=False), store.revision if options.after is None else options.after
     # A 304 tells a cache that its copy is current (RFC 9110, section 15.4.5). So the request's conditions have the last word.
     may_be_304 = not (mismatched(headers, revision) or is_outdated(headers, revision))
-    unchanged = Response(304, header_lines=REVALIDATE + (b"" if revision is None else b'ETag: "%d"\r\n' % revision))
-    changed: Deferred[bool] = Deferred()
-    watch = site.node.watch(WatchedKeys(key, is_prefix=False), partial(changed.callback, True))
-    site.polls[changed] = None
-
-    def end(result: T) -> T:
-        watch.stop()
-        del site.polls[changed]
-        return result
-
-    # On timeout, check the watch once more: the notification of a change may still be pending.
-    changed.addTimeout(wait_s, site.reactor, lambda *_: watch.has_more)
-    changed.addBoth(end)
-    return changed.addCallback(lambda is_new: unchanged if may_be_304 and not is_new else respond(b""))
-
-
-def _may_have_changed(node: Node, key: str, after: int) -> bool:
-    """Return whether a key has changed after the revision ``after``. If in doubt, return True.
-
-    If the key does not exist, search the history: the key may have been deleted since that revision.
-    Return True if ``after`` is ahead of this node: such a revision comes from another cluster (see ``options_after``).
-    """
-    if after > node.store.revision:
-        return True
-    record = node.store.get(key)
-    if record is not None:
-        return record.revision > after
-    position: Position | None = Position(after)
-    for _ in range(MAX_POLL_PARTS):
-        if position is None:
-            return False
-        if not node.watch_buffer.covers(position):
-            return True
-        changes, position = node.watch_buffer.after(position, WatchedKeys(key, is_prefix=False))
-        if changes:
-            return True
-    return True
+    has_missed = options.after is None and is_outdated(headers, revision)
+    has_changed = has_missed or await site.polls.changed(keys, after, options.wait_s, options)
+    lines = _age_lines(site.node) if options.stale else b""
+    if has_changed or not may_be_304:
+        return _respond(site, request, options, lines)
+    return Response(304, header_lines=lines + REVALIDATE + (b"" if revision is None else b'ETag: "%d"\r\n' % revision))

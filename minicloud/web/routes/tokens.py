@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 import re
-from functools import partial
 from typing import Annotated, ClassVar
 
 import msgspec
 from attrs import frozen
-from twisted.python.failure import Failure
 
 from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, Response, Result, json_response
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import CreateToken, RevokeToken
 from minicloud.kv.keys import prefix_problem
-from minicloud.kv.outcomes import Outcome, TokenDone
+from minicloud.kv.outcomes import TokenDone
 from minicloud.kv.tokens import Token
 from minicloud.web.access import digest_of, new_secret
-from minicloud.web.options import FLAG, KEY, ClusterOptions, option, percent_decode
+from minicloud.web.options import FLAG, KEY, ClusterOptions, ReadOptions, option, percent_decode
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest, decode_json
 from minicloud.web.routes.items import ttl_ms
-from minicloud.web.routes.reads import ReadOptions, read
+from minicloud.web.routes.reads import read
 from minicloud.web.routes.transactions import Ttl, text_of
-from minicloud.web.routes.writes import IDEMPOTENCY_KEY, only_once
+from minicloud.web.routes.writes import IDEMPOTENCY_KEY, on_leader, only_once
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.fields import ID_PATTERN
@@ -102,7 +100,8 @@ def _begin(site: Site, request: KvRequest) -> None:
     otherwise=(Code.TOKEN_EXISTS, Code.TOO_MANY),
     begin=_begin,
 )
-def create_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
+@on_leader
+async def create_token(site: Site, request: KvRequest[TokenOptions]) -> Response:
     """Create a token for an application. Only this response has its secret."""
     body, secret = decode_json(request, TokenBody), new_secret()
     if not _NAME.fullmatch(body.name):
@@ -117,11 +116,7 @@ def create_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
     command = CreateToken(body.name, digest_of(secret.encode("ascii")), body.read_only, prefixes, lasts_ms)
     # If this process was just paused, the request may be old and could bring back a name that was revoked since.
     site.node.check_age()
-    proposed = site.node.propose(command, request.options.timeout_s)
-    return proposed.addCallbacks(partial(_created, site, request, command, secret), partial(_to_leader, site, request))
-
-
-def _created(site: Site, request: KvRequest, command: CreateToken, secret: str, outcome: Outcome) -> Response:
+    outcome = await site.node.propose(command, request.options.timeout_s)
     if not isinstance(outcome, TokenDone):
         raise rejected(outcome)
     if not outcome.changed:
@@ -131,14 +126,9 @@ def _created(site: Site, request: KvRequest, command: CreateToken, secret: str, 
     keys = " and ".join(map(repr, command.prefixes)) or "all keys"
     rights = f"{'read-only' if command.read_only else 'read and write'}, {keys}, ttl {expires_in or 'none'}"
     site.log_change(request, f"created the token {command.name!r} ({rights})")
-    prefixes = list(command.prefixes)
     return json_response(
-        NewTokenDocument(command.name, command.read_only, prefixes, outcome.revision, expires_in, secret)
+        NewTokenDocument(command.name, command.read_only, list(prefixes), outcome.revision, expires_in, secret)
     )
-
-
-def _to_leader(site: Site, request: KvRequest[TokenOptions], failure: Failure) -> Result:
-    return site.forwarder.try_leader(failure, request, forward=True, timeout_s=request.options.timeout_s)
 
 
 @route(
@@ -177,22 +167,19 @@ def _document(site: Site, token: Token) -> TokenDocument:
     otherwise=(Code.TOKEN_NOT_FOUND,),
     begin=_begin,
 )
-def revoke_token(site: Site, request: KvRequest[TokenOptions]) -> Result:
+@on_leader
+async def revoke_token(site: Site, request: KvRequest[TokenOptions]) -> Response:
     """Revoke a token. Each node ends its open requests when it applies the revocation."""
     name = (percent_decode(request.rest) or b"").decode("latin-1")
     if not _NAME.fullmatch(name):
         raise _not_found()
-
-    def revoked(outcome: Outcome) -> Response:
-        if not isinstance(outcome, TokenDone):
-            raise rejected(outcome)
-        if not outcome.changed:
-            raise _not_found()
-        site.log_change(request, f"revoked the token {name!r}")
-        return json_response(RevokedTokenDocument(name, outcome.revision))
-
-    proposed = site.node.propose(only_once(request, RevokeToken(name)), request.options.timeout_s)
-    return proposed.addCallbacks(revoked, partial(_to_leader, site, request))
+    outcome = await site.node.propose(only_once(request, RevokeToken(name)), request.options.timeout_s)
+    if not isinstance(outcome, TokenDone):
+        raise rejected(outcome)
+    if not outcome.changed:
+        raise _not_found()
+    site.log_change(request, f"revoked the token {name!r}")
+    return json_response(RevokedTokenDocument(name, outcome.revision))
 
 
 def _not_found() -> Problem:

@@ -24,11 +24,11 @@ from minicloud.node.node import Node
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.exports import is_many, send_keys
 from minicloud.web.limits import HEARTBEAT_S
-from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, convert, matching, option
+from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, ReadOptions, convert, matching, option
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routes.items import item
-from minicloud.web.routes.reads import ReadOptions, options_after, read
+from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access, Header, route
 from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_INT
@@ -129,7 +129,9 @@ def watch_keys(site: Site, request: KvRequest[WatchOptions]) -> Result:
     options = request.options
     position = _last_event(request.headers) or options.position
     if position is not None:
-        resuming = options_after(site.node, options, position.revision)
+        # If this node has applied that revision, it need not ask the leader.
+        local = ReadOptions(min_revision=options.min_revision or 0, timeout_s=options.timeout_s)
+        resuming = local.reaching(site.node.store.revision, position.revision)
         return read(site.node, request, resuming, partial(_resume, site, request, position))
     return read(site.node, request, options, partial(_begin, site, request))
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Coroutine
+from functools import partial, wraps
 from hashlib import blake2b
-from typing import ClassVar, TypeAlias, TypeVar
+from typing import Any, ClassVar, TypeAlias, TypeVar
 
 import msgspec
 from attrs import frozen
@@ -21,19 +21,18 @@ from minicloud.kv.outcomes import AddDone, DeleteDone, DeletePrefixDone, Outcome
 from minicloud.node.errors import NodeError
 from minicloud.web.headers import CONDITIONS, write_precondition
 from minicloud.web.options import (
-    FLAG,
     KEY,
     LEASE,
     PART_OF_KEY,
     REVISION,
     TTL,
-    ClusterOptions,
+    LeaderOptions,
     OptionKind,
     integer,
     matching,
     option,
 )
-from minicloud.web.problems import CHANGE_PROBLEMS, Answer, rejected
+from minicloud.web.problems import rejected
 from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import authorize, writes, writes_key
 from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE, lease_number
@@ -58,6 +57,7 @@ _FINGERPRINT_BYTES = 16
 _encode_command = msgspec.msgpack.Encoder().encode
 
 _Command = TypeVar("_Command", bound=Once | RenewLease)
+_Request = TypeVar("_Request", bound=KvRequest[Any])
 _Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
 
 _PROPOSED = Uncancellable()
@@ -77,20 +77,6 @@ _FENCE = OptionKind(
 
 
 @frozen
-class LeaderOptions(ClusterOptions):
-    """The options of all writes."""
-
-    problems: ClassVar[tuple[Answer, ...]] = (307, *CHANGE_PROBLEMS)
-
-    forward: bool = option(FLAG, "A follower forwards the request to the leader.", False)
-    redirect: bool = option(FLAG, "A follower redirects the client to the leader.", False)
-
-    def __attrs_post_init__(self) -> None:
-        if self.forward and self.redirect:
-            raise Code.BAD_PARAMETER("forward and redirect cannot be combined")
-
-
-@frozen
 class WriteOptions(LeaderOptions):
     """The options of all writes of keys."""
 
@@ -100,15 +86,10 @@ class WriteOptions(LeaderOptions):
 
 
 def begin_write(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
-    """Redirect a write to the leader before its body is read.
-
-    Return None if this node leads, cannot locate the leader, or will forward the write. Also return None if the write was forwarded to
-    this node.
-    """
+    """Redirect a write to the leader before its body is read, see ``Forwarder.redirect_early``."""
     if request.method == b"PUT":
         request.max_body_bytes = site.settings.max_value_bytes
-    leader = site.forwarder.other_leader()
-    return None if leader is None or forwards(site, request) else site.forwarder.redirect_early(request, leader)
+    return site.forwarder.redirect_early(request)
 
 
 def _begin_key(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
@@ -118,15 +99,20 @@ def _begin_key(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     return begin_write(site, request)
 
 
-def forwards(site: Site, request: KvRequest[LeaderOptions]) -> bool:
-    """Return whether to forward a write instead of redirecting it.
+def on_leader(
+    function: Callable[[Site, _Request], Coroutine[Any, Any, Response]],
+) -> Callable[[Site, _Request], Deferred[Response]]:
+    """Make a coroutine the function of a route. If it raises NotLeader, the whole request goes to the leader.
 
-    By default, a write with a token is forwarded, because HTTP clients drop ``Authorization`` on a redirect to another port.
+    So after its first change, it must raise ``problem.amended(...)`` instead. PUT and DELETE use ``propose``, which is faster.
     """
-    options = request.options
-    if options.forward or options.redirect:
-        return options.forward
-    return site.settings.forward_writes or b"authorization" in request.headers
+
+    @wraps(function)
+    def respond(site: Site, request: _Request) -> Any:
+        done: Any = Deferred.fromCoroutine(function(site, request))
+        return done.addErrback(site.forwarder.try_leader, request)
+
+    return respond
 
 
 def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, respond: _Respond[_Command]) -> Result:
@@ -148,7 +134,7 @@ def _finish(
 ) -> Result:
     if not isinstance(outcome, NodeError):
         return respond(site, command, outcome)
-    return site.forwarder.try_leader(Failure(outcome), request, forwards(site, request), request.options.timeout_s)
+    return site.forwarder.try_leader(Failure(outcome), request)
 
 
 def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -> Once | RenewLease | Keyed:
@@ -339,36 +325,25 @@ class DeletePrefixOptions(WriteOptions):
     begin=begin_write,
     rights=writes,
 )
-def delete_keys(site: Site, request: KvRequest[DeletePrefixOptions]) -> Result:
+@on_leader
+async def delete_keys(site: Site, request: KvRequest[DeletePrefixOptions]) -> Response:
     """Delete all keys with a prefix."""
-    options = request.options
-    command = DeletePrefix(options.prefix, options.fence)
-    return propose(site, request, command, partial(_continue, request, site.now() + options.timeout_s))
-
-
-def _continue(
-    request: KvRequest[DeletePrefixOptions], until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
-) -> Deferred[Response]:
-    return Deferred.fromCoroutine(_delete_rest(request, until_s, site, command, outcome))
-
-
-async def _delete_rest(
-    request: KvRequest[DeletePrefixOptions], until_s: float, site: Site, command: DeletePrefix, outcome: Outcome
-) -> Response:
-    """Repeat the command until no key is left. ``outcome`` is the first proposal's result."""
-    deleted = 0
-    for number in itertools.count(1):
+    options, deleted = request.options, 0
+    command, until_s = DeletePrefix(options.prefix, options.fence), site.now() + options.timeout_s
+    for number in itertools.count():
+        try:
+            proposed = only_once(request, authorize(site.node.store, request, command), number)
+            outcome = await site.node.propose(proposed, max(0.0, until_s - site.now()))
+        except Problem as problem:
+            if not number:
+                raise
+            raise problem.amended(deleted=deleted) from None
         if not isinstance(outcome, DeletePrefixDone):
             raise rejected(outcome).amended(deleted=deleted)
-        if number == 1:
+        if not number:
             site.log_change(request, f"deleted the keys that begin with {command.prefix!r}")
         deleted += outcome.deleted
         if not outcome.more:
             site.operations.deletes += deleted
             return json_response(DeletePrefixDocument(deleted, outcome.revision))
-        try:
-            proposed = only_once(request, authorize(site.node.store, request, command), number)
-            outcome = await site.node.propose(proposed, max(0.0, until_s - site.now()))
-        except Problem as problem:
-            raise problem.amended(deleted=deleted) from None
     raise AssertionError("the loop has no end")

@@ -14,6 +14,7 @@ from minicloud.http.sender import Sender
 from minicloud.node.errors import NotLeader
 from minicloud.raft.configuration import Member
 from minicloud.web.forwarding import Forwarder
+from minicloud.web.options import ClusterOptions
 from minicloud.web.settings import WebSettings
 from tests.support.certificates import Authority
 
@@ -39,6 +40,8 @@ class Write:
     body: bytes = b"x"
     is_vital: bool = False
     needs_client: bool = False
+    wait_s: float = 0.0
+    options: ClusterOptions = field(factory=ClusterOptions)
 
 
 class Follower:
@@ -71,7 +74,7 @@ def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, ho
     forwarder = Forwarder(Follower(), sender, WebSettings("127.0.0.1:1", tls=True, max_forwards=1), lambda *_: None)
     try:
         with pytest.raises(Problem) as caught:
-            yield forwarder.try_leader(Failure(NotLeader(leader)), Write(), forward=True, timeout_s=5.0)
+            yield forwarder.try_leader(Failure(NotLeader(leader)), Write())
     finally:
         yield sender.close()
         yield listening.stopListening()

@@ -4,7 +4,6 @@ import pytest
 
 from minicloud.kv.commands import Delete, Put
 from minicloud.node.watches import Watches
-from minicloud.web.routes import reads
 from tests.sim.stage import isolate, rejoin, settle
 
 
@@ -103,13 +102,9 @@ def test_after_a_revision_an_earlier_change_counts(world, node):
     assert Poll(world, f"wait=30s&after={second + 1}", node=node).is_waiting
 
 
-@pytest.mark.parametrize("limit", ["history", "search"])
-def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world, node, monkeypatch, limit):
+def test_if_a_deletion_may_have_been_forgotten_the_response_comes_at_once(world, node, monkeypatch):
     start = world.revision()
-    if limit == "history":
-        monkeypatch.setattr(world.node(node).watch_buffer, "_max_changes", 1)
-    else:
-        monkeypatch.setattr(reads, "MAX_POLL_PARTS", 0)
+    monkeypatch.setattr(world.node(node).watch_buffer, "_max_changes", 1)
     world.put("other")
     world.put("other")
     response = Poll(world, f"wait=30s&after={start}", node=node).response()
@@ -145,6 +140,29 @@ def test_a_node_that_is_cut_off_does_not_claim_that_a_key_is_unchanged(world):
     world.pass_time(2.0)
     assert poll.response().code == 503
     assert Poll(world, f"wait=1s&after={revision - 1}&stale", node="follower").response().body == b"old"
+
+
+@pytest.mark.parametrize(
+    "target", ["/kv/k?wait={}s&after={}", "/kv/k?wait={}s&min_revision={}", "/v1/kv/k?wait={}s&index={}"]
+)
+@pytest.mark.parametrize("wait_s", [0.1, 60])
+def test_a_node_that_is_cut_off_during_a_wait_never_says_unchanged(world, node, target, wait_s):
+    """The short wait ends before the node notices that it is alone. The long one must not last to its end."""
+    revision = world.put("k", b"old")
+    settle(world.cluster)
+    connection = world.connect(node)
+    connection.request("GET", target.format(wait_s, revision))
+    world.wait_for(lambda: world.node(node).watchers, "the request waits")
+    isolate(world.cluster, world.id_of(node))
+    world.pass_time(4.0)
+    assert connection.response().code >= 500
+
+
+def test_a_wait_outlasts_an_election(world):
+    poll = Poll(world, node="follower")
+    isolate(world.cluster, world.id_of("leader"))
+    world.pass_time(4.0)
+    assert poll.is_waiting
 
 
 def test_a_client_that_leaves_no_longer_waits(world, node):

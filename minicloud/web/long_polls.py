@@ -1,0 +1,145 @@
+"""Requests that wait for a change: ``GET /kv/{key}?wait``, and Consul's blocking queries.
+
+A node that has lost its cluster misses changes, and the holder of a lock would not learn that it has lost it. So a wait reports "no
+change" only after the leader has confirmed that, and it fails as soon as no leader is found. Only a stale wait needs no leader.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from attrs import define
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+
+from minicloud.kv.leases import Leases
+from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
+from minicloud.node.errors import HistoryCompacted, fire
+from minicloud.node.node import Node
+from minicloud.node.watches import Watch
+from minicloud.web.limits import MAX_POLL_PARTS, MAX_QUIET, POLLS_CHECK_S
+from minicloud.web.options import ReadOptions
+
+
+def confirmed(node: Node, timeout_s: float) -> Deferred[None]:
+    """Fire when the store is current enough for a linearizable read."""
+    done: Deferred[None] = Deferred(lambda _: pending.cancel())
+    pending = node.begin_read(timeout_s, partial(fire, done))
+    return done
+
+
+@define(eq=False)
+class _Poll:
+    """One wait."""
+
+    after: int
+    needs_leader: bool
+    is_for_leases: bool
+    woken: Deferred[None] | None = None
+
+    def wake(self) -> None:
+        """End its sleep, if it sleeps."""
+        woken, self.woken = self.woken, None
+        if woken is not None:
+            woken.callback(None)
+
+
+class LongPolls:
+    """The waits on one node."""
+
+    def __init__(self, node: Node, reactor: Any) -> None:
+        self._node = node
+        self._reactor = reactor
+        self._sleeping: dict[_Poll, None] = {}
+        self._timer: IDelayedCall | None = None
+        self._leases: Leases | None = None
+        self._leases_since = self._leases_seen = 0
+        """The revision at which ``_leases`` was first seen. A snapshot does not say when the leases changed."""
+        self._buffer: WatchBuffer | None = None
+        self._quiet: dict[WatchedKeys, tuple[int, int]] = {}
+        """Two revisions between which the keys did not change. On a busy node, the history is shorter than one wait."""
+
+    def __len__(self) -> int:
+        return len(self._sleeping)
+
+    async def changed(self, keys: WatchedKeys | None, after: int, wait_s: float, options: ReadOptions) -> bool:
+        """Wait until keys have changed after a revision, or for None, until a lease has begun or ended. If in doubt, return True.
+
+        First read with ``options.reaching(after)``. If this node is behind even then, the revision comes from another cluster.
+        """
+        node, until_s, is_over = self._node, self._reactor.seconds() + wait_s, False
+        record = None if keys is None or keys.is_prefix else node.store.get(keys.name)
+        if after > node.store.revision or (record is not None and record.revision > after):
+            return True
+        poll = _Poll(after, needs_leader=not options.stale, is_for_leases=keys is None)
+        # Without a record, search the history: a key may have been deleted since that revision.
+        watch = keys and node.watch(keys, poll.wake, None if record else Position(self._quiet_through(keys, after)))
+        try:
+            while not (await self._finds_change(poll, watch) if watch else self.leases_changed_at() > after):
+                if keys and not record:
+                    self._remember_quiet(keys, after)
+                if is_over:
+                    return False
+                await self._sleep(poll, until_s)
+                is_over = self._reactor.seconds() >= until_s
+                if poll.needs_leader and (is_over or node.leader is None):
+                    await confirmed(node, options.timeout_s)
+            return True
+        finally:
+            if watch:
+                watch.stop()
+
+    async def _finds_change(self, poll: _Poll, watch: Watch) -> bool:
+        """Search all that a watch has to offer, a part in each reactor turn."""
+        while True:
+            for _ in range(MAX_POLL_PARTS):
+                try:
+                    if watch.take():
+                        return True
+                except HistoryCompacted:
+                    return True
+                if not watch.has_more:
+                    return False
+            await self._sleep(poll, self._reactor.seconds())
+
+    def _quiet_through(self, keys: WatchedKeys, index: int) -> int:
+        if self._buffer is not self._node.watch_buffer:
+            self._buffer, self._quiet = self._node.watch_buffer, {}
+        since, through = self._quiet.get(keys, (index, index))
+        return through if since <= index <= through else index
+
+    def _remember_quiet(self, keys: WatchedKeys, index: int) -> None:
+        since, through = self._quiet.pop(keys, (index, index))
+        self._quiet[keys] = since if since <= index <= through else index, self._node.store.revision
+        if len(self._quiet) > MAX_QUIET:
+            del self._quiet[next(iter(self._quiet))]
+
+    def leases_changed_at(self) -> int:
+        """Return a revision after which no lease has begun or ended."""
+        store = self._node.store
+        if self._leases is not store.leases:
+            self._leases, self._leases_since = store.leases, store.revision
+        return max(store.leases.changed_at, self._leases_since)
+
+    async def _sleep(self, poll: _Poll, until_s: float) -> None:
+        timeout = self._reactor.callLater(max(0.0, until_s - self._reactor.seconds()), poll.wake)
+        self._sleeping[poll], poll.woken = None, Deferred()
+        self._timer = self._timer or self._reactor.callLater(POLLS_CHECK_S, self._check)
+        try:
+            await poll.woken
+        finally:
+            if timeout.active():
+                timeout.cancel()
+            del self._sleeping[poll]
+            if self._timer is not None and not self._sleeping:
+                self._timer.cancel()
+                self._timer = None
+
+    def _check(self) -> None:
+        self._timer = self._reactor.callLater(POLLS_CHECK_S, self._check)
+        has_leader, seen, self._leases_seen = self._node.leader is not None, self._leases_seen, self.leases_changed_at()
+        if not has_leader or seen != self._leases_seen:
+            for poll in list(self._sleeping):
+                if (poll.needs_leader and not has_leader) or (poll.is_for_leases and self._leases_seen > poll.after):
+                    poll.wake()
