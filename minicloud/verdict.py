@@ -283,14 +283,19 @@ def _is_current(node: Observed) -> bool:
 # Nodes that do not belong together
 
 
-def _clusters(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+def different_clusters(nodes: Sequence[Observed]) -> str:
+    """Return a message if the nodes are in different clusters, otherwise an empty string."""
     clusters = _grouped(nodes, [node.cluster_id or node.text("cluster_id") for node in nodes])
+    listed = "; ".join(f"{names} in {cluster_id}" for cluster_id, names in clusters.items())
+    return f"The nodes are in different clusters: {listed}." if len(clusters) > 1 else ""
+
+
+def _clusters(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     step = "Decide which cluster to keep, and stop the nodes of the other one. Delete no data folder before that."
     if suspended := _with_problem(nodes, "two_clusters"):
         yield Verdict("two_clusters", "bad", "Two clusters", _quote(suspended), step)
-    elif len(clusters) > 1:
-        text = "; ".join(f"{names} in {cluster_id}" for cluster_id, names in clusters.items())
-        yield Verdict("two_clusters", "bad", "Two clusters", f"The nodes are in different clusters: {text}.", step)
+    elif text := different_clusters(nodes):
+        yield Verdict("two_clusters", "bad", "Two clusters", text, step)
     elif warnings := {rival: text for node in nodes for rival, text in node.entries("other_clusters").items()}:
         yield Verdict("two_clusters", "warn", "Two clusters", " ".join(map(str, warnings.values())), step)
 

@@ -287,7 +287,7 @@ class Joining:
                 self._record = record
 
     async def run(self) -> None:
-        """Send join requests until this node is a member, listed with its current addresses."""
+        """Send join requests until this node is a member, listed with its current addresses. Cancel this if the folder is excluded."""
         knows_nobody = set(self._settings.join_url) <= {self._settings.http_base} and not self._members.has_preferred
         if knows_nobody and not self._node.status().cluster_id:
             _log.info(
@@ -299,20 +299,15 @@ class Joining:
             )
         # The node may have left its cluster meanwhile.
         self._reach(self._stage if self._storage.identity.cluster_id else self._stage_at_start())
-        pauses, has_asked, instance_id = self._pauses(), False, self._storage.identity.instance_id
+        pauses, has_asked = self._pauses(), False
         can_ask = self._settings.join_url or self._members.has_preferred
-        while can_ask and self._uses(instance_id) and not self._is_settled(has_asked):
+        while can_ask and self._node.is_running and not self._is_settled(has_asked):
             has_asked = True
             if await self._request_join():
                 pauses = self._pauses()
                 await deferLater(self._reactor, JOINED_CHECK_S)
             else:
                 await next(pauses)
-
-    def _uses(self, instance_id: str) -> bool:
-        """Return whether this node still takes part with that data folder."""
-        is_same = self._storage.identity.instance_id == instance_id
-        return is_same and self._node.is_running and not self._presence.is_excluded
 
     async def _request_join(self) -> bool:
         """Send a join request with this node's current addresses; return whether it succeeded."""
@@ -329,7 +324,7 @@ class Joining:
             problem if self._members.is_token_refused else "",
             lambda: not self._node.cluster_id,
         )
-        if is_granted and self._stage is JoinStage.JOINING and self._uses(request.instance_id):
+        if is_granted and self._stage is JoinStage.JOINING:
             self._reach(JoinStage.ADDED)
         return is_granted
 
@@ -406,28 +401,19 @@ async def ask_to_replace(
         # Run one more round after the deadline. Otherwise, an unresponsive member could use up the whole timeout in the first
         # round, and there would be no retry.
         is_last = surroundings.reactor.seconds() >= until_s
-        identity = Identity(settings.node_id, new_id, await _cluster_to_join(own, members))
+        reports = await members.ask()
+        if (decision := decide(own, reports)).action is Action.REJECT:
+            raise StartError(decision.reason)
+        # We join only our own cluster, or a cluster recovered from it. If our cluster id is unknown, we join any cluster.
+        found = (each.cluster_id for each in reports if each.cluster_id)
+        found = (each for each in found if cluster_id in ("", each) or is_recovered_from(each, cluster_id))
+        identity = Identity(settings.node_id, new_id, next(found, ""))
         request = evolve(join_request(settings, identity), only="replace" if identity.cluster_id == cluster_id else "")
         if identity.cluster_id and await members.request_join(request, may_drop_limit=True):
             return identity
         if is_last:
             return None
         await next(pauses)
-
-
-async def _cluster_to_join(own: OwnState, members: MemberClient) -> str:
-    """Ask the members, and return the id of the cluster to join; empty if there is none. Raises StartError.
-
-    We join only our own cluster, or a cluster recovered from it. If our cluster id is unknown, we join any cluster.
-    """
-    reports = await members.ask()
-    decision = decide(own, reports)
-    if decision.action is Action.REJECT:
-        raise StartError(decision.reason)
-    found = [each.cluster_id for each in reports if each.cluster_id]
-    if own.cluster_id:
-        found = [each for each in found if each == own.cluster_id or is_recovered_from(each, own.cluster_id)]
-    return found[0] if found else ""
 
 
 def _cluster_of(files: Files) -> str:

@@ -178,7 +178,7 @@ class Participation:
                 _log.info("bootstrap is ignored: the data folder already belongs to cluster {id}", id=status.cluster_id)
         elif status.term or status.last_log_index:  # the node crashed while it founded or left a cluster
             self._storage.leave_cluster()
-            self._load()
+            self._reload()
         self._follow_rulings()
         if status.configuration.quorum > 1:
             # Start before we have asked the members which cluster is the right one. That is safe even if ours is the wrong
@@ -268,12 +268,9 @@ class Participation:
         self._reload()
         _log.info("the cluster begins with the {count} keys of the backup", count=len(self._node.store))
 
-    def _load(self) -> None:
+    def _reload(self) -> None:
         self._node.load()
         self.presence.load()
-
-    def _reload(self) -> None:
-        self._load()
         self._follow_rulings()
 
     def _listen(self) -> None:
@@ -319,7 +316,9 @@ class Participation:
     def _begin_joining(self) -> None:
         if not self.presence.is_excluded:
             self._begin("join", self._joining.run)
-        elif self._settings.join_url:
+            return
+        self._tasks.cancel("join")
+        if self._settings.join_url:
             self._begin("replace", self._replace)
 
     async def _replace(self) -> None:
@@ -331,13 +330,13 @@ class Participation:
             return
         self._node.stop()
         kept = self._storage.start_over(identity)
-        self._load()
+        self._reload()
         self._node.on_tokens_removed()
         self.rivals.carry_over()
-        self._node.start(self._links)
+        self._take_part()
         _log.warn("the old copy of the data is in {kept}; delete it when you no longer need it", kept=kept)
         self._joining.start_over()
-        self._tasks.cancel("join")
+        self._begin("watch", self._watch)
         self._begin_joining()
 
     # Rivals

@@ -47,6 +47,7 @@ class NodePresence:
         self._node = node
         self._process_id = process_id
         self._rivals = rivals
+        self._advice = " " + _ADVICE.format(node=node.node_id)
         self._addresses: tuple[str, str] | None = None
         self._on_excluded = on_excluded
         self.load()
@@ -139,10 +140,6 @@ class NodePresence:
         if driver.gate.tell(raft.removal_claimed, configuration_index) or not is_known:
             driver.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
             _log.warn("{problem}", problem=problem)
-
-    @property
-    def _advice(self) -> str:
-        return " " + _ADVICE.format(node=self._driver.raft.node_id)
 
     def _exclude(self, reason: str) -> None:
         driver = self._driver

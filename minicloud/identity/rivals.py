@@ -112,8 +112,6 @@ class Rivals:
         """Keep the rulings, although the node has replaced its data folder."""
         self._saved = RivalsRecord()
         self.save()
-        if self._record.suspended_for:
-            self._on_changed()
 
     def save(self) -> None:
         """Write what is not on disk yet. If the disk is full, it holds in memory, and a later call writes it."""

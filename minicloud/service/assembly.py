@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
 from minicloud.config import Settings
@@ -93,10 +92,9 @@ class Assembly:
             raise
         self.is_open = True
 
-    @inlineCallbacks
-    def rebuild(self, damage: Damaged) -> Any:
+    async def rebuild(self, damage: Damaged) -> None:
         """Replace a damaged data folder, and open the new one. For errors, see ``joining.rebuild``."""
-        yield Deferred.fromCoroutine(rebuild(self._files, damage, self._surroundings))
+        await rebuild(self._files, damage, self._surroundings)
         self.open()
 
     def _assemble(self) -> None:
@@ -185,23 +183,16 @@ class Assembly:
         self.node.record_start(self._begun_s)
         self._participation.start(self._links)
 
-    def hand_over(self) -> Deferred[None]:
-        """Stop trying to join a cluster, and transfer leadership, see :meth:`minicloud.node.node.Node.hand_over`."""
+    async def stop(self, grace_s: float) -> None:
+        """Transfer leadership, let requests finish for up to ``grace_s``, stop the node and its links, and close the data folder."""
         self._participation.stop()
-        return self.node.hand_over()
-
-    def finish_requests(self, timeout_s: float) -> Deferred[None]:
-        """Close all connections when their requests have finished, or after ``timeout_s`` seconds."""
-        return self.server.shut_down(timeout_s)
-
-    @inlineCallbacks
-    def stop(self) -> Any:
-        """Stop the node and its links, then close the data folder."""
+        await self.node.hand_over()
+        await self.server.shut_down(grace_s)
         self._credentials.stop()
         self._lag.stop()
         self._reach.stop()
         self.node.stop()
-        yield self._links.stop()
+        await self._links.stop()
         self._storage.close()
 
 

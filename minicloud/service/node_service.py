@@ -171,11 +171,8 @@ class NodeService(Service):
         if self._damage is not None:
             try:
                 yield assembly.rebuild(self._damage)
-            except StorageError as error:
-                self._node_failed(StartError(_storage_reason(error)))
-                return
-            except StartError as error:
-                self._node_failed(error)
+            except (StorageError, StartError) as error:
+                self._node_failed(StartError(_storage_reason(error)) if isinstance(error, StorageError) else error)
                 return
         if self._assembly is None:
             return  # stopped in the meantime
@@ -220,9 +217,7 @@ class NodeService(Service):
             yield deferLater(self._reactor, ERROR_GRACE_S)
         if self._has_failed or not assembly.is_open:
             return
-        yield assembly.hand_over()
-        yield assembly.finish_requests(REQUEST_GRACE_S)
-        yield assembly.stop()
+        yield assembly.stop(REQUEST_GRACE_S)
         self._log.info("node {node_id} has stopped", node_id=self._settings.node_id)
 
     def _node_failed(self, error: Exception) -> None:

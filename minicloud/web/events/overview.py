@@ -49,17 +49,16 @@ class Overview:
         """Return the current overview."""
         status, members = self._node.status(), self._node.members()
         own = self._own_status()
-        results = {each.member.node_id: self._poller.result(each.member) for each in members}
-        own_status = msgspec.structs.asdict(own)
-        results[status.node_id] = PollResult(responds=True, response_age_ms=0, status=own_status)
-        known = [evolve(each, healthy=_is_up(each, results[each.member.node_id])) for each in members]
-        observed = [_observed(each, results[each.member.node_id]) for each in members]
-        if status.configuration.get(status.node_id) is None:
-            observed.append(Observed(status.node_id, "", own_status, responds=True))
+        polled = {each.member.node_id: self._poller.result(each.member) for each in members}
+        polled[own.node_id] = PollResult(True, 0, msgspec.structs.asdict(own))
+        known = [evolve(each, healthy=_is_up(each, polled[each.member.node_id])) for each in members]
+        observed = [_observed(each, polled[each.member.node_id]) for each in members]
+        if status.configuration.get(own.node_id) is None:
+            observed.append(Observed(own.node_id, "", polled[own.node_id].status, responds=True))
         return {
             "status": own,
             "members": [
-                _member(each, results[each.member.node_id]) | self._outage(judged, own.leader_id)
+                _member(each, polled[each.member.node_id]) | self._outage(judged, own.leader_id)
                 for each, judged in zip(members, known, strict=True)
             ],
             "leader": own.leader_id,
@@ -87,13 +86,8 @@ class Overview:
     def signature(self) -> Hashable:
         """Return a value for detecting important changes, such as a new leader. When it changes, clients get a new overview at once."""
         status = self._node.status()
-        return (
-            status.state,
-            status.term,
-            status.leader_id,
-            status.configuration,
-            tuple((each.healthy, self._poller.result(each.member).responds) for each in self._node.members()),
-        )
+        up = tuple((each.healthy, self._poller.result(each.member).responds) for each in self._node.members())
+        return status.state, status.term, status.leader_id, status.configuration, up
 
 
 def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from attrs import define, frozen
+from attrs import evolve, frozen
 
 from minicloud.http.asking import ask
 from minicloud.http.sender import RequestFailed, Sender
@@ -26,18 +26,9 @@ class PollResult:
     """Age of its last response, in milliseconds."""
     status: dict[str, Any] | None = None
     """Its last status; None once that status is STATUS_FRESH_S old."""
-
-
-@define
-class _LastPoll:
-    """The last status request to one address."""
-
-    http_addr: str
-    responds: bool
+    responded_at: float | None = None
     is_certain: bool = True
     """Whether ``responds`` can be trusted. False after a single timeout, because the member may just be waiting for its disk."""
-    responded_at: float | None = None
-    status: dict[str, Any] | None = None
 
 
 class MemberPoller:
@@ -56,7 +47,8 @@ class MemberPoller:
         self._sender = sender
         self._scheme = scheme
         self._watched_until = 0.0
-        self._polls: dict[str, _LastPoll] = {}
+        self._polls: dict[tuple[str, str], PollResult] = {}
+        """By node id and address."""
         self._requests = NamedTasks()
         self._task = RepeatingTask(self._poll_all, POLL_INTERVAL_S, "polling the other members", reactor)
 
@@ -74,23 +66,16 @@ class MemberPoller:
 
     def result(self, member: Member) -> PollResult:
         """Return what is known about another member."""
-        last = self._last(member)
-        if last is None:
-            return PollResult()
+        last = self._polls.get((member.node_id, member.http_addr), PollResult())
         if last.responded_at is None:
-            return PollResult(last.responds)
+            return last
         age_s = self._reactor.seconds() - last.responded_at
-        status = last.status if age_s < STATUS_FRESH_S else None
-        return PollResult(last.responds, round(age_s * 1000), status)
+        return evolve(last, response_age_ms=round(age_s * 1000), status=last.status if age_s < STATUS_FRESH_S else None)
 
     def certainly_responds(self, member: Member) -> bool | None:
         """Return whether another member responds. Return None before the first result, and after a single timeout."""
-        last = self._last(member)
-        return last.responds if last is not None and last.is_certain else None
-
-    def _last(self, member: Member) -> _LastPoll | None:
-        last = self._polls.get(member.node_id)
-        return last if last is not None and last.http_addr == member.http_addr else None
+        last = self.result(member)
+        return last.responds if last.is_certain else None
 
     # Requests
 
@@ -98,35 +83,23 @@ class MemberPoller:
         if self._reactor.seconds() >= self._watched_until:
             self.stop()
             return
-        others = {
-            member.node_id: member
-            for member in self._node.status().configuration.members
-            if member.node_id != self._node.node_id and member.http_addr
-        }
-        self._polls = {node_id: last for node_id, last in self._polls.items() if node_id in others}
-        for node_id, member in others.items():
-            self._requests.begin(node_id, self._poll, member)
+        members = self._node.status().configuration.members
+        others = {(each.node_id, each.http_addr): each for each in members if each.node_id != self._node.node_id}
+        self._polls = {place: last for place, last in self._polls.items() if place in others}
+        for member in others.values():
+            if member.http_addr:
+                self._requests.begin(member.node_id, self._poll, member)
 
     async def _poll(self, member: Member) -> None:
-        url = f"{self._scheme}://{member.http_addr}/raft/status"
+        url, place = f"{self._scheme}://{member.http_addr}/raft/status", (member.node_id, member.http_addr)
         try:
             status = checked_status(await ask(self._sender, url, dict[str, Any], POLL_TIMEOUT_S, member.node_id))
             if status["node_id"] != member.node_id:
                 raise ValueError("this response is from another node")
         except (RequestFailed, ValueError) as error:
-            self._record_failure(member, isinstance(error, RequestFailed) and error.is_late)
+            # A refused connection proves that the member does not respond. A timeout is proof only if the previous request failed, too.
+            previous, is_late = self.result(member), isinstance(error, RequestFailed) and error.is_late
+            self._polls[place] = evolve(previous, responds=False, is_certain=not is_late or previous.responds is False)
         else:
-            self._polls[member.node_id] = _LastPoll(member.http_addr, True, True, self._reactor.seconds(), status)
+            self._polls[place] = PollResult(True, 0, status, self._reactor.seconds())
             self._on_response(member)
-
-    def _record_failure(self, member: Member, is_late: bool) -> None:
-        """Record that a request got no response from the member.
-
-        A refused connection proves that the member does not respond. A timeout is proof only if the previous request failed, too.
-        """
-        previous = self._last(member)
-        if previous is None:
-            self._polls[member.node_id] = _LastPoll(member.http_addr, False, is_certain=not is_late)
-        else:
-            previous.is_certain = not (is_late and previous.responds)
-            previous.responds = False
