@@ -66,7 +66,7 @@ groups:
           summary: The store has reached {{ $value | humanizePercentage }} of its limit.
           description: >-
             At the limit, writes that grow the store fail with 507 store_full; reads, deletes and locks go on. Delete
-            keys, or raise max_store_bytes on every node. If it is auto, give the nodes more memory: the smallest voter
+            keys, or raise max_store_bytes on every node. If it is auto, add memory or disk: the smallest voter
             decides, and memory_limit_bytes in /raft/status shows what each node has.
 
   - name: minicloud-node

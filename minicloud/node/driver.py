@@ -19,6 +19,7 @@ from minicloud.kv.outcomes import Outcome
 from minicloud.kv.store import Store
 from minicloud.node.conditions import Conditions, NodeCondition, Severity
 from minicloud.node.contact import LeaderContact, RoundTrips
+from minicloud.node.disk_room import DiskRoom
 from minicloud.node.errors import NodeError, NodeStarting, NodeStopping, Suspended
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
@@ -123,12 +124,15 @@ class Driver:
         self._on_failed = on_failed
         self._instruments = instruments
         now = reactor.seconds
-        self.quota = Quota(self.raft, lambda: self.store, settings.memory, store_limits, now)
+        room = DiskRoom(storage, lambda: self.store, settings.memory.disk_bytes, now)
+        self.taker = SnapshotTaker(settings, reactor, self.gate, storage, instruments, self._guard, room)
+        self.quota = Quota(
+            self.raft, lambda: self.store, settings.memory, store_limits, now, room, lambda: self.taker.frees_space
+        )
         self.proposals = Proposals(self.gate, self.leader, instruments, now, self.quota)
         self.reads = Reads(self.gate, now, settings.election_timeout_ms[0] / 1000, random.randint(1, MAX_FIRST_READ))
         self.round_trips = RoundTrips(now)
         self.contact = LeaderContact(self.raft, now)
-        self.taker = SnapshotTaker(settings, reactor, self.gate, storage, instruments, self._guard)
         self.sender = SnapshotSender(self.gate, storage, now)
         self.receiver = SnapshotReceiver(reactor, self.gate, storage, self._guard, self.wake)
         self._call: IDelayedCall | None = None

@@ -85,11 +85,24 @@ class StoreFull(NodeError):
 
     def __init__(self, store_bytes: int, max_store_bytes: int, voter: str, is_restore: bool = False) -> None:
         limit = f"{max_store_bytes:,} bytes (the limit of node {voter})"
-        remedy = "raise max_store_bytes; if that is auto, give the nodes more memory"
+        remedy = "raise max_store_bytes; if that is auto, give the nodes more memory or larger disks"
         detail = f"The store has no room for this write: it uses {store_bytes:,} of {limit}. Delete keys, or {remedy}."
         if is_restore:
             detail = f"The backup needs more than {limit}, so nothing was changed. To restore it, {remedy}."
         super().__init__(detail, store_bytes=store_bytes, max_store_bytes=max_store_bytes)
+
+
+class DiskShort(NodeError):
+    """The leader's disk has only the room left that deletes and the next snapshot need; nothing was proposed."""
+
+    kind = Code.STORE_FULL
+    words = "The disk of node {} needs its free space for the next snapshot. Delete keys, free some space, or enlarge the disk."
+
+
+class DiskBusy(NodeError):
+    """Like DiskShort, but a snapshot is about to free space."""
+
+    kind, words = Code.OVERLOADED, "The leader's disk has no room until a snapshot is written; nothing was proposed."
 
 
 class UpgradeNeeded(NodeError):

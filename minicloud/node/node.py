@@ -194,9 +194,11 @@ class Node:
         self._membership.raise_format()
         self._expiry.tick(driver.store)
         self._unfinished_restore.tick(driver.store)
+        if driver.quota.should_hand_over():
+            self.hand_over()
         has_reads = driver.reads.tick()
         has_chunks = driver.sender.tick()
-        has_waste = driver.receiver.is_abandoned  # only a drain discards an abandoned snapshot
+        has_waste = driver.taker.tick(driver.store) or driver.receiver.is_abandoned  # only a drain removes it
         if has_reads or has_chunks or has_waste or driver.raft.has_ready() or driver.proposals.has_work:
             driver.wake()
 

@@ -1,4 +1,4 @@
-"""Keeps the store and the remembered outcomes within their limits.
+"""Keeps the store and the remembered outcomes within their limits, and the log within the disk.
 
 The leader decides before it proposes. Applying a command never depends on a limit, so nodes with different memory, settings or
 versions keep the same data, and a store that is already too large still opens.
@@ -18,15 +18,19 @@ from twisted.logger import Logger
 from minicloud.kv.commands import (
     ALWAYS,
     OPERATION_OVERHEAD_BYTES,
+    Abandon,
     Acquire,
     Command,
     Delete,
     DeletePrefix,
+    Expire,
     Get,
     GrantLease,
     Keyed,
+    Leave,
     Put,
     RenewLease,
+    Restore,
     RevokeLease,
     RevokeToken,
     Stage,
@@ -38,12 +42,17 @@ from minicloud.kv.records import extras_of
 from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
-from minicloud.node.errors import NodeError, ResultsFull, StoreFull
+from minicloud.node.disk_room import DiskRoom
+from minicloud.node.errors import DiskBusy, DiskShort, NodeError, ResultsFull, StoreFull
 from minicloud.node.settings import SMALLEST_SCALE, MemoryBudget, buffer_scale
 from minicloud.raft.core import Raft
+from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 
 GROWTH_PER_LOG_BYTE = KEY_OVERHEAD_BYTES // OPERATION_OVERHEAD_BYTES + 2
 """No entry adds more to the store than this multiple of its size in the log. The worst case is a transaction that creates counters."""
+
+DISK_PER_LOG_BYTE = 4
+"""No entry takes more of the disk than this multiple of its size: it is in the log, and then in the next snapshot, both in base64."""
 
 RESERVE_SHARE = 32
 """Locks may exceed the limit by 1/RESERVE_SHARE of it. The job that cleans up a full store may need a lock."""
@@ -72,6 +81,9 @@ MAX_TRIED_KEYS = 5000
 WARNING_INTERVAL_S = 60.0
 """Shortest time between two warnings that the store is full."""
 
+HANDOVER_INTERVAL_S = 60.0
+"""Shortest time between two attempts of a leader with a short disk to hand over. The next leader's disk may be short, too."""
+
 _log = Logger()
 
 
@@ -85,6 +97,8 @@ class Quota:
         budget: MemoryBudget,
         reported: Mapping[str, int],
         now: Callable[[], float],
+        disk: DiskRoom,
+        frees_space: Callable[[], bool],
     ) -> None:
         """``reported`` holds the newest ``max_store_bytes`` of each peer; 0 for no limit."""
         self._raft = raft
@@ -99,6 +113,11 @@ class Quota:
         self._oversize = (0, 0)
         """A limit that the store exceeds by more than the reserve, and the smallest size that the store has had since."""
         self._warned_s = -math.inf
+        self._disk = disk
+        self._frees_space = frees_space
+        self._is_disk_short = False
+        """Whether a write was rejected with DiskShort since the last tick."""
+        self._handed_over_s = -math.inf
 
     def limit(self) -> tuple[int, str]:
         """Return the smallest limit of a voter in bytes, and that voter's id. Return 0 and no id if no voter reports a limit."""
@@ -123,6 +142,8 @@ class Quota:
         log_bytes = self._raft.log.bytes_after(store.applied_index) + size_bytes
         if limit and max(store_bytes(store), staged_bytes(store)) + GROWTH_PER_LOG_BYTE * log_bytes > limit:
             return False
+        if DISK_PER_LOG_BYTE * log_bytes > self._disk.spare_bytes():
+            return False
         remembered = [each.command for each in commands if type(each) is Keyed and type(each.command) is Transaction]
         if not remembered:
             return True
@@ -145,13 +166,39 @@ class Quota:
         self._promised_bytes = 0
         room = _Room(store, limit, voter, self._lock_limit(store_bytes(store), limit), self._max_result_bytes())
         verdicts: list[NodeError | None] = []
+        spare_bytes = self._disk.spare_bytes(is_exact=True)
         for command in commands:
             if not room.can_judge(command):
                 break
-            verdicts.append(room.take(command))
+            disk_bytes = DISK_PER_LOG_BYTE * (len(command) + ENTRY_OVERHEAD_BYTES)
+            verdicts.append(self._check_disk(command, spare_bytes - disk_bytes) or room.take(command))
+            spare_bytes -= disk_bytes if verdicts[-1] is None else 0
         self._promise(verdicts.count(None), room.result_bytes - store.outcomes.result_bytes)
         self._warn(verdicts)
         return verdicts
+
+    def _check_disk(self, command: Command, spare_bytes: float) -> NodeError | None:
+        """Return why a command must not leave only that much of the disk spare, or None if it may."""
+        store, write = self._store(), _inner(command)
+        if spare_bytes >= 0 or _frees(write):
+            return None
+        if isinstance(command, Keyed) and store.outcomes.get(command.id) is not None:
+            return None  # a retry must learn the first outcome
+        is_vital = len(write) <= MAX_LOCK_BYTES and (_frees_or_renews(store, write) or _keeps_locks(write))
+        if is_vital and spare_bytes + self._disk.reserve_bytes / 2 >= 0:
+            return None
+        if self._frees_space():
+            return DiskBusy()
+        self._is_disk_short = self._disk.spare_bytes() < self._disk.reserve_bytes  # not merely a huge write
+        return DiskShort(self._raft.node_id, store_bytes=store_bytes(store), max_store_bytes=self.limit()[0])
+
+    def should_hand_over(self) -> bool:
+        """Return whether another voter should lead, because its disk may have more room. Called at each tick."""
+        is_short, self._is_disk_short = self._is_disk_short, False
+        if not is_short or self._now() < self._handed_over_s + HANDOVER_INTERVAL_S:
+            return False
+        self._handed_over_s = self._now()
+        return True
 
     def _lock_limit(self, size: int, limit: int) -> int:
         """Return the size up to which locks may fill the store. A store that is already larger gets a reserve on top of its size."""
@@ -164,7 +211,7 @@ class Quota:
         return self._oversize[1] + reserve
 
     def _warn(self, verdicts: list[NodeError | None]) -> None:
-        full = next((verdict for verdict in verdicts if isinstance(verdict, StoreFull)), None)
+        full = next((verdict for verdict in verdicts if isinstance(verdict, StoreFull | DiskShort)), None)
         if full is not None and self._now() >= self._warned_s + WARNING_INTERVAL_S:
             self._warned_s = self._now()
             _log.warn("rejecting writes: {detail}", detail=full.detail)
@@ -285,6 +332,24 @@ def _inner(command: Command) -> Command:
 
 def _reserve(limit: int) -> int:
     return max(MIN_RESERVE_BYTES, limit // RESERVE_SHARE)
+
+
+def _frees(write: Command | Get) -> bool:
+    """Return whether a write adds nothing to the store, and has no values."""
+    if isinstance(write, Transaction):
+        return all(map(_frees, (*write.then, *write.otherwise))) and not any(each.value for each in write.conditions)
+    if isinstance(write, Steps):
+        return not any(step.value or step.verb in ("set", "cas", "lock") for step in write.steps)
+    return isinstance(
+        write, Get | Delete | DeletePrefix | Expire | RevokeLease | RevokeToken | Leave | Restore | Abandon
+    )
+
+
+def _keeps_locks(write: Command) -> bool:
+    """Return whether a write is one that the holders of locks need."""
+    if isinstance(write, Steps):
+        return all(step.verb in ("lock", "unlock") for step in write.steps)
+    return isinstance(write, GrantLease | RenewLease) or bool(locks_of(write))
 
 
 def _frees_or_renews(store: Store, write: Command) -> bool:

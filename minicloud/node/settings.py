@@ -17,6 +17,10 @@ STORE_SHARE = 4
 """By default, the store may use 1/STORE_SHARE of the remaining memory. A second share is for a second copy of the store: a node holds
 one while it receives a snapshot or a restore. The third is for the log, and the last for buffers, see :func:`buffer_scale`."""
 
+DISK_SHARE = 8
+"""By default, the store may use 1/DISK_SHARE of the disk. Files hold values in base64, and old values, too. There are two snapshots
+for a while, and during a restore each has two stores. The rest is for the log."""
+
 SMALLEST_SHARE_BYTES = 4 * _MIB
 """The store gets this much even if the memory is hardly enough for the program."""
 
@@ -55,6 +59,8 @@ class MemoryBudget:
     """How much memory the process may use; 0 if that is unknown."""
     configured_bytes: int | None = None
     """The setting ``max_store_bytes``; None for ``auto``."""
+    disk_bytes: int = 0
+    """Size of the disk with the data folder; 0 if that is unknown."""
 
     @property
     def share_bytes(self) -> int:
@@ -66,7 +72,7 @@ class MemoryBudget:
     @property
     def max_store_bytes(self) -> int:
         """The limit that this node reports to its peers; 0 for none."""
-        return self.configured_bytes or self.share_bytes
+        return self.configured_bytes or min(filter(None, (self.share_bytes, self.disk_bytes // DISK_SHARE)), default=0)
 
     @property
     def scale(self) -> float:

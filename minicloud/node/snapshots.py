@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 
@@ -13,6 +14,7 @@ from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.kv.views import FrozenView
+from minicloud.node.disk_room import FRESH_S, DiskRoom, snapshot_bytes_of
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.settings import NodeSettings
@@ -59,6 +61,13 @@ the limit is 4,000 entries."""
 
 MAX_TRAILING_BYTES = 16 * 1024 * 1024
 """Limit on the size of the entries kept by ``snapshot_trailing_entries``, in bytes."""
+
+MIN_SHRINKAGE_BYTES = 4 * 1024 * 1024
+"""A snapshot is also due when the store has shrunk by this much and by 1/LOG_SHARE. Deletes hardly grow the log, so without this rule
+the space would not come back on a quiet node."""
+
+SETTLE_S = 2.0
+"""How long such a snapshot waits for more deletes."""
 
 RETRY_S = 10.0
 """Delay before retrying a snapshot that failed on a full disk."""
@@ -167,7 +176,9 @@ class SnapshotTaker:
         storage: Storage,
         instruments: NodeInstruments,
         guard: Callable[[Callable[[], None]], None],
+        room: DiskRoom,
     ) -> None:
+        self._room = room
         self._settings = settings
         self._reactor = reactor
         self._raft = gate.raft
@@ -178,23 +189,59 @@ class SnapshotTaker:
         self._work: SlicedWork | None = None
         self._view: FrozenView | None = None
         self._writer: SnapshotWriter | None = None
-        self._written_bytes = 0
-        """Size of the snapshot under way so far."""
         self._not_before_s = 0.0
+        self._is_clean_up_due = False
+        self._is_cleaning_up = False
+        """Whether the snapshot under way is for :meth:`clean_up`."""
+        self._largest_bytes = storage.snapshot_bytes
+        """The largest ``snapshot_bytes_of`` the store since the last clean-up."""
+        self._shrunk_s = math.inf
+        """Since when the store has been much smaller than that."""
+
+    @property
+    def frees_space(self) -> bool:
+        """Whether the disk will soon have more room."""
+        return self._work is not None or self._storage.has_garbage or self._room.needs_snapshot
+
+    def clean_up(self) -> None:
+        """Take a snapshot as soon as possible, and then remove all entries that it covers from the disk."""
+        self._is_clean_up_due = True
+
+    def tick(self, store: Store) -> bool:
+        """Free space on the disk, also while nothing is written. Return whether to call :meth:`consider`."""
+        if self._storage.has_garbage:
+            self._guard(self._storage.sync)
+        size, now = snapshot_bytes_of(store), self._reactor.seconds()
+        self._largest_bytes = max(self._largest_bytes, size)
+        has_shrunk = self._largest_bytes - size > max(MIN_SHRINKAGE_BYTES, self._largest_bytes / LOG_SHARE)
+        self._shrunk_s = min(self._shrunk_s, now) if has_shrunk else math.inf
+        if now >= self._shrunk_s + SETTLE_S:
+            self._largest_bytes = size
+            self.clean_up()
+        return self._work is None and now >= self._not_before_s and self._cleans_up(store)
+
+    def _cleans_up(self, store: Store) -> bool:
+        newest = self._raft.snapshot.index if self._raft.snapshot is not None else 0
+        return (self._is_clean_up_due or self._room.needs_snapshot) and store.applied_index > newest
 
     def consider(self, store: Store) -> bool:
         """Start a snapshot if one is due, and return whether that was so."""
         if self._work is not None:
             self._keep_pace(store)
             return False
-        if not self._is_due(store) or self._reactor.seconds() < self._not_before_s:
+        cleans_up = self._cleans_up(store)
+        if not (cleans_up or self._is_due(store)) or self._reactor.seconds() < self._not_before_s:
             return False
+        if not self._room.fits_snapshot():
+            self._not_before_s = self._reactor.seconds() + FRESH_S
+            return False
+        self._is_clean_up_due, self._is_cleaning_up = False, cleans_up
         index = store.applied_index
         term = self._raft.log.term_at(index)
         assert term is not None, f"the last applied entry, {index}, is not in the log"
         configuration_index, configuration = self._raft.log.configuration_at(index)
         meta = SnapshotMeta(index, term, configuration, configuration_index)
-        self._view, self._written_bytes = store.freeze(), 0
+        self._view = store.freeze()
         self._work = SlicedWork(self._reactor, self._steps(meta, self._view), self._guarded)
         return True
 
@@ -225,14 +272,15 @@ class SnapshotTaker:
         assert self._view is not None, "a snapshot is under way"
         due_bytes = PACE * (self._log_bytes(self._view.applied_index, store.applied_index) - MIN_LOG_BYTES)
         until_s = self._reactor.seconds() + MAX_HURRY_S
-        while self._work is not None and self._written_bytes < due_bytes and self._reactor.seconds() < until_s:
+        while self._work is not None and self._room.written_bytes < due_bytes and self._reactor.seconds() < until_s:
             self._work.hurry()
 
     def stop(self) -> None:
         """Give up the snapshot under way."""
         if self._work is not None:
             self._work.stop()
-        self._work = None
+        self._is_clean_up_due |= self._is_cleaning_up
+        self._work, self._room.written_bytes, self._is_cleaning_up = None, 0, False
         if self._view is not None:
             SlicedWork(self._reactor, self._view.free_in_steps(), self._guard)
             self._view = None
@@ -253,15 +301,18 @@ class SnapshotTaker:
 
     def _steps(self, meta: SnapshotMeta, view: FrozenView) -> Iterator[None]:
         started_s = self._reactor.seconds()
+        if self._is_cleaning_up:
+            self._storage.begin_segment()
         writer = self._writer = self._storage.create_snapshot(meta)
         for payload in payloads_of(view):
             writer.write(payload)
-            self._written_bytes += len(payload)
+            self._room.written_bytes += len(payload)
             yield
         is_newest = writer.commit()
         self._writer = self._view = self._work = None
         if is_newest:
             self._taken(meta, self._reactor.seconds() - started_s)
+        self._room.written_bytes, self._is_cleaning_up = 0, False
 
     def _taken(self, meta: SnapshotMeta, seconds: float) -> None:
         newest = self._raft.snapshot
@@ -269,7 +320,7 @@ class SnapshotTaker:
             return  # a newer snapshot from the leader is about to be installed
         through = self._compact_through(meta.index)
         self._tell(self._raft.snapshot_taken, meta, through)
-        self._storage.compact(through)
+        self._storage.compact(meta.index if self._is_cleaning_up else through)  # followers are served from memory
         self._instruments.snapshot_taken(self._storage.snapshot_bytes, seconds)
         _log.info(
             "took a snapshot at index {index}: {size} bytes in {seconds:.3f} s",

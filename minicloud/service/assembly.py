@@ -29,7 +29,7 @@ from minicloud.peer.proofs import member_proof
 from minicloud.service.credentials import Credentials
 from minicloud.service.debug_report import debug_document
 from minicloud.service.leader_reach import LeaderReach
-from minicloud.service.resources import ReactorLag, ResourceMeter, allowance, memory_limit
+from minicloud.service.resources import ReactorLag, ResourceMeter, allowance, disk_size, memory_limit
 from minicloud.service.shipped import static_folder
 from minicloud.status import RaftStatusDocument
 from minicloud.storage.errors import Damaged
@@ -201,8 +201,8 @@ def _new_id() -> str:
 
 
 def _memory_budget(settings: Settings) -> MemoryBudget:
-    budget = MemoryBudget(memory_limit(), settings.max_store_bytes)
-    if not budget.max_store_bytes:
+    budget = MemoryBudget(memory_limit(), settings.max_store_bytes, disk_size(settings.data_dir))
+    if not (budget.memory_bytes or budget.configured_bytes):
         _log.warn("this node cannot tell how much memory it may use: set max_store_bytes")
     elif budget.max_store_bytes > budget.share_bytes > 0:
         _log.warn(

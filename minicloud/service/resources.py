@@ -103,6 +103,14 @@ def memory_limit(root: Path = Path("/")) -> int:
     return min((limit for limit in (*_cgroup_limits(root), *_system_limits()) if 0 < limit < _UNLIMITED), default=0)
 
 
+def disk_size(data_dir: Path) -> int:
+    """Return the size of the disk that has the data folder, or will have it, in bytes; 0 if that is unknown."""
+    for folder in (data_dir, *data_dir.absolute().parents):
+        with suppress(OSError):
+            return shutil.disk_usage(folder).total
+    return 0
+
+
 def _cgroup_limits(root: Path) -> Iterator[int]:
     """Yield the limits of this process's cgroup and of its ancestors, in versions 1 and 2. See cgroups(7) and proc(5)."""
     groups: dict[str, str] = {}

@@ -30,6 +30,10 @@ class Garbage:
         self._paths: deque[str] = deque()
         self._steps_to_wait = 0
 
+    def __len__(self) -> int:
+        """Return the number of files that are left."""
+        return len(self._paths)
+
     def add(self, path: str) -> None:
         """Add a file to be removed."""
         self._paths.append(path)

@@ -135,6 +135,11 @@ class Log:
         """How much of the newest segment is known to be on disk."""
         return self._synced if self._closed_content is None else self._closed_content.proven
 
+    @property
+    def size_bytes(self) -> int:
+        """Size of all segments."""
+        return sum(segment.size for segment in self._segments)
+
     def holds(self, index: int, term: int) -> bool:
         """Return whether the log has, or had before compaction, an entry with that index and term."""
         return self._terms.holds(index, term)
@@ -208,6 +213,15 @@ class Log:
         if newest.size >= self._segment_bytes:
             with contextlib.suppress(DiskFull):  # keep using this segment until a new one fits on the disk
                 self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
+
+    def begin_segment(self) -> None:
+        """Start a new segment, unless the newest has no entries. Raises DiskFull: nothing changed."""
+        self.sync()
+        newest = self._segments[-1]
+        if self._closed_content is not None:
+            self._carry_over(self._closed_content)
+        elif newest.last_index >= newest.first_index:
+            self._begin(self._prepare(SegmentHeader(self.next_index, previous_bytes=newest.size)))
 
     def compact(self, through_index: int) -> None:
         """Remove the oldest segments that hold no entries after ``through_index``."""

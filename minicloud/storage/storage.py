@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Callable, Iterable, Sequence
 
 from attrs import evolve, frozen
@@ -64,6 +65,8 @@ class Storage:
         self._extent = found.extent
         """The record on disk, see :mod:`minicloud.storage.extent`."""
         self._is_closed = False
+        self.appended_bytes = 0
+        """How much this object has added to the log."""
         self.is_new = found.is_new
         """Whether the data folder was created just now."""
         self.recovered = Recovered(found.hard_state, found.snapshot_meta, found.entries, found.notes)
@@ -305,6 +308,7 @@ class Storage:
             except DiskFull:
                 self._remove_obsolete_files()
                 self._log.append(entries, encoded)
+        self.appended_bytes += len(encoded)
 
     def _check_order(self, entries: Sequence[Entry]) -> None:
         first = entries[0].index
@@ -325,6 +329,29 @@ class Storage:
             if self._extent is None or self._extent.segment != self._log.newest_number:
                 self._record_extent()  # before an entry in the new segment is acknowledged
             self._remove_obsolete_files()
+
+    @property
+    def log_bytes(self) -> int:
+        """Size of the log on disk."""
+        return self._log.size_bytes
+
+    def room(self) -> float:
+        """Return how many more bytes fit on the disk; infinite if that cannot be measured."""
+        with contextlib.suppress(OSError):
+            if (room := self._files.room()) is not None:
+                return room
+        return math.inf
+
+    def begin_segment(self) -> None:
+        """Start a new segment, so that :meth:`compact` can remove all entries so far. Raises DiskFull, StorageFailed."""
+        with self._fail_stop:
+            self._log.begin_segment()
+        self.sync()
+
+    @property
+    def has_garbage(self) -> bool:
+        """Whether obsolete files are left. Each :meth:`sync` removes a few."""
+        return bool(self._old_segments or self._old_snapshots)
 
     def compact(self, through_index: int) -> None:
         """Remove the segments that end at or before ``through_index``. Entries after the newest snapshot are always kept.

@@ -240,7 +240,9 @@ class Process:
             heartbeat_ms=settings.heartbeat_ms,
             snapshot_entries=settings.snapshot_entries,
             snapshot_trailing_entries=settings.snapshot_trailing_entries,
-            memory=MemoryBudget(configured_bytes=dict(settings.store_limits).get(self.node_id)),
+            memory=MemoryBudget(
+                configured_bytes=dict(settings.store_limits).get(self.node_id), disk_bytes=settings.disk_bytes
+            ),
         )
 
     def start(self) -> None:

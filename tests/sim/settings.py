@@ -45,6 +45,9 @@ class SimSettings:
     store_limits: tuple[tuple[str, int], ...] = ()
     """Pairs of a node id and its ``max_store_bytes``. Other nodes report no limit, like older versions."""
 
+    disk_bytes: int = 0
+    """The size of its disk, as each node is told. With 0, nodes keep no room free, so a full disk can hit any write."""
+
     @property
     def election_timeout_s(self) -> float:
         """The longest election timeout, in seconds."""
