@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 
+DEFAULT_MAX_VALUE_BYTES = 1024 * 1024
+"""Default of ``max_value_bytes``."""
+
 MAX_VALUE_BYTES_LIMIT = 8 * 1024 * 1024
 """Upper limit of the setting ``max_value_bytes``. A large value delays the heartbeats that are sent after it.
 At this size and on a fast link, the delay is well below a second."""

@@ -31,8 +31,7 @@ from minicloud.config.keys import (
 )
 from minicloud.config.secret_files import read_secrets
 from minicloud.config.sources import read_file, with_environment
-from minicloud.limits import MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
-from minicloud.web.settings import DEFAULT_MAX_VALUE_BYTES
+from minicloud.limits import DEFAULT_MAX_VALUE_BYTES, MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
 
 MIN_HEARTBEAT_MS = 10
 """Shortest heartbeat interval. More frequent heartbeats would keep an idle cluster busy."""

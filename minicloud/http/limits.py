@@ -6,6 +6,8 @@ import enum
 from math import inf
 from typing import Final
 
+from attrs import define
+
 # Size of a request
 
 MAX_HEAD_BYTES = 16 * 1024
@@ -152,3 +154,12 @@ of the stored value."""
 
 MAX_UNSENT_BYTES = 64 * 1024 * 1024
 """Limit on the unsent output of all connections. Beyond it, the client that has been stalled longest is disconnected."""
+
+
+@define
+class ServerLimits:
+    """The limits that depend on a node's memory and open files."""
+
+    connections: int = DEFAULT_CONNECTIONS
+    body_bytes: int = MAX_ALL_BODIES_BYTES
+    unsent_bytes: int = MAX_UNSENT_BYTES

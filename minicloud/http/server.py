@@ -21,7 +21,7 @@ from minicloud.http import limits
 from minicloud.http.connection import Connection
 from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Headers, Request, Response, Result, request_timeout
-from minicloud.http.output import Output, do_nothing
+from minicloud.http.output import Output
 from minicloud.http.problems import Code, Problem
 from minicloud.http.turns import Turns
 
@@ -49,6 +49,15 @@ class Application(Protocol):
     def explain(self, error: BaseException) -> Problem | None:
         """Return the problem for an exception, or None if the exception is unexpected."""
 
+    def start(self) -> None:
+        """Called once the port is open, to start background work."""
+
+    def stop(self) -> None:
+        """Called when the server begins to stop, to end the background work."""
+
+    def close(self) -> None:
+        """Called when no connection is left."""
+
 
 @define
 class Counters:
@@ -63,7 +72,7 @@ class Counters:
 class Server(protocol.Factory):
     """Serves an application over HTTP.
 
-    ``max_connections`` limits the open connections. ``counts`` gets the finished requests.
+    ``counts`` gets the finished requests.
     Generated request ids begin with ``request_id_prefix``. ``wall_clock`` is used only for the Date header.
     """
 
@@ -74,14 +83,10 @@ class Server(protocol.Factory):
         self,
         application: Application,
         reactor: Any,
-        *,
+        sizes: limits.ServerLimits,
+        counts: RequestCounts,
         request_id_prefix: str,
-        counts: RequestCounts | None = None,
-        max_connections: int = limits.DEFAULT_CONNECTIONS,
         wall_clock: Callable[[], float] = time.time,
-        on_start: Callable[[], object] = do_nothing,
-        on_stop: Callable[[], object] = do_nothing,
-        on_stopped: Callable[[], object] = do_nothing,
     ) -> None:
         self.application = application
         self.now: Callable[[], float] = reactor.seconds
@@ -95,24 +100,16 @@ class Server(protocol.Factory):
         """Connections with a TLS handshake in progress, oldest first."""
         self.body_bytes = 0
         """Size of all request bodies in memory."""
-        self.max_body_bytes = limits.MAX_ALL_BODIES_BYTES
-        counts = counts or RequestCounts(do_nothing)
+        self.max_body_bytes, self.max_unsent_bytes = sizes.body_bytes, sizes.unsent_bytes
         self.count, self.report_requests = counts.count, counts.report
         self._id_prefix = request_id_prefix.encode("ascii")
         self._ids = itertools.count(1)
         self.counters = Counters()
-        self.max_unsent_bytes = limits.MAX_UNSENT_BYTES
         self.unsent_bytes = 0
         """Total waiting output of all connections."""
-        self.on_start = on_start
-        """Called once the port is open, to start background work."""
-        self.on_stop = on_stop
-        """Called when the server begins to stop, to end the background work."""
-        self.on_stopped = on_stopped
-        """Called when no connection is left."""
         self.connections: dict[Connection, None] = {}
         self._reactor = reactor
-        self._max_connections = max_connections
+        self._max_connections = sizes.connections
         self._wall_clock = wall_clock
         self._by_network: dict[str, dict[Connection, None]] = {}
         self._of_members: set[Connection] = set()
@@ -314,7 +311,7 @@ class Server(protocol.Factory):
 
     def startFactory(self) -> None:
         """Start the background work. Twisted calls this when the port is open."""
-        self.on_start()
+        self.application.start()
 
     def shut_down(self, grace_s: float) -> Deferred[None]:
         """Give requests in flight ``grace_s`` seconds to finish, then abort them. Close idle connections after ``STOP_LINGER_S``.
@@ -324,7 +321,7 @@ class Server(protocol.Factory):
         The Deferred fires when no connection is left. The caller must close the listening port first.
         """
         self.is_stopping = True
-        self.on_stop()
+        self.application.stop()
         if not self.connections:
             self._finish_stop()
             return succeed(None)
@@ -345,7 +342,7 @@ class Server(protocol.Factory):
         if self._sweep_call is not None:
             self._sweep_call.cancel()
             self._sweep_call = None
-        self.on_stopped()
+        self.application.close()
         waiters, self._stop_waiters = self._stop_waiters, []
         for stopped in waiters:
             stopped.callback(None)

@@ -20,8 +20,7 @@ from minicloud import __version__
 from minicloud.metrics.gauges import BuildInfo
 from minicloud.metrics.lockless import Counter, Histogram
 from minicloud.metrics.requests import HttpRequests, OperationCounters
-from minicloud.node.instruments import NodeInstruments
-from minicloud.web.settings import Operations
+from minicloud.node.instruments import NodeInstruments, Operations
 from twisted import __version__ as twisted_version
 
 PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8"

@@ -13,7 +13,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from minicloud.http.server import Server
-from minicloud.web.settings import Operations
+from minicloud.node.instruments import Operations
 
 
 @define

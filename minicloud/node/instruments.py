@@ -31,3 +31,15 @@ class NodeInstruments:
     """A snapshot was saved. The arguments are its size in bytes and the seconds spent."""
     fsync: Callable[[float], None] = _ignore
     """Syncing the log to disk took this many seconds."""
+
+
+@define
+class Operations:
+    """Operations on keys that this node has served since its start. A forwarded operation is counted only on the leader."""
+
+    puts: int = 0
+    """Applied puts and adds, including those in transactions and imports."""
+    gets: int = 0
+    """Reads of a key, including misses and reads in transactions."""
+    deletes: int = 0
+    """Applied deletes, including those in transactions. A prefix delete counts each key."""

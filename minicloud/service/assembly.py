@@ -16,8 +16,8 @@ from minicloud.config import Settings
 from minicloud.config.sources import describe
 from minicloud.consul import ConsulApi
 from minicloud.errors import StartError
+from minicloud.http.limits import MAX_ALL_BODIES_BYTES, MAX_UNSENT_BYTES, ServerLimits
 from minicloud.http.sender import Sender
-from minicloud.http.server import Server
 from minicloud.identity.joining import MemberClient, Surroundings, rebuild
 from minicloud.identity.participation import Participation
 from minicloud.metrics import ConnectionCounters, CredentialGauges, Metrics, NodeGauges
@@ -36,9 +36,10 @@ from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from minicloud.web.access import is_host
-from minicloud.web.app import make_server
+from minicloud.web.app import Site
 from minicloud.web.events.rates import Rates
-from minicloud.web.settings import WebSettings, both
+from minicloud.web.settings import Instruments, WebSettings, both
+from minicloud.web.static_files import Pages, read_folder
 
 ID_BYTES = 16
 """Number of random bytes in a cluster id or instance id: enough to make every id unique."""
@@ -71,8 +72,8 @@ class Assembly:
         self._meter = ResourceMeter(settings.data_dir, reactor.seconds)
         self._credentials = credentials
         warn_of_useless_hosts(settings)
-        self._web_settings = _web_settings(settings, credentials)
-        self._sender = Sender(reactor, authority=self._web_settings.tls_ca)
+        self._web_settings = _web_settings(settings, credentials, self._memory)
+        self._sender = Sender(reactor, authority=credentials.authority)
         members = MemberClient(settings.join_url, str(settings.advertise_addr), credentials.tokens, self._sender)
         self._surroundings = Surroundings(settings, members, reactor, self._random, _new_id)
         self.is_open = False
@@ -111,10 +112,9 @@ class Assembly:
             CredentialGauges(credentials.seconds_left, credentials.seconds_to_renew, credentials.failures)
         )
         self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
-        self.server = self._make_server()
+        self._site = self._make_site()
+        self.server = self._site.server
         self.node.respond_together(self.server.respond_together)
-        self.server.max_body_bytes = self._memory.in_flight_bytes(self.server.max_body_bytes)
-        self.server.max_unsent_bytes = self._memory.unsent_bytes(self.server.max_unsent_bytes)
         self._metrics.register(ConnectionCounters(self.server))
         self._reach = LeaderReach(self.node, self._sender, reactor, self._web_settings.scheme)
         self._credentials.on_changed = self._use_credentials
@@ -123,7 +123,7 @@ class Assembly:
     def _use_credentials(self) -> None:
         credentials = self._credentials
         self._links.use_secrets(credentials.secrets)
-        self._web_settings.secrets.use(credentials.tokens, [member_proof(each) for each in credentials.secrets])
+        self._site.use_secrets(credentials.tokens, [member_proof(each) for each in credentials.secrets])
         self._surroundings.members.tokens = credentials.tokens
         self._sender.trust(credentials.authority)
 
@@ -154,24 +154,16 @@ class Assembly:
             instruments=evolve(instruments, applied=both(instruments.applied, self._rates.applied)),
         )
 
-    def _make_server(self) -> Server:
+    def _make_site(self) -> Site:
         try:
-            return make_server(
-                self.node,
-                self._web_settings,
-                self._reactor,
-                static_folder=static_folder(),
-                metrics_page=self._metrics.page,
-                operations=self._metrics.operations,
-                on_requests=self._metrics.requests.finished,
-                rates=self._rates,
-                describe_process=self._describe_process,
-                sender=self._sender,
-                dialect=ConsulApi,
-                debug=partial(debug_document, self._settings),
-            )
+            pages = Pages(read_folder(static_folder()))
         except (OSError, ValueError) as error:
             raise StartError(f"the dashboard's files cannot be read: {error}") from None
+        metrics, debug = self._metrics, partial(debug_document, self._settings)
+        instruments = Instruments(
+            metrics.operations, metrics.requests.finished, self._rates, metrics.page, self._describe_process, debug
+        )
+        return Site(self.node, self._web_settings, self._reactor, self._sender, instruments, pages, ConsulApi)
 
     # Starting and stopping
 
@@ -224,8 +216,8 @@ def warn_of_useless_hosts(settings: Settings) -> None:
             )
 
 
-def _web_settings(settings: Settings, credentials: Credentials) -> WebSettings:
-    allowed = allowance()
+def _web_settings(settings: Settings, credentials: Credentials, memory: MemoryBudget) -> WebSettings:
+    allowed, body_bytes = allowance(), memory.in_flight_bytes(MAX_ALL_BODIES_BYTES)
     return WebSettings(
         advertise_addr=str(settings.advertise_addr),
         auth_token=next(iter(credentials.tokens), ""),
@@ -235,7 +227,6 @@ def _web_settings(settings: Settings, credentials: Credentials) -> WebSettings:
         forward_writes=settings.follower_writes == "forward",
         max_value_bytes=settings.max_value_bytes,
         tls=settings.tls.serves_https,
-        tls_ca=credentials.authority,
-        max_connections=allowed.clients,
+        limits=ServerLimits(allowed.clients, body_bytes, memory.unsent_bytes(MAX_UNSENT_BYTES)),
         max_forwards=allowed.forwards,
     )

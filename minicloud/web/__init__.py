@@ -4,5 +4,5 @@
 then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings, ``forwarding`` redirects or forwards
 requests to the leader, ``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes.
 
-``app.make_server`` builds the HTTP server from these modules.
+``app.Site`` has all routes, and builds the HTTP server.
 """

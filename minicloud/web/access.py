@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import hmac
 import ipaddress
 import re
 import secrets
+from collections.abc import Iterable
 from hashlib import sha256
 
 from minicloud.http.messages import Headers, Request
@@ -76,7 +78,7 @@ class AccessControl:
         self._node = node
         self._digests: dict[bytes, bytes] = {}
         """The hash of the secret in each ``Authorization`` that has been accepted. Hashing each time would slow a GET."""
-        self._secrets = settings.secrets
+        self.use([settings.auth_token], [settings.member_proof])
         readers = (Access.READER,) if settings.auth_reads else ()
         self.guarded: tuple[Access, ...] = (Access.WRITER, *readers) if settings.auth_token else ()
         """The access levels that need the token."""
@@ -85,6 +87,17 @@ class AccessControl:
         self._names = frozenset(name for name in names if name)
         self.known_hosts: set[bytes] = set()
         """Values of ``Host`` that have been accepted already."""
+
+    def use(self, tokens: Iterable[str], member_proofs: Iterable[str]) -> None:
+        """Replace the values of ``auth_token`` and ``member_proof``. During a rotation, this node sends the first proof."""
+        self._tokens = [each.encode("utf-8") for each in tokens if each]
+        self.member_proofs = [each.encode("ascii") for each in member_proofs if each]
+
+    def _has_token(self, sent: bytes) -> bool:
+        for token in self._tokens:  # noqa: SIM110 - any() would slow each write
+            if hmac.compare_digest(sent, token):
+                return True
+        return False
 
     def check_host(self, request: Request) -> None:
         """Reject a ``Host`` that is not a name of this node: it may be a DNS rebinding attack.
@@ -117,11 +130,11 @@ class AccessControl:
 
     def is_member_proof(self, proof: bytes) -> bool:
         """Return whether a value of the MEMBER_PROOF header is valid."""
-        return self._secrets.has_member_proof(proof)
+        return any(hmac.compare_digest(proof, each) for each in self.member_proofs)
 
     def is_administrator(self, headers: Headers) -> bool:
         """Return whether a request that has passed ``check_access`` has one of the current values of ``auth_token``."""
-        return self._secrets.has_token(headers[b"authorization"].partition(b" ")[2].strip(b" "))
+        return self._has_token(headers[b"authorization"].partition(b" ")[2].strip(b" "))
 
     def check_access(self, access: Access, headers: Headers, is_confirmed: bool = False) -> Token | None:
         """Reject a request without a valid token if the route needs one (RFC 6750, section 2.1).
@@ -143,7 +156,7 @@ class AccessControl:
             raise Code.UNAUTHORIZED(
                 "This needs the header Authorization: Bearer <token>, with the token of this cluster."
             )
-        return None if self._secrets.has_token(token) else self._find(authorization, token, is_confirmed)
+        return None if self._has_token(token) else self._find(authorization, token, is_confirmed)
 
     def _find(self, authorization: bytes, token: bytes, is_confirmed: bool) -> Token:
         found = self._node.store.tokens.find(digest_of(token))

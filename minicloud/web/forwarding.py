@@ -21,7 +21,7 @@ from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
 from minicloud.node.errors import NotLeader, where_to_retry
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
-from minicloud.web.access import MEMBER_PROOF
+from minicloud.web.access import MEMBER_PROOF, AccessControl
 from minicloud.web.limits import (
     FORWARD_MARGIN_S,
     MAX_FORWARD_RESPONSE_BYTES,
@@ -54,12 +54,18 @@ class Forwarder:
     _log = Logger()
 
     def __init__(
-        self, node: Node, sender: Sender, settings: WebSettings, on_relayed: Callable[[bytes, str, int], None]
+        self,
+        node: Node,
+        sender: Sender,
+        settings: WebSettings,
+        access: AccessControl,
+        on_relayed: Callable[[bytes, str, int], None],
     ) -> None:
         self._on_relayed = on_relayed
         self._node = node
         self._sender = sender
         self._settings = settings
+        self._access = access
         self._in_flight = 0
         self._waiting = 0
         """How many of the requests in flight wait for a lock."""
@@ -172,7 +178,7 @@ class Forwarder:
             if name.lower().encode("ascii") in sent
         ]
         headers += [("X-Request-ID", request.request_id), (FORWARDED_FROM, self._node.node_id.encode("ascii"))]
-        headers += [(MEMBER_PROOF, proof) for proof in self._settings.secrets.member_proofs[:1]]
+        headers += [(MEMBER_PROOF, proof) for proof in self._access.member_proofs[:1]]
         try:
             received = await self._sender.fetch(
                 request.method.decode("ascii"),

@@ -1,46 +1,25 @@
-"""Settings of the HTTP routes, and the hooks for their metrics."""
+"""Settings of the HTTP routes, and their instruments."""
 
 from __future__ import annotations
 
-import hmac
-from collections.abc import Callable, Iterable
+import time
+from collections.abc import Callable
+from secrets import token_hex
 from typing import Any, ParamSpec
 
 import msgspec
-from attrs import Factory, define, field, frozen
+from attrs import Factory, frozen
 
-from minicloud.http.limits import DEFAULT_CONNECTIONS
-
-DEFAULT_MAX_VALUE_BYTES = 1024 * 1024
-"""Default of ``max_value_bytes``."""
+from minicloud.http.counts import RequestsFinished
+from minicloud.http.limits import ServerLimits
+from minicloud.http.output import do_nothing
+from minicloud.limits import DEFAULT_MAX_VALUE_BYTES
+from minicloud.node.instruments import Operations
+from minicloud.status import RaftStatusDocument
+from minicloud.web.events.rates import Rates
 
 MAX_FORWARDS = 512
 """Limit on requests that are forwarded at the same time. More would only delay each other."""
-
-
-class WebSecrets:
-    """The values of ``auth_token`` and ``member_proof`` that are valid now. There are several during a rotation."""
-
-    def __init__(self, token: str, member_proof: str) -> None:
-        self.on_changed: Callable[[], object] = lambda: None
-        self.use([token], [member_proof])
-
-    def use(self, tokens: Iterable[str], member_proofs: Iterable[str]) -> None:
-        """Replace the values. This node sends the first proof."""
-        self._tokens = [each.encode("utf-8") for each in tokens if each]
-        self.member_proofs = [each.encode("ascii") for each in member_proofs if each]
-        self.on_changed()
-
-    def has_token(self, sent: bytes) -> bool:
-        """Return whether this is a token of the administrator."""
-        for token in self._tokens:  # noqa: SIM110 - any() would slow each write
-            if hmac.compare_digest(sent, token):
-                return True
-        return False
-
-    def has_member_proof(self, sent: bytes) -> bool:
-        """Return whether this is the proof of a member."""
-        return any(hmac.compare_digest(sent, proof) for proof in self.member_proofs)
 
 
 @frozen
@@ -50,7 +29,7 @@ class WebSettings:
     advertise_addr: str
     """``host:port`` at which others reach this node over HTTP. Requests may use this host name in their ``Host`` header."""
     auth_token: str = ""
-    """Bearer token for writes and admin requests. If empty, they need none."""
+    """Bearer token for writes and admin requests. If empty, they need none. See ``Site.use_secrets`` for a rotation."""
     member_proof: str = ""
     """Secret that members send with forwarded requests, so that a leader at its connection limit still serves them. If empty, no
     request counts as coming from a member."""
@@ -64,35 +43,14 @@ class WebSettings:
     """Largest value, in bytes."""
     tls: bool = False
     """Whether this cluster uses HTTPS. Redirects and forwarding use the same scheme."""
-    tls_ca: bytes = b""
-    """Certificate (PEM) of the authority that signed the members' certificates. If empty, the system's authorities are trusted."""
-    max_connections: int = DEFAULT_CONNECTIONS
-    """How many connections may be open at the same time."""
+    limits: ServerLimits = Factory(ServerLimits)
     max_forwards: int = MAX_FORWARDS
     """How many requests may be forwarded to the leader at the same time. More get a 503."""
-    secrets: WebSecrets = field(
-        default=Factory(lambda self: WebSecrets(self.auth_token, self.member_proof), takes_self=True),
-        init=False,
-        eq=False,
-    )
-    """Check requests against these: ``auth_token`` and ``member_proof`` are only the values at the start."""
 
     @property
     def scheme(self) -> str:
         """``http`` or ``https``."""
         return "https" if self.tls else "http"
-
-
-@define
-class Operations:
-    """Operations on keys that this node has served since its start. A forwarded operation is counted only on the leader."""
-
-    puts: int = 0
-    """Applied puts and adds, including those in transactions and imports."""
-    gets: int = 0
-    """Reads of a key, including misses and reads in transactions."""
-    deletes: int = 0
-    """Applied deletes, including those in transactions. A prefix delete counts each key."""
 
 
 class DebugDocument(msgspec.Struct):
@@ -118,10 +76,19 @@ def both(first: Callable[_Arguments, None], second: Callable[_Arguments, None]) 
     return call
 
 
-MetricsPage = Callable[[str], tuple[str, Callable[[], bytes]]]
-"""Takes the ``Accept`` header; returns the content type of ``/metrics`` and a function that builds its body."""
+@frozen
+class Instruments:
+    """What the routes report to the metrics, and what they show about the process."""
 
-
-def no_metrics(accept: str) -> tuple[str, Callable[[], bytes]]:
-    """Return an empty page, for a site without metrics."""
-    return "text/plain; version=0.0.4; charset=utf-8", bytes
+    operations: Operations = Factory(Operations)
+    on_requests: RequestsFinished = do_nothing
+    rates: Rates | None = None
+    """The rates that ``/events`` shows. To include applied writes, the caller must report them to ``rates.applied``."""
+    metrics_page: Callable[[str], tuple[str, Callable[[], bytes]]] = lambda accept: ("text/plain", bytes)
+    """Takes the ``Accept`` header; returns the content type of ``/metrics`` and a function that builds its body."""
+    describe_process: Callable[[RaftStatusDocument], object] = do_nothing
+    """Fills in what the node does not know of its status, such as memory and disk space."""
+    debug: Callable[[], DebugDocument] = DebugDocument
+    wall_clock: Callable[[], float] = time.time
+    """The time shown in the Date header and in events. It is not used for durations."""
+    request_id_prefix: str = Factory(lambda: token_hex(4))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -13,6 +13,7 @@ from twisted.python.failure import Failure
 from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
 from minicloud import __version__
+from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Postponed, Response, Result
 from minicloud.http.places import Places
 from minicloud.http.problems import Code, Problem
@@ -37,7 +38,7 @@ from minicloud.web.problems import Unconfirmed, token_gone
 from minicloud.web.request import KEY_TEMPLATE, Dialect, KvRequest, decode_key
 from minicloud.web.rights import only_administrator
 from minicloud.web.routing import RouteTable, app, unknown_path
-from minicloud.web.settings import DebugDocument, MetricsPage, Operations, WebSettings
+from minicloud.web.settings import Instruments, WebSettings, both
 from minicloud.web.static_files import Pages
 
 _MEMBER_PROOF = MEMBER_PROOF.encode("ascii")
@@ -60,7 +61,8 @@ class _Waiting:
 class Site:
     """The application of the HTTP server (implements Application). It is passed to each route's function.
 
-    It holds the state shared by a node's routes. ``reactor`` provides monotonic time; ``wall_clock`` is only for display.
+    It holds the state shared by a node's routes, and makes their ``server``. ``reactor`` provides monotonic time. ``sender`` sends
+    requests to other members. ``pages`` are the dashboard's files. ``dialect`` makes a second API for the same port.
     """
 
     app = app
@@ -72,35 +74,24 @@ class Site:
         node: Node,
         settings: WebSettings,
         reactor: Any,
-        *,
-        pages: Pages,
-        metrics_page: MetricsPage,
-        operations: Operations,
-        report_requests: Callable[[], object],
-        rates: Rates,
-        describe_process: Callable[[RaftStatusDocument], object],
         sender: Sender,
-        wall_clock: Callable[[], float],
+        instruments: Instruments,
+        pages: Pages,
+        dialect: Callable[[Site], Dialect] | None = None,
     ) -> None:
-        self.node = node
-        self.settings = settings
-        self.forwarder = Forwarder(node, sender, settings, rates.forwarded)
-        self.leader_tolerance = LeaderTolerance(sender, settings.scheme, reactor.seconds)
-        self.operations = operations
-        self.reactor = reactor
+        self.node, self.settings, self.reactor, self.pages = node, settings, reactor, pages
+        self.instruments, self.operations, self._sender = instruments, instruments.operations, sender
         self.now: Callable[[], float] = reactor.seconds
-        self.wall_clock = wall_clock
         self.started_at = self.now()
         """When this node finished loading its data."""
-        self._describe_process = describe_process
-        self.pages = pages
-        self.metrics_page = metrics_page
-        self.report_requests = report_requests
-        """Makes the HTTP server report its recently finished requests."""
-        self.events = Events(
-            node, self.raft_status, rates, sender, settings.scheme, reactor, wall_clock, report_requests
-        )
-        elsewhere, connections = "on this node; try again, or ask another node.", settings.max_connections
+        wall_clock, rates = instruments.wall_clock, instruments.rates or Rates(self.now, instruments.wall_clock)
+        counts = RequestCounts(both(instruments.on_requests, rates.requests_finished))
+        self.server = Server(self, reactor, settings.limits, counts, instruments.request_id_prefix, wall_clock)
+        self.access_control = AccessControl(settings, node)
+        self.forwarder = Forwarder(node, sender, settings, self.access_control, rates.forwarded)
+        self.leader_tolerance = LeaderTolerance(sender, settings.scheme, reactor.seconds)
+        self.events = Events(node, self.raft_status, rates, sender, settings.scheme, reactor, wall_clock, counts.report)
+        elsewhere, connections = "on this node; try again, or ask another node.", settings.limits.connections
         self.exports = Places(MAX_EXPORTS, f"clients are reading many keys {elsewhere}")
         self.imports = Places(MAX_IMPORTS, f"imports are in progress {elsewhere}")
         self.watch_streams = Places(connections * MAX_WATCHER_SHARE, f"clients watch keys {elsewhere}")
@@ -108,27 +99,39 @@ class Site:
         self.polls = LongPolls(node, reactor)
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
         """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
-        self.is_stopping = False
         self._leader: Member | None = None
         self._own_line = b"Minicloud-Node: %b\r\n" % node.node_id.encode("ascii")
         self._node_lines = self._own_line
-        self.access_control = AccessControl(self.settings, node)
         self._klein = self.app
         self._routes = RouteTable(self._klein)
         self._execute: Callable[[str, Any], Any] = self._klein.execute_endpoint
-        self.server: Server
-        self.dialect: Dialect | None = None
-        self.debug: Callable[[], DebugDocument] = DebugDocument
+        self.dialect = None if dialect is None else dialect(self)
+        node.on_tokens_removed = self._end_lost_access
+
+    def use_secrets(self, tokens: Iterable[str], member_proofs: Iterable[str]) -> None:
+        """See ``AccessControl.use``."""
+        self.access_control.use(tokens, member_proofs)
+        self._end_lost_access()
+
+    def _end_lost_access(self) -> None:
+        self.server.interrupt_requests(self.lost_access)
+
+    def start(self) -> None:
+        """See Application."""
+        self.events.start()
+
+    def close(self) -> None:
+        """See Application."""
+        self._sender.close()
 
     def stop(self) -> None:
         """End the long polls and the waits for locks, because they would delay the shutdown. The server ends the streams."""
         self.events.stop()
-        self.is_stopping = True
         self.server.interrupt_requests(lambda request: NodeStopping() if request.wait_s else None)
 
     def begin_wait(self, request: KvRequest, wait_s: float) -> None:
         """Mark a request that may wait for a change or a lock. It ends when the node stops. Raises NodeStopping."""
-        if self.is_stopping:
+        if self.server.is_stopping:
             raise NodeStopping
         request.wait_s = wait_s
         request.route = request.route.partition("?")[0] + "?wait"  # a metrics label of its own, because of the latency
@@ -148,7 +151,7 @@ class Site:
         """Return the document of ``GET /raft/status``."""
         status = self.node.status().document()
         status.version, status.uptime_seconds = __version__, round(self.now() - self.started_at, 3)
-        self._describe_process(status)
+        self.instruments.describe_process(status)
         return status
 
     @cached_property

@@ -15,13 +15,13 @@ from minicloud.kv.commands import Delete
 from minicloud.kv.records import Change, ChangeKind
 from minicloud.node.status import MemberStatus
 from minicloud.raft.configuration import Configuration
-from minicloud.web import app
 from minicloud.web.settings import WebSettings
+from tests.support import servers
 from tests.support.ports import KEPT, own_ports
 from tests.support.stand_in import StandInCluster
 
 STATIC = Path(__file__).resolve().parents[2] / "static"
-read_once = cache(app.read_folder)
+read_once = cache(servers.read_folder)
 """Reading the files for each node would take a tenth of the time of each test."""
 
 
@@ -49,8 +49,8 @@ class FakeNodes:
         node = self.cluster.nodes[node_id]
         node.members = lambda: self._members(node)
         settings = WebSettings(advertise_addr="127.0.0.1:1", auth_token=token, auth_reads=auth_reads)
-        with patch.object(app, "read_folder", read_once):
-            server = app.make_server(
+        with patch.object(servers, "read_folder", read_once):
+            server = servers.make_server(
                 node,
                 settings,
                 reactor,

@@ -4,7 +4,10 @@ from attrs import define, field
 from twisted.internet import reactor
 from twisted.internet.defer import maybeDeferred
 
+from minicloud.http.counts import RequestCounts
+from minicloud.http.limits import ServerLimits
 from minicloud.http.messages import Request, Response
+from minicloud.http.output import do_nothing
 from minicloud.http.problems import Problem
 from minicloud.http.server import Server
 from minicloud.http.sockets import listen
@@ -19,7 +22,7 @@ class Port:
     def __init__(self, tls=None):
         self.echo = Echo()
         self.echo.routes[b"/large"] = lambda request: Response(200, LARGE)
-        self.server = Server(self.echo, reactor, request_id_prefix="test")
+        self.server = Server(self.echo, reactor, ServerLimits(), RequestCounts(do_nothing), "test")
         factory = self.server if tls is None else HttpsAcceptor(tls, False, self.server)
         self.listening = listen(reactor, 0, factory, 50, "127.0.0.1")
         self.address = ("127.0.0.1", self.listening.getHost().port)
@@ -34,6 +37,7 @@ class Echo:
     """Echoes the request line. Tests can set functions for paths."""
 
     request_type = Request
+    start = stop = close = do_nothing
     served: list = field(factory=list)
     routes: dict = field(factory=dict)
     begins: dict = field(factory=dict)

@@ -5,13 +5,15 @@ from twisted.internet.defer import gatherResults
 from twisted.internet.task import Clock
 
 from minicloud.consul import ConsulApi
+from minicloud.http.limits import ServerLimits
 from minicloud.kv.commands import DeletePrefix, Expire, Leave, PutMany, RevokeLease
+from minicloud.node.instruments import Operations
 from minicloud.storage.storage import SEGMENT_BYTES
-from minicloud.web.app import make_server
-from minicloud.web.settings import Operations, WebSettings
+from minicloud.web.settings import WebSettings
 from tests.sim.stage import ELECTION_S, elect, isolate, leader_of, others, settle, world_of
 from tests.support.documented import check_documented
 from tests.support.memory_http import HEAD_END, Connection, MemoryNetwork, parse_response
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 
 WALL_CLOCK = 784_111_777.0
@@ -54,6 +56,8 @@ class World:
     """The servers of some nodes. Subclasses define ``id_of`` and how time passes."""
 
     def __init__(self, nodes, http_addrs, clocks, static_folder=None, metrics_page=None, **settings):
+        if "max_connections" in settings:
+            settings["limits"] = ServerLimits(settings.pop("max_connections"))
         self.nodes = nodes
         self.clock = next(iter(clocks.values()))
         self.network = MemoryNetwork(self.clock)

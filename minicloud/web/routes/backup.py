@@ -61,7 +61,7 @@ def raft_backup(site: Site, request: KvRequest[ReadOptions]) -> Result:
 
 
 def _backup(site: Site, batches: Batches) -> Iterator[bytes]:
-    node, now = site.node, datetime.fromtimestamp(int(site.wall_clock()), UTC)
+    node, now = site.node, datetime.fromtimestamp(int(site.instruments.wall_clock()), UTC)
     start = BackupStart(node.status().cluster_id, node.store.revision, len(node.store), f"{now:%Y-%m-%dT%H:%M:%SZ}")
     return _with_checksum(chain([json_line(start.document())], key_lines(node, batches)), start.keys)
 
@@ -180,7 +180,7 @@ class _RestoreRequest:
         node = self._site.node
         if backup.cluster_id == node.status().cluster_id and backup.revision <= node.store.revision:
             return 0
-        revision = first_revision(backup.revision, self._site.wall_clock())
+        revision = first_revision(backup.revision, self._site.instruments.wall_clock())
         if revision > MAX_BACKUP_REVISION - REVISION_GAP:  # our own backups would soon be invalid
             raise self._damaged(BadBackup(1, "its revision is too high to continue from"))
         return revision

@@ -72,8 +72,8 @@ def _send(file: StaticFile | None, request: KvRequest, cache_control: bytes) -> 
 @route("GET", "/metrics", Access.OPEN, returns=(TEXT_TYPE, b"application/openmetrics-text"), is_vital=True)
 def metrics(site: Site, request: KvRequest) -> Response:
     """Return the metrics, in the format that ``Accept`` asks for."""
-    site.report_requests()
-    content_type, build = site.metrics_page(request.headers.get(b"accept", b"").decode("latin-1"))
+    site.server.report_requests()
+    content_type, build = site.instruments.metrics_page(request.headers.get(b"accept", b"").decode("latin-1"))
     return LazyResponse(200, content_type=content_type.encode("ascii"), header_lines=NO_STORE, build=build)
 
 

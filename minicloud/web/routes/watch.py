@@ -124,7 +124,7 @@ class WatchOptions(ReadOptions):
 )
 def watch_keys(site: Site, request: KvRequest[WatchOptions]) -> Result:
     """Stream the changes of a key, or of all keys with a prefix."""
-    if site.is_stopping:
+    if site.server.is_stopping:
         raise NodeStopping  # a new stream would delay the shutdown
     options = request.options
     position = _last_event(request.headers) or options.position

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 
 

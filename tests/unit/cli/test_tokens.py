@@ -6,9 +6,9 @@ import pytest
 
 from minicloud.client import Conflict, NotFound, Unauthorized
 from minicloud.node.errors import ProposalUnresolved
-from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.support.scripted_servers import Network
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.unit.cli.in_process import SERVER, Cloudctl
 

@@ -1,8 +1,8 @@
 import pytest
 
-from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.support.scripted_servers import Network
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 
 

@@ -3,6 +3,7 @@
 from twisted.internet.task import Clock
 
 from minicloud.http.counts import RequestCounts
+from minicloud.http.limits import DEFAULT_CONNECTIONS, ServerLimits
 from minicloud.http.server import Server
 from tests.support.http_port import Echo
 from tests.support.memory_http import Connection
@@ -12,17 +13,17 @@ WALL_CLOCK = 784_111_777.0
 
 
 class Stage:
-    def __init__(self, **options):
+    def __init__(self, max_connections=DEFAULT_CONNECTIONS):
         self.clock = Clock()
         self.echo = Echo()
         self.counted = []
         self.server = Server(
             self.echo,
             self.clock,
+            ServerLimits(max_connections),
             request_id_prefix="test",
             counts=RequestCounts(lambda *labels: self.counted.append(labels)),
             wall_clock=lambda: WALL_CLOCK,
-            **options,
         )
 
     def connect(self, host="127.0.0.1"):

@@ -5,10 +5,10 @@ import json
 from attrs import define, field
 from twisted.internet.task import Clock
 
-from minicloud.web.app import make_server
 from minicloud.web.events.rates import Rates
 from minicloud.web.settings import WebSettings
 from tests.support.memory_http import Connection, MemoryNetwork, dechunk
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.support.world import WALL_CLOCK
 

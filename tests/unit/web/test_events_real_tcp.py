@@ -12,9 +12,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred
 
 from minicloud.raft.configuration import Member
-from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.support.memory_http import encode_request
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.support.turns import until
 from tests.unit.web.event_stage import split_events

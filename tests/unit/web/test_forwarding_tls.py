@@ -13,6 +13,7 @@ from minicloud.http.problems import Problem
 from minicloud.http.sender import Sender
 from minicloud.node.errors import NotLeader
 from minicloud.raft.configuration import Member
+from minicloud.web.access import AccessControl
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.options import ClusterOptions
 from minicloud.web.settings import WebSettings
@@ -71,7 +72,8 @@ def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, ho
     listening = reactor.listenSSL(0, Factory.forProtocol(Leader), pem.options(), interface="127.0.0.1")
     leader = Member("node1", "127.0.0.1:1", f"{host}:{listening.getHost().port}")
     sender = Sender(reactor, authority=b"".join(authorities[name].file.read_bytes() for name in authority.split()))
-    forwarder = Forwarder(Follower(), sender, WebSettings("127.0.0.1:1", tls=True, max_forwards=1), lambda *_: None)
+    settings = WebSettings("127.0.0.1:1", tls=True, max_forwards=1)
+    forwarder = Forwarder(Follower(), sender, settings, AccessControl(settings, None), lambda *_: None)
     try:
         with pytest.raises(Problem) as caught:
             yield forwarder.try_leader(Failure(NotLeader(leader)), Write())

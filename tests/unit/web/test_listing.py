@@ -8,9 +8,9 @@ from twisted.internet.defer import Deferred
 
 from minicloud.kv.commands import Delete, Put
 from minicloud.node.errors import NotLeader, ReadTimeout
+from minicloud.node.instruments import Operations
 from minicloud.web.limits import MAX_PAGE_BYTES
 from minicloud.web.routes import listing
-from minicloud.web.settings import Operations
 
 
 def encoded(**parameters):

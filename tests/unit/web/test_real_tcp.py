@@ -9,12 +9,12 @@ from twisted.internet.defer import Deferred, DeferredList, ensureDeferred, maybe
 from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.protocol import Factory, Protocol
 
-from minicloud.http.sender import make_agent, make_pool
+from minicloud.http.sender import Sender, make_agent, make_pool
 from minicloud.raft.configuration import Configuration
-from minicloud.web.app import make_server
 from minicloud.web.settings import WebSettings
 from tests.support.certificates import Authority
 from tests.support.memory_http import encode_request, parse_responses
+from tests.support.servers import make_server
 from tests.support.stand_in import StandInCluster
 from tests.support.turns import until
 
@@ -24,11 +24,16 @@ MEGABYTE = 1024 * 1024
 class TcpWorld:
     """The servers of scripted nodes on free ports."""
 
-    def __init__(self, tls=None, **settings):
+    def __init__(self, tls=None, tls_ca=b"", **settings):
         self.cluster = StandInCluster()
         self.servers, self.ports, self.scheme = {}, {}, "https" if tls else "http"
         for node_id, node in self.cluster.nodes.items():
-            server = make_server(node, WebSettings("127.0.0.1:1", tls=tls is not None, **settings), reactor)
+            server = make_server(
+                node,
+                WebSettings("127.0.0.1:1", tls=tls is not None, **settings),
+                reactor,
+                Sender(reactor, authority=tls_ca),
+            )
             listen, options = (reactor.listenSSL, [tls]) if tls else (reactor.listenTCP, [])
             self.servers[node_id] = server
             self.ports[node_id] = listen(0, server, *options, interface="127.0.0.1")

@@ -104,9 +104,9 @@ def test_new_connections_are_rejected(scripted):
     assert late.responses[0].code == 503
 
 
-def test_on_stopped_is_called_when_the_server_has_stopped(scripted):
+def test_the_application_is_closed_when_the_server_has_stopped(scripted):
     calls = []
-    scripted.servers["node1"].on_stopped = lambda: calls.append(True)
+    scripted.servers["node1"].application.close = lambda: calls.append(True)
     connection = scripted.connect()
     shut_down(scripted)
     assert calls == []

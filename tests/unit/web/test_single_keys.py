@@ -6,9 +6,9 @@ import pytest
 
 from minicloud.http.problems import Problem
 from minicloud.kv.commands import ALWAYS, Delete, Put
+from minicloud.node.instruments import Operations
 from minicloud.web.headers import mismatched, not_modified
 from minicloud.web.limits import MAX_CONDITION_TAGS
-from minicloud.web.settings import Operations
 
 
 def test_put_stores_any_bytes_and_returns_the_revision(world):

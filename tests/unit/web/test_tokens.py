@@ -125,7 +125,7 @@ def test_a_reload_of_auth_token_spares_a_request_whose_token_is_being_checked(wo
     connection = world.connect("follower")
     connection.request("GET", "/kv?stale", new_token(world, "app"))
     world.pass_time(0.05)
-    world.servers[world.id_of("follower")].application.settings.secrets.on_changed()
+    world.servers[world.id_of("follower")].application.use_secrets([TOKEN], [])
     held.end()
     assert connection.response().code == 200
     revoke(world)
@@ -133,11 +133,11 @@ def test_a_reload_of_auth_token_spares_a_request_whose_token_is_being_checked(wo
 
 def test_an_applications_token_that_is_taken_out_of_auth_token_loses_the_administrators_watch(world):
     app = new_token(world, "app", prefixes=["own/"])
-    secrets = world.servers[world.id_of("leader")].application.settings.secrets
-    secrets.use([TOKEN, app["Authorization"].split()[1]], [])
+    site = world.servers[world.id_of("leader")].application
+    site.use_secrets([TOKEN, app["Authorization"].split()[1]], [])
     watcher = Watcher(world, headers=app)
     world.put("before", headers=BEARER)
-    secrets.use([TOKEN], [])
+    site.use_secrets([TOKEN], [])
     world.put("after", headers=BEARER)
     assert [data["key"] for _, _, data in watcher.events()] == ["before"]
     revoke(world)

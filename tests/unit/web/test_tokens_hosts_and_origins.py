@@ -196,14 +196,14 @@ def test_the_cache_of_hosts_has_a_maximum_size(world):
 @pytest.mark.parametrize("taken_out", ["old", "mc_old"])
 def test_a_token_that_is_taken_out_loses_its_watches_and_uploads_and_the_other_keeps_them(make_world, taken_out):
     world = make_world(auth_token=taken_out, auth_reads=True)
-    secrets = world.servers[world.id_of("leader")].application.settings.secrets
-    secrets.use([taken_out, "new"], [])
+    site = world.servers[world.id_of("leader")].application
+    site.use_secrets([taken_out, "new"], [])
     old, new = ({"Authorization": f"Bearer {token}"} for token in (taken_out, "new"))
     watchers = [Watcher(world, headers=headers) for headers in (old, new)]
     upload = world.connect()
     upload.send(encode_request("PUT", "/kv/late", old | {"Content-Length": "1"}))
     world.put("before", headers=old)
-    secrets.use(["new"], [])
+    site.use_secrets(["new"], [])
     assert world.ask("PUT", "/kv/a", old, b"x").problem == "unauthorized"
     world.put("after", headers=new)
     assert [[data["key"] for _, _, data in each.events()] for each in watchers] == [["before"], ["before", "after"]]

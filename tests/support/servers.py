@@ -1,0 +1,11 @@
+"""The HTTP server of a node, with defaults for all that a test does not care about."""
+
+from minicloud.http.sender import Sender
+from minicloud.web.app import Site
+from minicloud.web.settings import Instruments
+from minicloud.web.static_files import Pages, read_folder
+
+
+def make_server(node, settings, reactor, sender=None, static_folder=None, dialect=None, **instruments):
+    pages = Pages({} if static_folder is None else read_folder(static_folder))
+    return Site(node, settings, reactor, sender or Sender(reactor), Instruments(**instruments), pages, dialect).server
