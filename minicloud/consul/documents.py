@@ -14,7 +14,7 @@ from minicloud.web.session_ids import SESSION_ID, session_id
 encode = msgspec.json.Encoder().encode
 
 
-class Entry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
+class KeyEntry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
     """A key."""
 
     lock_index: int
@@ -26,9 +26,9 @@ class Entry(msgspec.Struct, gc=False, rename="pascal", omit_defaults=True):
     session: str = ""
 
 
-def entry(node: Node, key: str, record: Record) -> Entry:
+def entry(node: Node, key: str, record: Record) -> KeyEntry:
     """Return the entry of a key."""
-    shown = Entry(0, key, 0, record.value or None, record.create_revision, record.revision)
+    shown = KeyEntry(0, key, 0, record.value or None, record.create_revision, record.revision)
     if type(record) is ExtraRecord:
         extras = record.extras
         shown.lock_index, shown.flags = extras.lock_index, extras.flags

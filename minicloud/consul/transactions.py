@@ -11,7 +11,7 @@ import msgspec
 
 from minicloud.consul.api import ConsulApi, route
 from minicloud.consul.blocking import consistency
-from minicloud.consul.documents import Entry, encode, entry, json_text, leader_lines, session_problem
+from minicloud.consul.documents import KeyEntry, encode, entry, json_text, leader_lines, session_problem
 from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of, read_query, undecodable, write_query
 from minicloud.consul.writing import write
 from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result
@@ -171,10 +171,10 @@ def _respond(
     return _response(node, request, stale, partial(_results, node, steps, done), None)
 
 
-def _results(node: Node, steps: Sequence[Step], done: StepsDone) -> list[dict[str, Entry]]:
+def _results(node: Node, steps: Sequence[Step], done: StepsDone) -> list[dict[str, KeyEntry]]:
     results = []
     for number, key, record in done.results:
-        shown = Entry(0, key, 0, None, 0, 0) if record is None else entry(node, key, record)
+        shown = KeyEntry(0, key, 0, None, 0, 0) if record is None else entry(node, key, record)
         if not steps[number].verb.startswith("get"):
             shown.value = None
         results.append({"KV": shown})
@@ -185,7 +185,7 @@ def _response(
     node: Node,
     request: KvRequest[WriteQuery],
     stale: bool | None,
-    results: partial[list[dict[str, Entry]]] | None,
+    results: partial[list[dict[str, KeyEntry]]] | None,
     errors: Sequence[tuple[int, str]] | None,
 ) -> Response:
     """Return a 200 with results, or a 409 with errors. ``stale`` is None if the transaction writes."""

@@ -233,6 +233,10 @@ class HandshakeFailed(Exception):
     """The TLS handshake failed, so the request was not sent. The message is the reason, in a few words."""
 
 
+class CertificateRefused(HandshakeFailed):
+    """One side does not accept the other's certificate."""
+
+
 # Connects over TLS, and sends a request only after the handshake.
 #
 # Twisted's own ``wrapClientTLS`` returns a connection before the handshake. A failed handshake then looks like any lost connection,
@@ -311,7 +315,7 @@ class _DelayedProtocol(Protocol):
         if self._is_done:
             self._protocol.connectionLost(reason)
         elif not self.completed.called:
-            self.completed.errback(HandshakeFailed(why_it_failed(reason.value)))
+            self.completed.errback(why_it_failed(reason.value))
 
     def _cancelled(self, completed: Deferred[IProtocol]) -> None:
         transport: Any = self.transport
@@ -320,28 +324,28 @@ class _DelayedProtocol(Protocol):
 
 
 def _handshake_too_slow(_outcome: object, timeout_s: float) -> NoReturn:
-    raise HandshakeFailed(_no_tls(f"nothing within {timeout_s:g} s"))
+    raise _no_tls(f"nothing within {timeout_s:g} s")
 
 
-def why_it_failed(error: BaseException | None) -> str:
-    """Return in a few words why a handshake failed."""
+def why_it_failed(error: BaseException | None) -> HandshakeFailed:
+    """Return why a handshake failed."""
     from service_identity import VerificationError
 
     if isinstance(error, VerificationError):
-        return "its TLS certificate is not valid for this host name (use a name from the certificate, or replace it)"
+        remedy = "use a name from the certificate, or replace it"
+        return CertificateRefused(f"its TLS certificate is not valid for this host name ({remedy})")
     words = _message(error)
     if "certificate verify failed" in words:
-        return (
-            "its TLS certificate is not trusted "
-            "(to trust your own authority, set SSL_CERT_FILE for cloudctl, or tls.ca in a node's config)"
-        )
+        remedy = "to trust your own authority, set SSL_CERT_FILE for cloudctl, or tls.ca in a node's config"
+        return CertificateRefused(f"its TLS certificate is not trusted ({remedy})")
     if " alert " in words:
-        return f"it refused the TLS handshake ({words})"
+        kind = CertificateRefused if "certificate" in words else HandshakeFailed
+        return kind(f"it refused the TLS handshake ({words})")
     return _no_tls(words)
 
 
-def _no_tls(words: str) -> str:
-    return f"the server does not seem to use TLS ({words}); check the port, or use http://"
+def _no_tls(words: str) -> HandshakeFailed:
+    return HandshakeFailed(f"the server does not seem to use TLS ({words}); check the port, or use http://")
 
 
 def _message(error: BaseException | None) -> str:

@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IPullProducer, IPushProducer, ISSLTransp
 from zope.interface import implementer
 
 from minicloud.http.limits import MAX_WRITE_BYTES
-from minicloud.http.turns import Turns
+from minicloud.http.turns import TurnBudget
 
 _STATUS_LINE_START = b"HTTP/1.1 "
 """Every response begins with these bytes."""
@@ -172,7 +172,7 @@ class Stream:
     """
 
     def __init__(
-        self, output: Output, turns: Turns, close: Callable[[], object], abort: Callable[[], object], request: Any
+        self, output: Output, turns: TurnBudget, close: Callable[[], object], abort: Callable[[], object], request: Any
     ) -> None:
         self._output = output
         self._close = close

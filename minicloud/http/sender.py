@@ -9,7 +9,7 @@ from functools import cached_property
 from http.cookiejar import CookieJar
 from math import inf
 from socket import gaierror
-from typing import Any, cast
+from typing import Any, Literal, cast
 
 from attrs import frozen
 from hyperlink import EncodedURL
@@ -32,7 +32,7 @@ from twisted.web.iweb import IAgent, IPolicyForHTTPS, IResponse
 from zope.interface import implementer
 
 from minicloud.http.bodies import ArrivingBody, BodyTooLong, PieceReader, WholeBody, collect_body, reject_body
-from minicloud.http.connecting import HandshakeFailed, HttpEndpoints, PromptReactor
+from minicloud.http.connecting import CertificateRefused, HandshakeFailed, HttpEndpoints, PromptReactor
 from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 from minicloud.text import one_line
 
@@ -52,6 +52,13 @@ class RequestFailed(Exception):
     def __init__(self, reason: str, is_late: bool = False) -> None:
         super().__init__(reason)
         self.is_late = is_late
+
+    @property
+    def tls(self) -> Literal["", "handshake", "certificate"]:
+        """What failed, if a server accepted the connection and TLS then failed."""
+        if isinstance(self.__cause__, CertificateRefused):
+            return "certificate"
+        return "handshake" if isinstance(self.__cause__, HandshakeFailed) else ""
 
 
 class NotSent(RequestFailed):

@@ -23,7 +23,7 @@ from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Headers, Request, Response, Result, request_timeout
 from minicloud.http.output import Output
 from minicloud.http.problems import Code, Problem
-from minicloud.http.turns import Turns
+from minicloud.http.turns import TurnBudget
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
 
@@ -90,7 +90,7 @@ class Server(protocol.Factory):
     ) -> None:
         self.application = application
         self.now: Callable[[], float] = reactor.seconds
-        self.turns = Turns(reactor)
+        self.turns = TurnBudget(reactor)
         self.common_lines = b""
         """Header lines of every response."""
         self.is_stopping = False

@@ -15,7 +15,7 @@ NEGLIGIBLE_S = 0.001
 A timer for every request would cost too much."""
 
 
-class Turns:
+class TurnBudget:
     """Runs the work for all clients within the time budget of each turn; the rest waits for the next turn."""
 
     def __init__(self, reactor: Any) -> None:

@@ -25,8 +25,7 @@ from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.storage.snapshot_format import snapshot_record, snapshot_start
 from minicloud.storage.storage import Storage
-from minicloud.web.routes.backup import BackupKeys
-from minicloud.web.routes.bulk import puts_of
+from minicloud.web.key_lines import BackupKeys, puts_of
 from minicloud.wire.snapshots import SnapshotFooter, encode_items, encode_snapshot_footer
 
 FIRST_TERM = 1

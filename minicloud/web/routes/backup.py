@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
 from hashlib import sha256
@@ -15,10 +15,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.backups import (
-    FIRST_KEY_LINE,
     IF_RESAVED,
     MAX_BACKUP_REVISION,
-    BackupReader,
     BackupStart,
     BadBackup,
     end_document,
@@ -30,22 +28,14 @@ from minicloud.kv.commands import Abandon, Restore, Stage
 from minicloud.kv.outcomes import RestoreDone, StageDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.revisions import REVISION_GAP, first_revision
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.node.errors import NodeError
 from minicloud.web.exports import Batches
+from minicloud.web.key_lines import BackupKeys, BodyLines, puts_of
 from minicloud.web.options import ClusterOptions, ReadOptions
 from minicloud.web.problems import CHANGE_PROBLEMS, rejected
 from minicloud.web.request import KvRequest, require_type
 from minicloud.web.rights import reads_all
-from minicloud.web.routes.bulk import (
-    NDJSON_TYPE,
-    BadLine,
-    BodyLines,
-    KeyLines,
-    export,
-    key_lines,
-    puts_of,
-)
+from minicloud.web.routes.bulk import NDJSON_TYPE, export, exported_lines
 from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -63,7 +53,7 @@ def raft_backup(site: Site, request: KvRequest[ReadOptions]) -> Result:
 def _backup(site: Site, batches: Batches) -> Iterator[bytes]:
     node, now = site.node, datetime.fromtimestamp(int(site.instruments.wall_clock()), UTC)
     start = BackupStart(node.status().cluster_id, node.store.revision, len(node.store), f"{now:%Y-%m-%dT%H:%M:%SZ}")
-    return _with_checksum(chain([json_line(start.document())], key_lines(node, batches)), start.keys)
+    return _with_checksum(chain([json_line(start.document())], exported_lines(node, batches)), start.keys)
 
 
 def _with_checksum(pieces: Iterator[bytes], keys: int) -> Iterator[bytes]:
@@ -72,44 +62,6 @@ def _with_checksum(pieces: Iterator[bytes], keys: int) -> Iterator[bytes]:
         checksum.update(piece)
         yield piece
     yield json_line(end_document(keys, checksum.hexdigest()))
-
-
-class BackupKeys:
-    """The keys of a backup that arrives in pieces."""
-
-    def __init__(self) -> None:
-        self._backup = BackupReader()
-        # Ignore this node's ``max_value_bytes``: it may have been higher when the backup was made.
-        self._key_lines = KeyLines(MAX_VALUE_BYTES_LIMIT)
-        self.max_line_bytes = self._key_lines.max_line_bytes
-        self._last_key = ""
-
-    @property
-    def revision(self) -> int:
-        """The revision of the backup; 0 until its first line has arrived."""
-        return 0 if self._backup.start is None else self._backup.start.revision
-
-    def add(self, lines: Iterable[bytes]) -> list[Entry]:
-        """Parse the next lines, and return their keys. Raises BadBackup.
-
-        The newest line is held back until the next call, because it may be the line with the checksum.
-        """
-        first = self._backup.keys + FIRST_KEY_LINE
-        puts = []
-        for number, text in enumerate(self._backup.add(lines), start=first):
-            try:
-                put = self._key_lines.parse(text)
-            except BadLine as error:
-                raise BadBackup(self._backup.line_number(number), str(error)) from None
-            if put.key <= self._last_key:
-                raise BadBackup(self._backup.line_number(number), "its key does not come after the previous key")
-            self._last_key = put.key
-            puts.append(put)
-        return puts
-
-    def finish(self) -> BackupStart:
-        """End the backup, and return its first line. Raises BadBackup if it is truncated or damaged."""
-        return self._backup.finish()
 
 
 # ``POST /raft/restore``: replaces all keys by those of a backup.

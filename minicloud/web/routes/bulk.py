@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from copy import copy
 from functools import partial
 from http import HTTPStatus
@@ -15,22 +14,16 @@ from twisted.python.failure import Failure
 
 from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_response
 from minicloud.http.problems import Code, Problem
-from minicloud.inputs.entries import Entry, from_line
-from minicloud.inputs.text import BadInput, GarbledText, Recoder, reject_garbled
+from minicloud.inputs.entries import Entry
+from minicloud.inputs.text import GarbledText, reject_garbled
 from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import PutManyDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.node.node import Node
 from minicloud.web.exports import Batches, send_keys
-from minicloud.web.limits import (
-    LONGEST_ESCAPE,
-    MAX_IMPORTED_BYTES,
-    MAX_IMPORTED_KEYS,
-    MAX_LINE_FRAME_BYTES,
-    MAX_LINES_AHEAD_BYTES,
-)
+from minicloud.web.key_lines import BadLine, BodyLines, KeyLines, puts_of
 from minicloud.web.problems import rejected
-from minicloud.web.request import KEYS_TEMPLATE, KvRequest, has_body, require_type, value_too_large
+from minicloud.web.request import KEYS_TEMPLATE, KvRequest, require_type
 from minicloud.web.rights import authorize, writes
 from minicloud.web.routes.items import item, item_without_value
 from minicloud.web.routes.writes import WriteOptions, begin_write
@@ -54,118 +47,11 @@ def export(
     return StreamedResponse(200, content_type=NDJSON_TYPE, header_lines=NO_STORE + header_lines, begin=begin)
 
 
-def key_lines(node: Node, batches: Batches, contains: str = "", keys_only: bool = False) -> Iterator[bytes]:
+def exported_lines(node: Node, batches: Batches, contains: str = "", keys_only: bool = False) -> Iterator[bytes]:
     """Yield the lines of each batch, filtered by ``contains``."""
     show = item_without_value if keys_only else item
     for batch in batches:
         yield _encode_lines([show(node, key, record) for key, record in batch.items() if contains in key])
-
-
-# Parses the body of an import or restore: JSON lines, one key per line.
-
-
-class BadLine(ValueError):
-    """A line is invalid."""
-
-
-class KeyLines:
-    """Parses lines of JSON, one key per line. Rejects values larger than ``max_value_bytes``."""
-
-    def __init__(self, max_value_bytes: int) -> None:
-        self._max_value_bytes = max_value_bytes
-        self.max_line_bytes = max_value_bytes * LONGEST_ESCAPE + MAX_LINE_FRAME_BYTES
-        """Length of the longest valid line, in bytes."""
-
-    def parse(self, text: bytes) -> Entry:
-        """Return the key in a line. Raises BadLine."""
-        if len(text) > self.max_line_bytes:
-            raise BadLine(f"the line has more than {self.max_line_bytes} bytes")
-        try:
-            entry = from_line(text)
-        except BadInput as error:
-            raise BadLine(error.reason) from None
-        if len(entry.value) > self._max_value_bytes:
-            raise BadLine(value_too_large(self._max_value_bytes).detail)
-        return entry
-
-
-def puts_of(entries: Iterable[Entry]) -> tuple[tuple[tuple[str, bytes, int], ...], tuple[int, ...]]:
-    """Return ``puts`` and ``flags`` for a PutMany or a Stage. Locks are left out."""
-    kept = [entry for entry in entries if not entry.is_lock]
-    flags = tuple([entry.flags for entry in kept])
-    return tuple([(entry.key, entry.value, entry.ttl_ms) for entry in kept]), flags if any(flags) else ()
-
-
-class BodyLines:
-    """Splits a request's body into batches of lines. Pauses the upload if the caller falls behind."""
-
-    def __init__(self, request: KvRequest, max_line_bytes: int) -> None:
-        self._request = request
-        self._max_line_bytes = max_line_bytes
-        self.recoder = Recoder()
-        self._complete: deque[bytes] = deque()
-        self._last = bytearray()
-        """The line whose end has not arrived."""
-        self._waiting_bytes = 0
-        """Bytes received but not yet returned by ``next_batch``."""
-        self._is_paused = False
-        self._has_ended = not has_body(request)
-        """Whether no more lines will come."""
-        self._more: Deferred[None] | None = None
-        """Fires when a batch is full, the body has ended, or an unfinished line is too long."""
-        request.on_body = self._receive
-
-    def _receive(self, piece: bytes) -> None:
-        if self._has_ended:
-            return
-        is_last = not piece
-        piece = self.recoder.add(piece, is_last)
-        *complete, last = piece.split(b"\n")
-        if complete:
-            complete[0] = bytes(self._last) + complete[0]
-            self._complete += complete
-            self._last.clear()
-        self._last += last
-        self._waiting_bytes += len(piece)
-        if is_last or len(self._last) > self._max_line_bytes:
-            self._has_ended = True
-            if self._last:
-                self._complete.append(bytes(self._last))
-        if self._has_batch and self._more is not None:
-            more, self._more = self._more, None
-            more.callback(None)
-        if self._has_batch and self._waiting_bytes > MAX_LINES_AHEAD_BYTES and not self._is_paused:
-            self._pause(True)
-
-    @property
-    def _has_batch(self) -> bool:
-        complete_bytes = self._waiting_bytes - len(self._last)
-        return self._has_ended or len(self._complete) >= MAX_IMPORTED_KEYS or complete_bytes >= MAX_IMPORTED_BYTES
-
-    def close(self) -> None:
-        """Ignore the rest of the body."""
-        self._has_ended = True
-        if self._is_paused:
-            self._pause(False)
-
-    def _pause(self, is_paused: bool) -> None:
-        self._is_paused = is_paused
-        self._request.pause_body(is_paused)
-
-    async def next_batch(self) -> list[bytes]:
-        """Return the next lines; an empty list at the end."""
-        if not self._has_batch:
-            self._more = Deferred()
-            await self._more
-        batch: list[bytes] = []
-        batch_bytes = 0
-        while self._complete and len(batch) < MAX_IMPORTED_KEYS and batch_bytes < MAX_IMPORTED_BYTES:
-            batch.append(self._complete.popleft())
-            batch_bytes += len(batch[-1]) + 1
-        self._waiting_bytes -= batch_bytes
-        if self._is_paused and self._waiting_bytes <= MAX_LINES_AHEAD_BYTES:
-            self._pause(False)
-        return batch
 
 
 # Import: ``POST /kv`` with one key per line, in the format of an export.

@@ -35,7 +35,7 @@ from minicloud.web.limits import (
 from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, ReadOptions, integer, option, options_of
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import check_read
-from minicloud.web.routes.bulk import NDJSON_TYPE, export, key_lines
+from minicloud.web.routes.bulk import NDJSON_TYPE, export, exported_lines
 from minicloud.web.routes.items import KeyDocument, item, item_without_value
 from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access, route
@@ -108,11 +108,11 @@ def _invalid_cursor() -> Problem:
 # ``users/ops/`` are one entry, ``users/ops/``; this includes the key ``users/ops/`` itself.
 
 
-Entry: TypeAlias = tuple[str, Record | None]
+Listed: TypeAlias = tuple[str, Record | None]
 """A key and its record, or a rolled-up prefix and None."""
 
 
-def entries(store: Store, keys: KeyRange, delimiter: str) -> Iterator[Entry]:
+def entries(store: Store, keys: KeyRange, delimiter: str) -> Iterator[Listed]:
     """Iterate over the entries of a range in order. An empty delimiter rolls up nothing.
 
     After a rolled-up prefix, the search for the next entry takes O(log n), however many keys share the prefix.
@@ -254,7 +254,7 @@ def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
     options = request.options
     if prefers(request.headers, NDJSON_TYPE):
         options.reject("an export", "limit", "cursor", "delimiter", "count", "values_up_to")
-        lines = partial(key_lines, site.node, contains=options.contains, keys_only=options.keys_only)
+        lines = partial(exported_lines, site.node, contains=options.contains, keys_only=options.keys_only)
         respond = partial(export, site, request, options.keys, lines)
     else:
         respond = partial(_respond, site, options, options.keys)

@@ -17,7 +17,7 @@ from twisted.test import iosim
 from twisted.web.client import URI, BrowserLikePolicyForHTTPS
 
 from minicloud.http.connecting import HANDSHAKE_TIMEOUT_S, HandshakeFailed, HttpEndpoints, why_it_failed
-from minicloud.http.sender import never_sent, reason_of, was_cancelled
+from minicloud.http.sender import NotSent, never_sent, reason_of, was_cancelled
 from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.certificates import Authority
 
@@ -190,4 +190,7 @@ def test_a_failed_handshake_proves_that_nothing_was_sent(stage: Stage, response:
     ],
 )
 def test_the_reason_of_a_failed_handshake_is_described(error: Exception, reason: str) -> None:
-    assert why_it_failed(error).startswith(reason)
+    failed = NotSent("")
+    failed.__cause__ = why_it_failed(error)
+    assert str(failed.__cause__).startswith(reason)
+    assert failed.tls == ("certificate" if "certificate" in reason else "handshake")

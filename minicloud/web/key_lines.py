@@ -1,0 +1,168 @@
+"""Parses the body of an import or restore: JSON lines, one key per line."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+
+from twisted.internet.defer import Deferred
+
+from minicloud.backups import (
+    FIRST_KEY_LINE,
+    BackupReader,
+    BackupStart,
+    BadBackup,
+)
+from minicloud.inputs.entries import Entry, from_line
+from minicloud.inputs.text import BadInput, Recoder
+from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.web.limits import (
+    LONGEST_ESCAPE,
+    MAX_IMPORTED_BYTES,
+    MAX_IMPORTED_KEYS,
+    MAX_LINE_FRAME_BYTES,
+    MAX_LINES_AHEAD_BYTES,
+)
+from minicloud.web.request import KvRequest, has_body, value_too_large
+
+
+class BadLine(ValueError):
+    """A line is invalid."""
+
+
+class KeyLines:
+    """Parses lines of JSON, one key per line. Rejects values larger than ``max_value_bytes``."""
+
+    def __init__(self, max_value_bytes: int) -> None:
+        self._max_value_bytes = max_value_bytes
+        self.max_line_bytes = max_value_bytes * LONGEST_ESCAPE + MAX_LINE_FRAME_BYTES
+        """Length of the longest valid line, in bytes."""
+
+    def parse(self, text: bytes) -> Entry:
+        """Return the key in a line. Raises BadLine."""
+        if len(text) > self.max_line_bytes:
+            raise BadLine(f"the line has more than {self.max_line_bytes} bytes")
+        try:
+            entry = from_line(text)
+        except BadInput as error:
+            raise BadLine(error.reason) from None
+        if len(entry.value) > self._max_value_bytes:
+            raise BadLine(value_too_large(self._max_value_bytes).detail)
+        return entry
+
+
+def puts_of(entries: Iterable[Entry]) -> tuple[tuple[tuple[str, bytes, int], ...], tuple[int, ...]]:
+    """Return ``puts`` and ``flags`` for a PutMany or a Stage. Locks are left out."""
+    kept = [entry for entry in entries if not entry.is_lock]
+    flags = tuple([entry.flags for entry in kept])
+    return tuple([(entry.key, entry.value, entry.ttl_ms) for entry in kept]), flags if any(flags) else ()
+
+
+class BodyLines:
+    """Splits a request's body into batches of lines. Pauses the upload if the caller falls behind."""
+
+    def __init__(self, request: KvRequest, max_line_bytes: int) -> None:
+        self._request = request
+        self._max_line_bytes = max_line_bytes
+        self.recoder = Recoder()
+        self._complete: deque[bytes] = deque()
+        self._last = bytearray()
+        """The line whose end has not arrived."""
+        self._waiting_bytes = 0
+        """Bytes received but not yet returned by ``next_batch``."""
+        self._is_paused = False
+        self._has_ended = not has_body(request)
+        """Whether no more lines will come."""
+        self._more: Deferred[None] | None = None
+        """Fires when a batch is full, the body has ended, or an unfinished line is too long."""
+        request.on_body = self._receive
+
+    def _receive(self, piece: bytes) -> None:
+        if self._has_ended:
+            return
+        is_last = not piece
+        piece = self.recoder.add(piece, is_last)
+        *complete, last = piece.split(b"\n")
+        if complete:
+            complete[0] = bytes(self._last) + complete[0]
+            self._complete += complete
+            self._last.clear()
+        self._last += last
+        self._waiting_bytes += len(piece)
+        if is_last or len(self._last) > self._max_line_bytes:
+            self._has_ended = True
+            if self._last:
+                self._complete.append(bytes(self._last))
+        if self._has_batch and self._more is not None:
+            more, self._more = self._more, None
+            more.callback(None)
+        if self._has_batch and self._waiting_bytes > MAX_LINES_AHEAD_BYTES and not self._is_paused:
+            self._pause(True)
+
+    @property
+    def _has_batch(self) -> bool:
+        complete_bytes = self._waiting_bytes - len(self._last)
+        return self._has_ended or len(self._complete) >= MAX_IMPORTED_KEYS or complete_bytes >= MAX_IMPORTED_BYTES
+
+    def close(self) -> None:
+        """Ignore the rest of the body."""
+        self._has_ended = True
+        if self._is_paused:
+            self._pause(False)
+
+    def _pause(self, is_paused: bool) -> None:
+        self._is_paused = is_paused
+        self._request.pause_body(is_paused)
+
+    async def next_batch(self) -> list[bytes]:
+        """Return the next lines; an empty list at the end."""
+        if not self._has_batch:
+            self._more = Deferred()
+            await self._more
+        batch: list[bytes] = []
+        batch_bytes = 0
+        while self._complete and len(batch) < MAX_IMPORTED_KEYS and batch_bytes < MAX_IMPORTED_BYTES:
+            batch.append(self._complete.popleft())
+            batch_bytes += len(batch[-1]) + 1
+        self._waiting_bytes -= batch_bytes
+        if self._is_paused and self._waiting_bytes <= MAX_LINES_AHEAD_BYTES:
+            self._pause(False)
+        return batch
+
+
+class BackupKeys:
+    """The keys of a backup that arrives in pieces."""
+
+    def __init__(self) -> None:
+        self._backup = BackupReader()
+        # Ignore this node's ``max_value_bytes``: it may have been higher when the backup was made.
+        self._key_lines = KeyLines(MAX_VALUE_BYTES_LIMIT)
+        self.max_line_bytes = self._key_lines.max_line_bytes
+        self._last_key = ""
+
+    @property
+    def revision(self) -> int:
+        """The revision of the backup; 0 until its first line has arrived."""
+        return 0 if self._backup.start is None else self._backup.start.revision
+
+    def add(self, lines: Iterable[bytes]) -> list[Entry]:
+        """Parse the next lines, and return their keys. Raises BadBackup.
+
+        The newest line is held back until the next call, because it may be the line with the checksum.
+        """
+        first = self._backup.keys + FIRST_KEY_LINE
+        puts = []
+        for number, text in enumerate(self._backup.add(lines), start=first):
+            try:
+                put = self._key_lines.parse(text)
+            except BadLine as error:
+                raise BadBackup(self._backup.line_number(number), str(error)) from None
+            if put.key <= self._last_key:
+                raise BadBackup(self._backup.line_number(number), "its key does not come after the previous key")
+            self._last_key = put.key
+            puts.append(put)
+        return puts
+
+    def finish(self) -> BackupStart:
+        """End the backup, and return its first line. Raises BadBackup if it is truncated or damaged."""
+        return self._backup.finish()
