@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
@@ -19,7 +20,7 @@ CLEAN_UP_S = 5.0
 
 _Result = TypeVar("_Result")
 
-_task_ends: SimpleQueue[None] = SimpleQueue()
+_news: SimpleQueue[None] = SimpleQueue()
 """Wakes the main thread. Unlike a Condition, it is not written in Python, so Ctrl+C cannot leave it locked."""
 
 
@@ -39,7 +40,7 @@ def _reactor() -> Any:
 
 def _pause(seconds: float) -> None:
     with suppress(Empty):
-        _task_ends.get(timeout=seconds)
+        _news.get(timeout=seconds)
 
 
 def reactor() -> Any:
@@ -68,7 +69,7 @@ class Task(Generic[_Result]):
             self._outcome = [await work, None]
         except Exception as error:
             self._outcome = [None, error]
-        _task_ends.put(None)
+        _news.put(None)
 
     def is_done(self) -> bool:
         """Return whether the work has ended."""
@@ -116,13 +117,34 @@ def wait(work: Awaitable[_Result], meanwhile: Callable[[], object] = lambda: Non
     return task.result()
 
 
-def each(items: AsyncIterator[_Result]) -> Iterator[_Result]:
-    """Iterate as :func:`wait` waits."""
-    try:
+def each(items: AsyncIterator[_Result], ahead: int = 1) -> Iterator[_Result]:
+    """Iterate as :func:`wait` waits. ``ahead``: how many items may be fetched in one go, which saves changes between the threads."""
+    arrived: deque[_Result] = deque()
+
+    async def fetch() -> bool:
+        """Return whether there may be more."""
         with suppress(StopAsyncIteration):
-            while True:
-                yield wait(anext(items))
+            for _ in range(ahead):
+                arrived.append(await anext(items))
+                if len(arrived) == 1:
+                    _news.put(None)
+            return True
+        return False
+
+    fetching = Task(fetch())
+    try:
+        while True:
+            is_done = fetching.is_done()
+            if arrived:
+                yield arrived.popleft()
+            elif not is_done:
+                _pause(MAX_WAIT_S)
+            elif fetching.result():
+                fetching = Task(fetch())
+            else:
+                return
     finally:
+        fetching.cancel()
         if hasattr(items, "aclose"):  # Otherwise, the garbage collector would close its connection in the wrong thread.
             Task(items.aclose())
 
