@@ -52,6 +52,10 @@ class SharedOptions:
     folder: ClientFolder = NO_FOLDER
     """``servers`` and ``token`` already have what it gives."""
 
+    def variables(self) -> dict[str, str]:
+        """Return the environment variables with which another ``cloudctl``, or a client's ``from_env``, reaches the same cluster."""
+        return {"MINICLOUD_SERVER": ",".join(self.servers), CLIENT_VARIABLE: self.folder.path, "AUTH_TOKEN": self.token}
+
 
 def _remember(ctx: click.Context, param: click.Parameter, value: Any) -> None:
     """Store an option's value for ``collect``."""

@@ -73,6 +73,9 @@ class LockState(Renewed):
         self._is_queued = False
         self._is_permanent = False
         """Whether the key in the way never expires."""
+        self.at_least_s = 0.0
+        """The key stays this long from its acquisition, even after a release. Each request's ttl covers that, in case this process dies."""
+        self._taken_at = inf
 
     @property
     def fence(self) -> str:
@@ -85,10 +88,19 @@ class LockState(Renewed):
             raise LockLost(f"the lock {self.name!r} is not held: {self._not_held}")
 
     def _renewal(self) -> ClientRequest:
-        return put_request(self.name, self._value, self._ttl, (), self._fence)
+        return put_request(self.name, self._value, self._ttl_to_send(), (), self._fence)
 
     async def _end(self, keys: KeyMethods) -> object:
+        if (owed_s := self._owed_s()) > 0:
+            return await keys.put(self.name, self._value, ttl=max(owed_s, 0.001), fence=self._fence)
         return await keys.delete(self.name, fence=self._fence)
+
+    def _owed_s(self) -> float:
+        """Return what is left of ``at_least_s``."""
+        return self.at_least_s - max(0.0, self._transport.now() - self._taken_at)
+
+    def _ttl_to_send(self) -> float:
+        return max(self._ttl, self._owed_s())
 
     async def acquire(self) -> None:
         """Wait for this client's turn, and take the lock. Raises LockTaken if other clients hold it for too long.
@@ -96,7 +108,7 @@ class LockState(Renewed):
         It waits through an outage of the cluster, too. But if no server can be reached at the first attempt, the addresses may be wrong,
         so it raises Unavailable.
         """
-        self._ticket, self._is_queued, self._is_permanent = token_hex(16), False, False
+        self._ticket, self._is_queued, self._is_permanent, self._taken_at = token_hex(16), False, False, inf
         try:
             await self._acquire(inf if self.timeout_s is None else self._transport.now() + self.timeout_s)
         except GeneratorExit:
@@ -145,10 +157,11 @@ class LockState(Renewed):
 
     async def _hold(self, create_revision: int, sent_at: float) -> bool:
         self._fence = f"{self.name}:{create_revision}"
-        try:
-            return await self._begin(sent_at)
-        except LockLost:
-            return False
+        with suppress(LockLost):
+            if await self._begin(sent_at):
+                self._taken_at = self._transport.now()
+                return True
+        return False
 
     # With a queue
 
@@ -163,7 +176,11 @@ class LockState(Renewed):
         """
         wait_s = self._wait_s(until) if self._is_queued else 0.0
         mode = "resume" if self._is_queued else "queue" if self._wait_s(until) else "try"
-        parameters = {"ttl": format_ttl(self._ttl), "mode": mode, "wait": format_ttl(wait_s) if wait_s else "0"}
+        parameters = {
+            "ttl": format_ttl(self._ttl_to_send()),
+            "mode": mode,
+            "wait": format_ttl(wait_s) if wait_s else "0",
+        }
         request = self._request("POST", parameters, value_bytes(self._value))
         request = evolve(request, delay_s=request.delay_s + wait_s, queues=wait_s > 0)
         sent_at = self._transport.now()
@@ -195,7 +212,7 @@ class LockState(Renewed):
 
     async def _take(self) -> bool:
         """Try to create the key, and return whether the lock is held."""
-        request = put_request(self.name, self._value, self._ttl, condition(None, if_absent=True), None)
+        request = put_request(self.name, self._value, self._ttl_to_send(), condition(None, if_absent=True), None)
         request = evolve(request, silence_s=self._silence_s)
         sent_at = self._transport.now()
         try:

@@ -253,6 +253,18 @@ def test_only_one_program_runs_under_a_lock(cluster: Cluster, server: str, cloud
 
 
 @pytest.mark.thorough
+def test_a_job_with_at_least_runs_once_even_if_cloudctl_is_killed(cluster: Cluster, server: str, cloudctl: Any) -> None:
+    once = ("--ttl", "5s", "--at-least", "1h")
+    assert cloudctl("lock", "test/ended", *once, *program("print('runs')")) == "runs\n"
+    with Running(cluster, server, "lock", "test/killed", *once, *program(WAIT)) as lock:
+        assert lock.line() == "runs"
+        lock.kill()
+    for name in ("test/ended", "test/killed"):
+        assert cloudctl("lock", name, *once, *program("print('never')"), status=4) == ""
+        assert 3000 < float(json.loads(cloudctl("get", name, "-o", "json"))["expires_in"].removesuffix("s")) <= 3600
+
+
+@pytest.mark.thorough
 def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
     cluster: Cluster, server: str, cloudctl: Any
 ) -> None:
