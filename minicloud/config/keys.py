@@ -37,6 +37,8 @@ _ESCAPED = re.compile(r"[\x00-\x1f\x85\xa0\u2028\u2029]")
 
 _DECIMAL = re.compile(r"[-+]?[0-9]{1,30}")
 _YAML_INTEGER = re.compile(r"[0-9][0-9_]{0,30}|0x[0-9a-fA-F]{1,30}|0b[01]{1,64}")
+_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,15})?) ?(?:B|([KMGT])(?:IB?|B))")
+"""Such as ``2GiB``, ``2Gi`` and ``2GB``. Not ``2G``, which is binary for Docker and decimal for Kubernetes."""
 
 MIN_SIMILARITY = 0.5
 """Lowest similarity (difflib's ratio) for a "did you mean" hint. Low enough to suggest ``cert`` for ``certificate``."""
@@ -137,7 +139,7 @@ class Section:
         if isinstance(kind, type):
             return self._nested(declared.name, value).read(kind)
         if kind.form is Form.YAML:
-            value = _typed(value, is_milliseconds=declared.name.endswith("_ms"))
+            value = _typed(value, unit=declared.name.rpartition("_")[2])
         elif not declared.repr and any(map(_is_unquoted_boolean, value if isinstance(value, list) else [value])):
             raise self.error(declared.name, "a secret, not a word for true or false; for no secret, omit the key")
         is_path = kind in (PATH, PEM_FILE, FILE)
@@ -153,6 +155,8 @@ class Section:
         if is_path and isinstance(wrong, str) and _ESCAPED.search(wrong):
             is_pem = "-----BEGIN " in wrong
             found += "; save this text in a file" if is_pem else "; put a path with backslashes in single quotes"
+        if declared.name.endswith("_bytes") and isinstance(wrong, str):
+            found += "; write a size as 512KiB, 8MiB or 2GiB"
         raise self.error(declared.name, expected + found)
 
     def _nested(self, name: str, value: Any) -> Section:
@@ -172,10 +176,13 @@ class Section:
         return f"environment: {ENVIRONMENT_PREFIX}{key.upper()}{dot}{inner}"
 
 
-def _typed(value: Any, is_milliseconds: bool = False) -> Any:
-    """Return the number or the boolean that a text spells, with or without quotes. Other values stay as they are."""
+def _typed(value: Any, unit: str = "") -> Any:
+    """Return the number or the boolean that a text spells, with or without quotes. Other values stay as they are.
+
+    ``unit``: the last word of the setting's name. With ``ms``, the text may be a time, and with ``bytes`` a size.
+    """
     if isinstance(value, list):
-        return [_typed(item, is_milliseconds) if isinstance(item, str) else item for item in value]
+        return [_typed(item, unit) if isinstance(item, str) else item for item in value]
     if not isinstance(value, str):
         return value
     text = value.strip()
@@ -183,8 +190,10 @@ def _typed(value: Any, is_milliseconds: bool = False) -> Any:
         return int(text)
     if _YAML_INTEGER.fullmatch(text):
         return int(text.replace("_", ""), 0 if text[1] in "xb" else 10)
-    if is_milliseconds and text[-1:].isalpha() and (seconds := parse_seconds(text)) is not None:
+    if unit == "ms" and text[-1:].isalpha() and (seconds := parse_seconds(text)) is not None:
         return round(seconds * 1000)
+    if unit == "bytes" and (size := _SIZE.fullmatch(text.upper())):
+        return round(float(size[1]) * (1024 if "I" in size[0] else 1000) ** " KMGT".index(size[2] or " "))
     return yaml.SafeLoader.bool_values.get(text.lower(), value)
 
 

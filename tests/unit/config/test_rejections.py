@@ -21,6 +21,11 @@ WILDCARD = "node_id: n\nlisten_addr: 0.0.0.0:9001\nallow_open_writes: true\nclus
         ("heartbeat_ms: 9\n", "heartbeat_ms: expected a whole number from 10 to 600000, got 9"),
         ("heartbeat_ms: 50.5\n", "heartbeat_ms: expected a whole number from 10 to 600000, got 50.5"),
         ("snapshot_entries: true\n", "snapshot_entries: expected auto or a whole number from 1 to 10000000, got true"),
+        ("max_value_bytes: 9MiB\n", "max_value_bytes: expected a whole number from 1 to 8388608, got 9437184"),
+        (
+            "max_value_bytes: 2M\n",
+            "max_value_bytes: expected a whole number from 1 to 8388608, got '2M'; write a size as 512KiB, 8MiB or 2GiB",
+        ),
         ("max_value_bytes: 8388609\n", "max_value_bytes: expected a whole number from 1 to 8388608, got 8388609"),
         ("auth_token: [[a]]\n", "auth_token: expected 1 to 8 tokens, each of at most 4096 printable"),
         ("data_dir: false\n", "data_dir: expected a path, got false"),
