@@ -16,6 +16,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+pytest_plugins = ["tests.support.skips"]
+
 # A busy machine must not fail a test, so there are no deadlines and no checks for slowness.
 for name, examples in (("quick", 25), ("thorough", 500)):
     settings.register_profile(name, max_examples=examples, deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -26,34 +28,30 @@ SPARE_PROCESSES = 2
 LONGEST_ID = 500
 """A longer parameter is not a part of its test's name."""
 
+REAL_PROCESSES = "tests/cluster/"
+"""Its tests are thorough unless they are marked quick. So are those in a browser, which take a second each."""
+
 LONG = (
-    "tests/cluster/test_membership.py",
-    "tests/cluster/test_cloudctl.py",
     "tests/shipped/guides/test_commands.py",
+    "tests/cluster/test_membership.py",
+    "tests/cluster/test_cloudctl",
     "tests/cluster/test_failover.py",
-    "tests/unit/cli/test_completion.py",
     "tests/cluster/test_life.py",
-    "tests/cluster/test_failed_starts.py",
-    "tests/sim/scenarios/test_snapshots.py",
-    "tests/dashboard/test_keys_hostile.py",
-    "tests/dashboard/test_updates.py",
-    "tests/cluster/test_orderly_ends.py",
-    "tests/sim/test_campaign.py",
+    "tests/dashboard/test_keys_",
     "tests/shipped/test_packaging.py",
     "tests/shipped/guides/test_installing.py",
-    "tests/cluster/test_snapshots.py",
-    "tests/dashboard/test_tree_million.py",
-    "tests/dashboard/",
-    "tests/shipped/test_quality.py",
-    "tests/sim/",
-    "tests/unit/cli/",
-    "tests/unit/storage/test_crash_points.py",
-    "tests/unit/raft/test_random.py",
-    "tests/unit/node/",
-    "tests/unit/web/test_openapi.py",
-    "tests/unit/storage/test_storage_machine.py",
     "tests/releases/",
     "tests/cluster/",
+    "tests/dashboard/",
+    "tests/sim/test_campaign.py",
+    "tests/unit/raft/test_random.py",
+    "tests/unit/web/test_openapi.py",
+    "tests/unit/storage/",
+    "tests/sim/",
+    "tests/unit/kv/",
+    "tests/unit/cli/",
+    "tests/unit/node/",
+    "tests/unit/web/",
     "tests/unit/service/",
 )
 """Files and folders that take more than five seconds. They begin first, since all tests of a file run in one process:
@@ -62,11 +60,14 @@ otherwise the last one would keep one core busy while the others idle.
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the option of ``.ci/run``."""
+    """Add the options of ``.ci/run``."""
     parser.addoption(
         "--thorough",
         action="store_true",
         help="run the tests marked thorough too, and more random examples and repetitions",
+    )
+    parser.addoption(
+        "--the-rest", action="store_true", help="like --thorough, but leave out what runs the same without it"
     )
 
 
@@ -78,6 +79,7 @@ def thorough(request: pytest.FixtureRequest) -> bool:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Make the tests' child processes start like a user's."""
+    config.option.thorough |= config.option.the_rest
     settings.load_profile("thorough" if config.getoption("--thorough") else "quick")
     keep_compiled_modules()
     heed_ctrl_c()
@@ -143,12 +145,26 @@ def thorough_only(items: list[pytest.Item]) -> Iterator[pytest.Item]:
                 yield item
 
 
+def is_costly(item: pytest.Item) -> bool:
+    is_real = item.nodeid.startswith(REAL_PROCESSES) or "browser" in item.fixturenames
+    return is_real and item.get_closest_marker("quick") is None
+
+
+def depends_on_thorough(item: pytest.Item) -> bool:
+    has_examples = not {"given", "settings", "rule"}.isdisjoint(vars(item.module))
+    return has_examples or "thorough" in item.fixturenames or item.get_closest_marker("thorough") is not None
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out thorough tests without ``--thorough``, and put long files first; the order is otherwise unchanged."""
-    if not config.getoption("--thorough"):
-        left = set(thorough_only(items))
-        config.hook.pytest_deselected(items=[item for item in items if item in left])
-        items[:] = [item for item in items if item not in left]
+    """Choose the tests by ``--thorough`` and ``--the-rest``, and put long files first; the order is otherwise unchanged."""
+    for item in filter(is_costly, items):
+        item.add_marker("thorough", append=False)
+    if config.getoption("--the-rest"):
+        left = {item for item in items if not depends_on_thorough(item)}
+    else:
+        left = set() if config.getoption("--thorough") else set(thorough_only(items))
+    config.hook.pytest_deselected(items=[item for item in items if item in left])
+    items[:] = [item for item in items if item not in left]
     items.sort(
         key=lambda item: next((place for place, path in enumerate(LONG) if item.nodeid.startswith(path)), len(LONG))
     )

@@ -40,8 +40,7 @@ def role(request: pytest.FixtureRequest) -> str:
     return request.param
 
 
-@pytest.mark.thorough(but_first=1)
-@pytest.mark.parametrize("node_id", ["node1", "node3"])
+@pytest.mark.parametrize("node_id", [pytest.param("node1", marks=pytest.mark.quick), "node3"])
 def test_the_walkthrough_works_through_every_node(shared: Cluster, node_id: str) -> None:
     server = shared.server(node_id)
     assert "created, revision" in shared.cloudctl("put", "foo", "bar", server=server).stdout
@@ -93,7 +92,6 @@ def test_an_invalid_key_is_reported(shared: Cluster, key: str, reason: str) -> N
     assert reason in rejected.stderr
 
 
-@pytest.mark.thorough(but_first=1)
 def test_writes_with_a_failed_condition_exit_with_4(shared: Cluster, role: str) -> None:
     server, key = shared.server_of(role), f"once/{role}"
     revision = shared.document("put", key, "1", "--if-absent", server=server)["revision"]
@@ -161,7 +159,6 @@ def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
     assert b"Traceback" not in shown
 
 
-@pytest.mark.thorough(but_first=1)
 def test_transfer_changes_the_leader(shared: Cluster, role: str) -> None:
     target = shared.followers()[1]
     moved = shared.cloudctl("transfer", target, server=shared.server_of(role))

@@ -30,10 +30,6 @@ def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
     return server
 
 
-usually_through_a_follower = pytest.mark.thorough(but_first=1)
-"""For costly tests. A follower redirects writes to the leader, so both take part. ``--thorough`` also runs them on the leader alone."""
-
-
 @pytest.fixture
 def cloudctl(cluster: Cluster, server: str) -> Any:
     """Run a command, and return what it writes to stdout."""
@@ -95,13 +91,11 @@ class Running:
         return self._process.wait(START_LIMIT_S)
 
 
-@pytest.mark.thorough(but_first=1)
 def test_put_with_a_ttl_stores_a_key_that_expires(cloudctl: Any) -> None:
     cloudctl("put", "test/k", "v", "--ttl", "1h")
     assert 0 < float(json.loads(cloudctl("get", "test/k", "-o", "json"))["expires_in"].removesuffix("s")) <= 3600
 
 
-@usually_through_a_follower
 def test_put_reads_the_value_from_a_file_or_from_stdin(
     cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
@@ -115,7 +109,6 @@ def test_put_reads_the_value_from_a_file_or_from_stdin(
 
 
 @pytest.mark.thorough
-@usually_through_a_follower
 def test_shell_runs_each_line_as_a_command(cluster: Cluster, server: str) -> None:
     with Running(cluster, server, "shell") as shell:
         shell.close_stdin(after="put test/k 'a value'\nget test/k\n")
@@ -123,7 +116,6 @@ def test_shell_runs_each_line_as_a_command(cluster: Cluster, server: str) -> Non
         assert (shell.rest(), shell.wait()) == ("a value", 0)
 
 
-@pytest.mark.thorough(but_first=1)
 def test_add_counts(cloudctl: Any) -> None:
     assert [cloudctl("add", "test/n"), cloudctl("add", "test/n", "41"), cloudctl("add", "test/n", "-50")] == [
         "1\n",
@@ -134,7 +126,6 @@ def test_add_counts(cloudctl: Any) -> None:
     cloudctl("add", "test/n", status=4)
 
 
-@pytest.mark.thorough(but_first=1)
 def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     for key in ("test/a", "test/b", "test/ab"):
         cloudctl("put", key, "v")
@@ -142,7 +133,6 @@ def test_delete_with_a_prefix_deletes_all_its_keys(cloudctl: Any) -> None:
     assert cloudctl("list", "test/") == "test/b\n"
 
 
-@pytest.mark.thorough(but_first=1)
 def test_txn_prints_its_results_and_exits_with_4_if_a_condition_fails(cloudctl: Any, tmp_path: Path) -> None:
     file = tmp_path / "take.json"
     take = {
@@ -157,7 +147,6 @@ def test_txn_prints_its_results_and_exits_with_4_if_a_condition_fails(cloudctl: 
     assert cloudctl("get", "test/done") == "1"
 
 
-@pytest.mark.thorough(but_first=1)
 def test_an_export_can_be_imported(cloudctl: Any, tmp_path: Path) -> None:
     cloudctl("put", "test/ключ", "ö\n")
     cloudctl("put", "test/short", "v", "--ttl", "1h")
@@ -187,7 +176,6 @@ def test_a_backup_can_be_restored(cluster: Cluster, server: str, cloudctl: Any, 
 
 
 @pytest.mark.thorough
-@usually_through_a_follower
 def test_watch_shows_each_change_until_ctrl_c(cluster: Cluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     with Running(cluster, server, "watch", "test/", "--initial") as watch:
@@ -222,7 +210,6 @@ SHOW = "import os, sys; print(os.environ['CLOUDCTL_EVENT'], os.environ['CLOUDCTL
 
 
 @pytest.mark.thorough
-@usually_through_a_follower
 def test_watch_runs_a_program_for_each_change(cluster: Cluster, server: str, cloudctl: Any) -> None:
     cloudctl("put", "test/a", "1")
     program = (sys.executable, "-c", f"{SHOW}; sys.exit(3)")
@@ -280,7 +267,6 @@ def test_a_program_ends_with_all_its_children_when_its_lock_is_lost(
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no SIGHUP")
-@usually_through_a_follower
 def test_a_program_ends_with_its_lock_when_the_terminal_is_closed(cluster: Cluster, server: str, cloudctl: Any) -> None:
     """Otherwise, it would go on, and another machine would soon get the lock."""
     with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", *program(WAIT)) as lock:
@@ -301,7 +287,6 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no executable bit")
-@usually_through_a_follower
 def test_the_lock_is_released_if_its_program_cannot_be_started(
     cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
@@ -315,7 +300,6 @@ def test_the_lock_is_released_if_its_program_cannot_be_started(
 
 
 @pytest.mark.thorough
-@usually_through_a_follower
 def test_what_a_program_leaves_in_the_background_goes_on(cluster: Cluster, server: str) -> None:
     in_background = f"subprocess.Popen([sys.executable, '-c', {'import sys; sys.stdin.read(); print(1)'!r}])"
     with Running(cluster, server, "lock", "test/lock", *program(in_background)) as lock:
@@ -339,7 +323,6 @@ def test_a_program_cannot_write_with_cloudctl_after_its_lock_is_lost(cloudctl: A
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
-@usually_through_a_follower
 def test_a_program_under_a_lock_can_use_the_terminal(server: str) -> None:
     # Python's own handler only sets a flag, so a signal that arrives just before input() waits has no effect.
     text = (

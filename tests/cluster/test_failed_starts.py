@@ -32,7 +32,6 @@ def test_a_missing_config_option_is_reported_on_one_line(tmp_path: Path) -> None
     assert failed.stderr.count("\n") == 1
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("command", [NODE, TWIST], ids=["twistd", "twist"])
 @pytest.mark.parametrize("key", ["listen_addr", "raft_addr"])
 def test_a_port_in_use_is_reported_on_one_line(tmp_path: Path, key: str, command: tuple[str, ...]) -> None:

@@ -21,6 +21,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.quick
 def test_a_leader_that_is_killed_repeatedly_loses_no_acknowledged_write_and_catches_up(
     cluster: Cluster, thorough: bool
 ) -> None:

@@ -16,7 +16,6 @@ from tests.support.plain_http import Connection, NoResponse, NotSent
 from tests.support.processes import CLOUDCTL, NODE, PYTHON_M_TWISTED, TOP, TWIST, TWISTD, begin, run
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("command", [TWISTD, TWIST, PYTHON_M_TWISTED], ids=["twistd", "twist", "python -m twisted"])
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_node_starts_serves_and_exits_with_0(tmp_path: Path, command: tuple[str, ...], number: int) -> None:
@@ -58,6 +57,7 @@ def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config:
     ]
 
 
+@pytest.mark.quick
 def test_data_survives_a_restart(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n", bootstrap=True).start().wait_ready()

@@ -132,7 +132,6 @@ def test_open_watches_hold_up_no_call_and_end_with_their_client(node, server):
         kv.get("many/a")
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("closed", ["watch", "client"])
 def test_another_thread_ends_a_watch(node, server, closed):
     has_event = threading.Event()

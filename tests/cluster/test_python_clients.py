@@ -110,7 +110,6 @@ def test_a_key_can_be_written_read_and_deleted(kv: Any) -> None:
         kv.get("test/a")
 
 
-@pytest.mark.thorough(but_first=5)
 @pytest.mark.parametrize("key", ["a//b", "a/../b", "/x", "%2Fx", "ключ", ".", "..", "a b?c#d&e+f"])
 def test_every_key_arrives_unchanged(kv: Any, key: str) -> None:
     kv.put(key, b"v")
@@ -128,7 +127,6 @@ def test_conditions_hold_or_fail(kv: Any) -> None:
         kv.delete("test/a", if_revision=first.revision)
 
 
-@pytest.mark.thorough(but_first=1)
 def test_a_key_with_a_ttl_expires_and_a_read_can_wait_for_that(kv: Any) -> None:
     kv.put("test/a", b"v", ttl=60)
     assert 0 < kv.item("test/a").expires_in_s <= 60
@@ -182,7 +180,6 @@ def test_many_keys_can_be_listed_counted_and_deleted(kv: Any) -> None:
     assert kv.count("test/") == 0
 
 
-@pytest.mark.thorough(but_first=1)
 def test_a_watch_shows_the_current_keys_and_then_each_change(kv: Any) -> None:
     first = kv.put("test/a", b"1")
     events = kv.watch("test/", initial=True)
@@ -221,7 +218,6 @@ def test_after_a_restore_a_watch_that_began_with_the_current_keys_shows_what_is_
         next(later)
 
 
-@pytest.mark.thorough(but_first=1)
 def test_a_write_with_the_fence_of_a_lost_lock_is_rejected(kv: Any) -> None:
     fence = f"test/lock:{kv.put('test/lock', b'me', ttl=60).revision}"
     writes = [
@@ -430,7 +426,6 @@ def test_a_block_ends_with_an_error_if_its_lock_is_lost(server: str) -> None:
             raise ZeroDivisionError
 
 
-@pytest.mark.thorough(but_first=1)
 def test_threads_that_share_a_lock_object_never_have_the_same_fence(server: str) -> None:
     """The first thread loses the lock. If the object got the fence of the second thread, the writes of both would be accepted."""
     with Client(server, timeout_s=TIMEOUT_S) as kv:
@@ -451,7 +446,6 @@ def test_threads_that_share_a_lock_object_never_have_the_same_fence(server: str)
         assert has_lock.is_set()
 
 
-@pytest.mark.thorough(but_first=1)
 def test_tasks_that_share_a_lock_object_never_have_the_same_fence(server: str) -> None:
     async def work() -> None:
         async with AsyncClient(server, timeout_s=TIMEOUT_S) as kv:

@@ -1,4 +1,4 @@
-"""What only Windows can show. ``.ci/run`` runs this file under Wine."""
+"""What only Windows can show. ``.ci/run windows`` runs this file under Wine."""
 
 import ctypes
 import re
@@ -16,7 +16,7 @@ from minicloud.service import ports
 from tests.support.cluster import cluster_in
 from tests.support.processes import CLOUDCTL, START_LIMIT_S, run
 
-pytestmark = pytest.mark.skipif(sys.platform != "win32", reason="needs Windows")
+pytestmark = [pytest.mark.quick, pytest.mark.skipif(sys.platform != "win32", reason="needs Windows")]
 
 
 def allowed_users(path):

@@ -15,7 +15,6 @@ from minicloud.wire.messages import encode_message
 from tests.support.cluster import Node, nodes_in
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("key", ["auth_token", "cluster_secret"])
 @pytest.mark.parametrize("secret", [b"", b"a guess"], ids=["no secret", "a wrong secret"])
 def test_a_local_process_without_the_secret_cannot_lead_the_cluster(tmp_path: Path, secret: bytes, key: str) -> None:

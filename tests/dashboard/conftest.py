@@ -12,14 +12,6 @@ from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.proxy import Proxy
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark tests in the browser as thorough, unless they are marked quick: they take two seconds each."""
-    for item in items:
-        if "browser" in getattr(item, "fixturenames", ()) and item.get_closest_marker("quick") is None:
-            item.add_marker("thorough")
-
-
 @pytest.fixture(scope="session")
 def running_browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     program = find_browser()

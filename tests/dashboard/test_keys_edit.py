@@ -32,7 +32,6 @@ async def open_note(browser: Browser, nodes: FakeNodes) -> KeysPage:
     return await KeysPage.open_key(browser, nodes, "note")
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("node_id", ["node1", "node2"])
 @pytest_twisted.ensureDeferred
 async def test_any_key_can_be_created_and_read_through_any_node(

@@ -90,7 +90,6 @@ def test_scripts_import_only_each_other(script: Path) -> None:
         assert (script.parent / name).resolve() in SCRIPTS
 
 
-@pytest.mark.thorough(but_first=7)
 @pytest.mark.parametrize("script", SCRIPTS, ids=by_name)
 def test_scripts_name_only_elements_that_exist(script: Path) -> None:
     ids = {attributes.get("id") for page in PAGES for _tag, attributes in elements(page)}

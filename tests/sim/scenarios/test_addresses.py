@@ -29,7 +29,6 @@ def is_recorded(world):
     )
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("has_join_url", [False, True], ids=["without join_url", "with join_url"])
 @pytest.mark.parametrize("hosts", list(permutations(NAMES))[1:], ids="-".join)
 def test_any_permutation_heals(hosts, has_join_url):

@@ -59,7 +59,6 @@ def test_a_clone_is_refused_and_changes_nothing(node_id, monkeypatch):
     assert leader.node.status().refused_ids == []
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("only", ["", "move"], ids=["older version", "this version"])
 @pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
 def test_the_join_request_of_a_clone_is_rejected(node_id, only):

@@ -119,7 +119,6 @@ def check_new_snapshot(world: World, late: Process) -> None:
     check(world)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("writes", [0, 1])
 def test_a_leader_replaces_its_damaged_snapshot(writes):
     """A byte of the leader's snapshot changes while the leader runs. The leader notices it when it reads the snapshot to send it. It
@@ -187,7 +186,6 @@ def put_older_vote(files: MemoryFiles, hard_state: bytes) -> None:
     files.put(HARD_STATE_FILE, hard_state)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("damage", [remove_newest_segment, zero_tail, put_older_vote])
 def test_a_node_that_lost_its_newest_data_forms_no_majority_and_is_rebuilt(damage):
     """Only the leader and one follower have the newest writes. That follower loses them, and restarts while the leader is down."""

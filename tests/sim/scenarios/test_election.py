@@ -253,7 +253,6 @@ LINKS_OF_N3 = {
 }
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("way", LINKS_OF_N3)
 @pytest.mark.parametrize("is_behind", [True, False])
 def test_an_isolated_follower_returns_without_an_election(way, is_behind):

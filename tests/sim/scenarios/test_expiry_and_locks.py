@@ -64,7 +64,6 @@ def leader_that_got_a_snapshot(world):
     elect(world, "n2")
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("event", [nothing, another_leader, restart_of_all, leader_that_got_a_snapshot])
 def test_a_request_with_an_idempotency_key_is_applied_once(event):
     world = cluster(**SMALL)
@@ -105,7 +104,6 @@ def short_memory(monkeypatch):
     monkeypatch.setattr(admission, "LONG_PAUSE_S", 1.0)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.usefixtures("short_memory")
 @pytest.mark.parametrize("reads_first", [True, False])
 def test_a_request_that_waited_in_a_paused_node_is_not_applied_after_its_retry(reads_first):
@@ -150,7 +148,6 @@ def test_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_after
     assert (response.code, response.json["retryable"]) == (503, True)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("has_begun", "pause_s"), [(False, SILENCE_S), (True, 1.1 * admission.LONG_PAUSE_S)])
 @pytest.mark.parametrize("target", ["/raft/restore", "/kv"])
 def test_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(target, has_begun, pause_s):

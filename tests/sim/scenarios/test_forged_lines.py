@@ -46,7 +46,6 @@ def test_an_unknown_command_closes_the_link_and_is_not_stored():
     check(world)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("name", CLOSES)
 def test_an_impossible_message_closes_the_link_and_stops_no_node(name):
     world = calm_cluster()

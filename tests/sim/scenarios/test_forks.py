@@ -71,7 +71,6 @@ def problems(world: World, *names: str) -> list[str]:
 
 
 @pytest.mark.parametrize("order", [THREE, THREE[::-1]])
-@pytest.mark.thorough(but_first=1)
 def test_nodes_with_bootstrap_expect_found_one_cluster_as_soon_as_all_have_met(order: Sequence[str]) -> None:
     world = without_cluster(bootstrap_expect=3, has_bootstrap=True)
     start(world, *order[:2])
@@ -148,7 +147,6 @@ def test_a_new_founder_without_join_url_lets_requests_wait_while_it_listens() ->
 
 
 @pytest.mark.parametrize("down_s", [0.1, 6.0, 7.0])
-@pytest.mark.thorough(but_first=1)
 def test_a_wiped_founder_without_join_url_acknowledges_nothing_and_rejoins(down_s: float) -> None:
     world = world_of()
     elect(world)
@@ -213,7 +211,6 @@ def meet_late(world: World) -> None:
 
 
 @pytest.mark.parametrize(("with_data", "stays"), [((), "n1"), (("n3",), "n3")])
-@pytest.mark.thorough(but_first=1)
 def test_empty_founders_join_the_one_with_data_or_with_the_smallest_id(with_data: Sequence[str], stays: str) -> None:
     world = three_founders()
     store_alone(world, *with_data)

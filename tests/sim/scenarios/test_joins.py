@@ -25,7 +25,6 @@ def is_listed_anywhere(world, node_id):
     return any(world.process(name).raft.configuration.get(node_id) for name in FOUNDERS)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_damaged", [False, True], ids=["sound", "damaged"])
 @pytest.mark.parametrize("is_voter", [False, True], ids=["learner", "voter"])
 def test_a_node_that_was_removed_while_down_stays_out_at_a_new_address(is_voter, is_damaged):
@@ -68,7 +67,6 @@ def test_a_learner_with_a_new_disk_is_in_every_configuration_and_never_gets_a_vo
         assert (configuration.get("n4").suffrage, configuration.get("n4").auto_promote) == (Suffrage.LEARNER, False)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("has_own_entry", [False, True], ids=["before its entry", "with its entry"])
 def test_a_node_that_restarts_while_its_addition_is_lost_still_joins(has_own_entry):
     """Only the leader and the new node get the entry that adds it. The next leader replaces that entry."""

@@ -37,7 +37,6 @@ from tests.sim.stage import (
 from tests.sim.world import World
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("harm", ["flipped", "cut short"])
 @pytest.mark.parametrize("of_leader", [False, True])
 def test_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm: str, of_leader: bool) -> None:

@@ -191,7 +191,6 @@ def test_a_restarted_node_serves_reads_after_applying_its_log():
     check(world)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("end", [World.kill, World.cut_power])
 def test_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     """n3 requests a read, and restarts. Meanwhile a write succeeds, which n3 does not get. The new process requests a read, and only
@@ -252,7 +251,6 @@ def commands_for(world, key):
     return [command for command in commands if command.key == key]
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("is_reset", [True, False])
 def test_a_forwarded_write_with_a_lost_response_is_not_repeated(method, is_reset):

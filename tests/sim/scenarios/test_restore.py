@@ -63,7 +63,6 @@ def run_checked(world, seconds):
     assert is_old_or_new(world)
 
 
-@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("crash", ["leader", "follower", "power of all"])
 @pytest.mark.parametrize("turns", range(4))
 def test_a_crash_in_the_middle_of_a_restore_leaves_the_old_store_or_the_new_one(crash, turns):

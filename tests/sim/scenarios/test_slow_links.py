@@ -9,7 +9,6 @@ MBIT = 1_000_000 / 8
 """Bytes per second."""
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("values", "value_bytes", "bytes_per_s"),
     [(1, 1_000_000, 2 * MBIT), (2, 8_000_000, 20 * MBIT)],

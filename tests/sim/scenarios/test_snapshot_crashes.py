@@ -200,7 +200,6 @@ INSTALLING = TAKING | {
 }
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_power_loss", [False, True])
 @pytest.mark.parametrize("role", ["follower", "leader"])
 def test_a_node_recovers_from_a_crash_at_every_step_of_taking_a_snapshot(role, is_power_loss):

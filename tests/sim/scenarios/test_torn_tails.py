@@ -96,7 +96,6 @@ def opened(world: World, node_id: str, files: MemoryFiles) -> Storage | StorageE
         return error
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_carried", [False, True])
 def test_a_torn_tail_of_any_length_is_removed(is_carried):
     """After a power loss, only the first bytes of the newest segment are left. Complete records are kept. An incomplete one is

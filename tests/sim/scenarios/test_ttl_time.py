@@ -46,7 +46,6 @@ def restart_all(world):
     elect(world)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("change", [transfer, kill_leader, restart_all])
 def test_a_key_expires_although_the_leader_changes_more_often(change):
     world = cluster_with_key(3)

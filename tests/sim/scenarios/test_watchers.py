@@ -56,7 +56,6 @@ def snapshot_for_a_follower(world):
     fall_behind(world, Traffic(world), some_follower(world))
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("event", "begins_anew"),
     [

@@ -142,6 +142,7 @@ def test_fish_completes(folder: Path, typed: str, completed: list[str]) -> None:
     assert sorted(line.split("\t")[0] for line in found) == completed
 
 
+@pytest.mark.powershell
 @pytest.mark.skipif(POWERSHELL is None, reason="needs PowerShell")
 @pytest.mark.thorough
 @pytest.mark.parametrize(

@@ -17,7 +17,6 @@ from minicloud.node import errors
 FIRST, SECOND, THIRD = (f"127.0.0.1:900{number}" for number in (1, 2, 3))
 
 
-@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize("server", [FIRST, SECOND])
 @pytest.mark.parametrize("key", ["foo", "a//b", "a/../b", "/x", "%2Fx", "ключ", ".", "..", "a b?c#d&e", "é" * 512])
 def test_every_key_can_be_written_and_read_through_any_node(network, cluster, server, key) -> None:

@@ -41,7 +41,6 @@ VALID = {
 }  # fmt: skip
 
 
-@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize(("data", "method", "target", "body"), VALID.values(), ids=list(VALID))
 def test_a_valid_request_may_arrive_at_once_or_byte_by_byte(stage, data, method, target, body):
     stage.exchange(data)

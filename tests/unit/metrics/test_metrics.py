@@ -127,7 +127,6 @@ HISTOGRAMS = [
 ]
 
 
-@pytest.mark.thorough(but_first=4)
 @pytest.mark.parametrize("name", [*COUNTERS, *GAUGES, *(f"{name}_count" for name in HISTOGRAMS)])
 def test_these_metrics_exist_from_the_start(metrics: Metrics, name: str) -> None:
     assert name in samples(metrics)

@@ -181,7 +181,6 @@ def test_a_manually_added_learner_that_lost_its_disk_joins_as_a_new_instance():
     world.until(lambda: world.configuration.get("n4").instance_id == second.instance_id, 5.0)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("has_lost_disk", [False, True], ids=["at a new address", "with an empty disk"])
 def test_a_manually_added_learner_that_asks_to_join_again_stays_a_learner(has_lost_disk):
     """The node itself does not know that it was added with ``cloudctl join --learner``, and asks for a vote."""

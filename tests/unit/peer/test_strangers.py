@@ -202,7 +202,6 @@ def test_a_flood_of_strangers_replaces_the_oldest_handshakes_and_does_not_affect
     assert len(lone.warnings()) <= 2, "one warning for the whole flood"
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     "line",
     [

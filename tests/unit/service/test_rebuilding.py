@@ -58,7 +58,6 @@ def test_only_a_member_of_an_older_version_is_asked_again_without_the_limit(resp
     assert [json.loads(request.body).get("only") for (_, base), request in sent if base == A] == limits
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("response", [connection_refused(), status(), status("a-cluster"), "silence"])
 def test_a_damaged_data_folder_is_not_changed_if_no_member_adds_the_node(response: object) -> None:
     startup, damage = damaged()

@@ -87,7 +87,6 @@ def test_the_segment_that_a_start_after_a_crash_begins_is_missed_too():
         open_storage(files)
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_zeroed", [False, True])
 def test_after_a_clean_stop_no_byte_of_an_entry_can_go_unnoticed(is_zeroed):
     files = stopped(3)
@@ -256,7 +255,6 @@ def test_the_record_of_an_earlier_instance_is_ignored():
     assert open_storage(files).recovered.entries == ()
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("work", [first_write, recover])
 def test_a_crash_at_any_step_causes_no_false_alarm(work):
     def run(files: MemoryFiles) -> None:

@@ -103,7 +103,6 @@ def test_the_log_continues_after_many_restarts(files):
         assert storage.recovered.entries == tuple(entries(1, first + 2))
 
 
-@pytest.mark.thorough(but_first=1)
 def test_the_largest_entry_fits_and_a_larger_one_raises(files):
     storage = open_storage(files)
     large = CommandEntry(1, 1, Put("k", bytes(MAX_VALUE_BYTES_LIMIT)))

@@ -203,7 +203,6 @@ def test_the_response_to_a_forwarded_admin_request_names_both_nodes(world):
     assert response["Minicloud-Node"] == world.id_of("leader")
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("path", ["/raft/join", "/raft/remove", "/raft/transfer"])
 def test_admin_requests_need_the_token(make_world, path, node):
     world = make_world(auth_token="t")

@@ -72,7 +72,6 @@ def test_a_restore_brings_back_what_the_backup_has_and_nothing_else(world, node)
     assert world.ask("GET", "/kv/kept?format=json").json["create_revision"] == response.json["revision"]
 
 
-@pytest.mark.thorough(but_first=1)
 def test_many_keys_are_restored_through_any_node(world, node):
     world.fill(MANY)
     backup = download(world, node)
@@ -104,7 +103,6 @@ def test_a_backup_of_nothing_empties_the_store(world):
     assert contents(world) == {}
 
 
-@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     ("damage", "reason"),
     [
@@ -134,7 +132,6 @@ def test_a_cut_or_damaged_backup_changes_nothing(world, node, damage, reason):
     assert world.node(node).store.staged is None, "the staged keys are dropped at once"
 
 
-@pytest.mark.thorough(but_first=1)
 def test_a_client_that_leaves_in_the_middle_changes_nothing(world, node):
     world.fill(MANY)
     backup = download(world)

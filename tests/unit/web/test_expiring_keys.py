@@ -33,7 +33,6 @@ def test_a_key_shows_its_remaining_time_and_expires_after_its_ttl(world, node):
     assert world.ask("GET", "/kv/a", node=node).problem == "key_not_found"
 
 
-@pytest.mark.thorough(but_first=1)
 def test_a_put_renews_the_ttl_or_makes_the_key_permanent(world, node):
     world.put("a?ttl=3s", node=node)
     world.pass_time(2)
@@ -54,7 +53,6 @@ def test_an_add_does_not_renew_the_ttl(world, node):
     assert 0.8 < left_s(world, "n") < 1.1
 
 
-@pytest.mark.thorough(but_first=1)
 def test_transactions_and_imports_can_write_keys_with_a_ttl(world, node):
     body = b'{"then":[{"put":{"key":"a","value":"x","ttl":"3s"}}]}'
     world.ask("POST", "/txn", {"Content-Type": "application/json"}, body, node=node)

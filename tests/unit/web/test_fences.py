@@ -24,7 +24,6 @@ def fenced(target, lock, revision):
     return f"{target}{'&' if '?' in target else '?'}fence={lock}:{revision}"
 
 
-@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(("method", "target", "headers", "body"), WRITES)
 def test_a_write_succeeds_only_while_the_lock_is_held(world, node, method, target, headers, body):
     world.put("a", b"1")

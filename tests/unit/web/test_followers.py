@@ -261,7 +261,6 @@ def test_connections_to_the_leader_are_reused(scripted_forwarding):
     assert scripted_forwarding.network.dialled == ["127.0.0.1:9001"]
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("proof", "code"), [("ours", 200), ("", 503)])
 def test_members_can_forward_writes_while_all_connections_of_the_leader_are_in_use(make_scripted, proof, code):
     scripted = make_scripted(max_connections=4, member_proof=proof)

@@ -24,7 +24,6 @@ WRITES = [
 ]
 
 
-@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize("before", [None, b"1"], ids=["new", "old"])
 @pytest.mark.parametrize(("method", "target", "headers", "body"), WRITES)
 def test_a_repeated_request_gets_the_first_outcome_from_any_node(world, before, method, target, headers, body):

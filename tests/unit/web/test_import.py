@@ -53,7 +53,6 @@ def test_a_batch_is_one_log_entry(scripted):
     assert [put[0] for command in commands for put in command.puts] == keys
 
 
-@pytest.mark.thorough(but_first=1)
 def test_any_node_imports_many_lines(world, node):
     keys = [f"{number:05}" for number in range(3 * MAX_IMPORTED_KEYS)]
     assert load(world, lines_of(*keys), node).json["written"] == len(keys)
@@ -65,7 +64,6 @@ def test_an_import_can_be_empty(world, node):
         assert load(world, body, node).json["written"] == 0
 
 
-@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     ("line", "reason"),
     [

@@ -187,7 +187,6 @@ def test_a_prefix_selects_the_keys_that_begin_with_it(odd_world, node):
         assert page(odd_world, node, prefix=prefix, flags="&count")["count"] == len(expected)
 
 
-@pytest.mark.thorough(but_first=1)
 def test_start_is_inclusive_and_compares_bytes(odd_world, node):
     for start in ODD_PREFIXES:
         expected = by_bytes(key for key in ODD_KEYS if key.encode() >= start.encode())

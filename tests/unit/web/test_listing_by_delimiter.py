@@ -85,7 +85,6 @@ def test_without_a_delimiter_there_are_no_prefixes(odd_world):
     assert list(odd_world.ask("GET", "/kv").json) == ["items", "revision", "next_cursor"]
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("limit", [1, 2, 3, 1000])
 def test_a_client_that_lists_all_prefixes_finds_every_key(odd_world, limit, node):
     """Some keys have empty segments, or the same name as a prefix."""

@@ -68,7 +68,6 @@ def test_a_client_with_an_outdated_copy_gets_the_value_at_once(world, node):
     assert Poll(world, node=node, headers=old).response().code == 404
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     ("name", "is_current", "status"),
     [("If-None-Match", True, 304), ("If-None-Match", False, 200), ("If-Match", True, 304), ("If-Match", False, 412)],

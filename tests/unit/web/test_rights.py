@@ -260,7 +260,6 @@ def test_a_prefix_token_learns_and_changes_nothing_outside_its_prefixes(stage, r
     assert stage.state == before
 
 
-@pytest.mark.thorough(but_first=6)
 @pytest.mark.parametrize("route", GUARDED)
 def test_a_prefix_token_works_inside_its_prefixes_and_learns_nothing_else_there(stage, route, node):
     hidden = stage.hidden

@@ -253,7 +253,6 @@ def test_an_invalid_tag_on_get_is_rejected(world, tag):
     assert world.ask("GET", "/kv/a", {"If-None-Match": tag}).problem == "bad_condition"
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("name", "check"), [(b"if-match", mismatched), (b"if-none-match", not_modified)])
 def test_a_condition_full_of_spaces_takes_no_time(name, check):
     """If the time grew with the square of their number, this test would take hours."""

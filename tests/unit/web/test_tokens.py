@@ -96,7 +96,6 @@ def test_a_backup_has_no_tokens_and_a_restore_keeps_them(world):
     world.put("a", headers=app)
 
 
-@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
     ("method", "target", "headers", "body"),
     [

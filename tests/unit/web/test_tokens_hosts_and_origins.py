@@ -73,7 +73,6 @@ def test_the_token_is_checked_before_the_body_is_read(guarded, node):
     assert connection.closing
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     "host",
     [
