@@ -1,4 +1,4 @@
-"""That the benchmark counts what it claims to count. ``.ci/run`` also runs the command in ``docs/benchmarks.md``."""
+"""That the benchmark counts what it claims to count. ``.ci/run benchmarks`` runs the command in ``docs/benchmarks.md``."""
 
 import shutil
 from functools import partial

@@ -1,23 +1,10 @@
-"""Packages import only from lower layers (the rules are in pyproject.toml), and nothing imports a test."""
+"""Nothing imports a test. The layers of the packages are in pyproject.toml, for ``lint-imports``."""
 
 import re
-import subprocess
-import sys
 from pathlib import Path
 
-import pytest
-
 TOP = Path(__file__).parents[2]
-LINT = "import sys; from importlinter.cli import lint_imports; sys.exit(lint_imports(no_cache=True))"
 IMPORT = re.compile(r"^ *(?:from tests\b\S* import (?:\([^)]*\)|.*)|import tests\b.*)", re.MULTILINE)
-
-
-@pytest.mark.thorough
-def test_packages_import_only_from_lower_layers() -> None:
-    checked = subprocess.run(
-        [sys.executable, "-X", "utf8", "-c", LINT], cwd=TOP, capture_output=True, encoding="utf-8", check=False
-    )
-    assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
 def test_nothing_imports_a_test() -> None:

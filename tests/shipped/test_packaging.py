@@ -114,6 +114,7 @@ READY += " { journalctl --no-pager --unit minicloud; exit 1; }\n"
 
 
 @pytest.mark.thorough
+@pytest.mark.systemd
 def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path: Path) -> None:
     in_production = examples("docs/production.md")
     blocks = {found.block.mark: found.block.text for found in [*in_production, *examples("docs/deployment.md")]}

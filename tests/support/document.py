@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from functools import cache
 from itertools import pairwise
 
 from attrs import frozen
@@ -33,10 +32,6 @@ GUIDES = (
 """In reading order."""
 
 _FENCE = re.compile(r"^ *```(?P<language>\w*) ?(?P<mark>[^\n]*)\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
-_CODE = re.compile(r"`(?P<text>[^`\n]+)`")
-_COMMAND = re.compile(r"(?:\w+=\S+ )*(?:\.|cloudctl|curl|docker|kill|pip|python|systemctl|twistd?) .+")
-_MENTION = re.compile(r"cloudctl \w+|.*(?<!-X) [A-Z_]{2,}(?: .*)?")
-"""Only the name of a command, or a command with a placeholder such as ``FILE``. Nobody types these as they stand."""
 _HEADING = re.compile(r"^#+ (?P<title>.+)$", re.MULTILINE)
 _LINK = re.compile(r"\]\((?P<target>[^)\s]+)\)|<(?:img|source)\b[^>]*\b(?:src|srcset)=\"(?P<source>[^\"]+)\"")
 _LOCAL_PAGE = re.compile(r"<(?P<url>http://127\.0\.0\.1:900\d/[^>]*)>")
@@ -87,24 +82,7 @@ def examples(guide: str) -> list[Example]:
     """Return the examples of a guide, in order. An output, or commands for PowerShell, belong to the example before them."""
     found = blocks(guide)
     starts = [number for number, block in enumerate(found) if block.language not in ("powershell", "text")]
-    in_blocks = [_example(guide, found[start:stop]) for start, stop in pairwise([*starts, len(found)])]
-    return sorted([*in_blocks, *_commands_within_text(guide)], key=lambda example: example.block.line)
-
-
-def _commands_within_text(guide: str) -> Iterator[Example]:
-    """Yield the commands in sentences and tables, except mere mentions and those that are also in a block of any guide."""
-    text = _FENCE.sub(lambda block: "\n" * block[0].count("\n"), read(guide))
-    for found in _CODE.finditer(text):
-        is_complete = _COMMAND.fullmatch(found["text"]) and not _MENTION.fullmatch(found["text"])
-        if is_complete and found["text"] not in _commands_in_blocks():
-            block = Block("sh", "", found["text"], text.count("\n", 0, found.start()) + 1)
-            yield Example(guide, block, powershell=None, output=None)
-
-
-@cache
-def _commands_in_blocks() -> frozenset[str]:
-    scripts = [block.text for guide in GUIDES for block in blocks(guide) if block.language == "sh"]
-    return frozenset(command.strip() for script in scripts for command in re.split(r"&&|\n", script))
+    return [_example(guide, found[start:stop]) for start, stop in pairwise([*starts, len(found)])]
 
 
 def _example(guide: str, together: list[Block]) -> Example:

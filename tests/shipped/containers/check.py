@@ -2,8 +2,8 @@
 
     python tests/shipped/containers/check.py
 
-Each check prints a line. The first failure ends the program with status 1. Without a container engine, the status is 77, or
-1 if MINICLOUD_REQUIRE_CONTAINERS=1 is set. Checks that are impossible here (because images cannot be downloaded, or an old
+Each check prints a line. The first failure ends the program with status 1, and so does a missing container engine.
+Checks that are impossible here (because images cannot be downloaded, or an old
 compose has no profiles) are listed at the end. The program uses ports 9001 to 9003 of 127.0.0.1, and 9090 and 3000 for
 monitoring. It has its own project name, so it does not touch your volumes, and it removes everything except the images.
 It needs Python 3.11. If cloudctl is installed, it is checked too.
@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import os
 import signal
 import subprocess
 import sys
@@ -40,10 +39,6 @@ from tests.shipped.containers.monitoring import check_files, check_profile
 from tests.shipped.containers.nodes import PORTS, are_free, member
 from tests.shipped.containers.report import CheckFailed, check, say, skip, summary, wait_for
 from tests.shipped.containers.walkthrough import check_cloudctl, check_guide, check_keys, check_membership, check_status
-
-NO_ENGINE = 77
-REQUIRE = "MINICLOUD_REQUIRE_CONTAINERS"
-"""The environment variable that makes a missing engine a failure."""
 
 
 def run_checks(engine: Engine) -> None:
@@ -95,21 +90,12 @@ def show_logs(engine: Engine) -> None:
         print(f"--- {container[:12]}\n{logs.stdout}{logs.stderr}", file=sys.stderr, flush=True)
 
 
-def without_engine() -> int:
-    """Print that there is no engine, and return the exit status."""
-    problem = "no container engine works here; tried docker with docker compose, and podman with podman-compose"
-    if os.environ.get(REQUIRE, "") in ("", "0"):
-        say(f"{problem} ({REQUIRE}=1 makes that a failure)")
-        return NO_ENGINE
-    say(f"{problem}. {REQUIRE} is set: install and start an engine, or unset the variable")
-    return 1
-
-
 def main() -> int:
     """Run all checks, clean up, and return the exit status."""
     engine = find_engine()
     if engine is None:
-        return without_engine()
+        say("no container engine works here; tried docker with docker compose, and podman with podman-compose")
+        return 1
     say(f"{engine.name}, project {engine.project}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     began, passed = time.monotonic(), False

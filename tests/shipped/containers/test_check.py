@@ -12,34 +12,18 @@ from tests.shipped.containers.nodes import PORTS
 from tests.support.processes import TOP
 
 
-def run_without_engine(folder: Path, **environment: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, str(Path(__file__).with_name("check.py"))]
-    variables = {"PATH": str(folder), **environment}
-    return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
-
-
-@pytest.mark.thorough(but_first=1)
-@pytest.mark.parametrize("required", ["", "0"])
-def test_without_an_engine_it_exits_with_77_and_one_line(tmp_path: Path, required: str) -> None:
-    done = run_without_engine(tmp_path, MINICLOUD_REQUIRE_CONTAINERS=required)
-    assert done.returncode == 77
-    (line,) = (done.stdout + done.stderr).splitlines()
-    assert line.startswith("no container engine works here")
-    assert "MINICLOUD_REQUIRE_CONTAINERS=1 makes that a failure" in line
-
-
 @pytest.mark.thorough
-def test_without_a_required_engine_it_fails(tmp_path: Path) -> None:
-    done = run_without_engine(tmp_path, MINICLOUD_REQUIRE_CONTAINERS="1")
+def test_without_an_engine_it_fails_with_one_line(tmp_path: Path) -> None:
+    command = [sys.executable, str(Path(__file__).with_name("check.py"))]
+    done = subprocess.run(command, env={"PATH": str(tmp_path)}, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1
     (line,) = (done.stdout + done.stderr).splitlines()
-    assert "MINICLOUD_REQUIRE_CONTAINERS is set" in line
-    assert "install and start an engine" in line
+    assert line.startswith("no container engine works here")
 
 
 def test_the_settings_in_the_shipped_files_are_found() -> None:
     assert image.base_image().startswith("python:")
-    assert {"pytest", "hypothesis", "mypy"} <= set(image.packages_for_tests())
+    assert {"pytest", "hypothesis"} <= set(image.packages_for_tests())
     assert monitoring.image_of("prometheus").startswith("docker.io/prom/prometheus:")
     assert monitoring.image_of("grafana").startswith("docker.io/grafana/grafana:")
     assert monitoring.targets() == [f"{node}:9001" for node in PORTS]

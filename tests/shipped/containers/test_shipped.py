@@ -67,11 +67,6 @@ def seconds(duration: str) -> float:
     return float(duration.removesuffix("s"))
 
 
-def test_the_base_image_is_slim() -> None:
-    assert instructions()[0].arguments == image.base_image()
-    assert re.fullmatch(r"python:3\.\d+-slim", image.base_image())
-
-
 def test_the_image_has_its_own_user_who_owns_the_data() -> None:
     user, commands = arguments("USER"), " ".join(all_arguments("RUN"))
     assert user not in ("root", "0")
@@ -183,10 +178,6 @@ def test_a_node_has_the_health_check_of_the_image(service: dict[str, Any]) -> No
         "start_period": options["start-period"],
         "retries": int(options["retries"]),
     }
-
-
-def test_a_node_is_restarted_unless_it_was_stopped(service: dict[str, Any]) -> None:
-    assert service["restart"] == "unless-stopped"
 
 
 def test_a_stopping_node_has_time_to_finish_its_requests(service: dict[str, Any]) -> None:

@@ -56,9 +56,8 @@ ELSEWHERE = {
     "vault": "tests/tools/test_vault.py",
     "patroni": "tests/tools/test_patroni.py",
     "py-consul": "tests/tools/test_py_consul.py",
-    "check": ".ci/run",
-    "containers": ".ci/run",
-    "slow": ".ci/run",
+    "check": ".ci/stages.sh",
+    "slow": ".ci/stages.sh",
 }
 """Marks of commands that need root, a network, a container engine, other tools or much time, or never end, and the file that runs them."""
 

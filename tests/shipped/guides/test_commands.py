@@ -18,7 +18,7 @@ UPDATES = os.environ.get("MINICLOUD_UPDATE_GUIDES") == "1"
 """Write changed outputs into the guides. Read the diff before you commit it."""
 
 
-@pytest.fixture(scope="module", params=["bash", "PowerShell"])
+@pytest.fixture(scope="module", params=["bash", pytest.param("PowerShell", marks=pytest.mark.powershell)])
 def session(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session]:
     powershell = None if request.param == "bash" else shutil.which("pwsh")
     if request.param == "PowerShell" and powershell is None:

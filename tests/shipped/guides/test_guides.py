@@ -115,6 +115,7 @@ def test_commands_that_do_not_run_here_are_tested_elsewhere(example: document.Ex
 
 
 @pytest.mark.thorough
+@pytest.mark.powershell
 def test_the_powershell_commands_have_valid_syntax() -> None:
     if POWERSHELL is None:
         pytest.skip("PowerShell is not installed")

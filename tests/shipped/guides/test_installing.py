@@ -23,6 +23,8 @@ pytestmark = pytest.mark.thorough
 
 EXAMPLES = {example.block.mark: example for example in examples("README.md")}
 
+SHELLS = ["sh", pytest.param("PowerShell", marks=pytest.mark.powershell)]
+
 LIKE_WINDOWS = "function py { python3 @args; ln -s bin .venv/Scripts }\n"
 """The Python launcher, and the folder with scripts where Windows has it."""
 
@@ -97,14 +99,14 @@ def check_cluster(folder: Path, command: list[str], port: int, variables: dict[s
         assert b"<html" in ask_once(port, "GET", "/dashboard").body
 
 
-@pytest.mark.parametrize("shell", ["sh", "PowerShell"])
+@pytest.mark.parametrize("shell", SHELLS)
 def test_one_line_installs_and_starts_a_cluster(shell: str, clone: Path) -> None:
     port = free_range()  # another cluster of this machine may run on the default ports
     check_cluster(clone, in_shell(shell, "install", f"--port {port}"), port, offline())
     assert list(clone.glob(".venv/*/cloudctl*"))
 
 
-@pytest.mark.parametrize("shell", ["sh", "PowerShell"])
+@pytest.mark.parametrize("shell", SHELLS)
 def test_one_line_installs_and_runs_tests(shell: str, clone: Path) -> None:
     output = run(in_shell(shell, "check"), clone, offline(PYTEST_ADDOPTS=SOME_TESTS))
     assert list(clone.glob(".venv/*/cloudctl*"))

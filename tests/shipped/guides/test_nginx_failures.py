@@ -80,7 +80,7 @@ def received(nodes: list[ScriptedNode]) -> list[tuple[str, str, bytes]]:
     return sorted(request for node in nodes for request in node.requests)
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("method", ["GET", *WRITES])
 def test_no_request_fails_during_a_rolling_restart(proxy: Proxy, nodes: list[ScriptedNode], method: str) -> None:
     body = b"" if method == "GET" else bytes(100_000)

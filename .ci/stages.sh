@@ -1,0 +1,178 @@
+# shellcheck shell=bash
+# The stages of .ci/run. Each fails at its first error.
+
+SEEDS=200 # all of them must run
+MIN_COVERAGE=95 # per cent of lines and branches, in each of the lower layers
+
+# Runs the blocks of the guides with this mark, as they are written. Only the README's .venv becomes ours, to leave yours alone.
+follow_guides() {
+  # shellcheck disable=SC2016 # the script expands it
+  sed -n "/^\`\`\`sh $1\$/,/^\`\`\`\$/{/^\`\`\`/!p}" "${@:2}" | sed 's/\.venv/"$VIRTUAL_ENV"/g' | grep . >"$WORK/$1.sh"
+  bash -e "$WORK/$1.sh"
+}
+
+# Runs those of these tests that the stage "quick" leaves out, or runs with fewer examples.
+the_rest() {
+  need_extra test
+  python -m pytest --no-skips --the-rest -m 'not powershell and not systemd' "$@"
+}
+
+# The default stages
+
+stage_quick() {
+  need_programs
+  need_browser chromium-headless-shell
+  PYTEST_ADDOPTS="--no-skips ${PYTEST_ADDOPTS:-}" follow_guides check README.md
+  touch "$WORK/test-$DEPENDENCIES.done"
+}
+
+stage_lint() {
+  need_extra test
+  need_extra lint
+  need_conda linters actionlint=1.7.12 shellcheck=0.11.0
+  mypy --platform win32 --cache-dir .mypy_cache/win32 & # mypy discards the cache of another platform
+  local status=0 windows=$!
+  ruff check minicloud twisted tests || status=1
+  ruff format --check minicloud twisted tests || status=1
+  lint-imports --no-cache || status=1
+  shellcheck --external-sources .ci/run .ci/*.sh || status=1
+  actionlint .github/workflows/*.yml || status=1
+  mypy || status=1
+  wait "$windows" || status=1
+  return "$status"
+}
+
+stage_memory() {
+  need_programs
+  the_rest tests/unit tests/sim
+}
+
+# Takes every folder that has no stage of its own.
+stage_processes() {
+  need_programs
+  need_load_generators
+  the_rest tests --ignore=tests/{unit,sim,dashboard,shipped,tools}
+}
+
+stage_browser() {
+  need_browser chromium-headless-shell
+  the_rest tests/dashboard
+}
+
+stage_guides() {
+  need_programs
+  the_rest tests/shipped
+  PYTEST_ADDOPTS='' follow_guides slow docs/testing.md
+}
+
+# The versions of the tools are those in docs/consul.md. Their sessions end in real time, so only two tests run at once.
+stage_consul() {
+  need_debian curl
+  need_conda consul consul=1.7.3 opentofu=1.11.5 traefik=3.7.1
+  need_pip py-consul==1.8.0
+  the_rest -n 2 tests/tools --ignore=tests/tools/test_{patroni,vault}.py
+}
+
+# New seeds, so that each check tests something that no earlier one has tested.
+stage_seeds() {
+  need_extra test
+  python -m tests.sim --first fresh --seeds "$SEEDS"
+}
+
+# In a run of its own, because measuring makes the simulated clusters of the other tests several times slower.
+stage_coverage() {
+  need_extra test
+  export COVERAGE_FILE="$WORK/coverage"
+  python -m pytest --no-skips -n 2 --cov --cov-report= tests/unit/{raft,kv,storage,wire} tests/unit/node/test_quota.py
+  local package
+  for package in raft kv storage wire; do
+    python -m coverage report --include="minicloud/$package/*" --fail-under="$MIN_COVERAGE"
+  done
+}
+
+# The other stages use the system's Python. The image has a newer one, whose garbage collector differs.
+stage_image_python() {
+  local python="$WORK/image-python/bin/python"
+  once image-python conda_forge "$WORK/image-python" "python=$(sed -n 's/^FROM python:\([0-9.]*\)-slim$/\1/p' Dockerfile)" pip
+  once "image-python-$DEPENDENCIES" "$python" -m pip install --no-compile -e . "${PYTEST[@]}"
+  "$python" -m pytest --no-skips tests/unit/{kv,http} tests/cluster/test_{failover,cloudctl,life}.py
+}
+
+# The extra "test" would need newer versions of minicloud's own dependencies. Most tests need only these.
+PYTEST=(pytest pytest-twisted pytest-xdist hypothesis)
+
+stage_lowest() {
+  local python="$WORK/lowest/bin/python"
+  sed -nE '/^install_requires/,/^$/s/^ +([a-z-]+)[^ ]* >=([0-9.]+)[^;]*/\1==\2/p' setup.cfg | grep . >"$WORK/lowest.txt"
+  once lowest new_environment "$WORK/lowest"
+  once "lowest-$DEPENDENCIES" "$python" -m pip install --no-compile --constraint "$WORK/lowest.txt" -e . "${PYTEST[@]}"
+  need_programs
+  "$python" -m pytest --no-skips tests/unit/{cli,client,config,consul,http,inputs,metrics,peer,service,wire} \
+    tests/unit/web/test_{keys,single_keys,admin,followers}.py tests/cluster/test_{failover,cloudctl,life}.py
+}
+
+# The costly stages
+
+# Under root, Patroni and PostgreSQL run as nobody. So all users may read their folder, and it has a Python of its own.
+stage_patroni() {
+  umask 022
+  chmod a+x "$WORK"
+  once patroni-python conda_forge "$WORK/patroni" postgresql python=3.12 pip
+  once patroni "$WORK/patroni/bin/python" -m pip install 'patroni[consul]==4.1.5' py-consul==1.8.0 'psycopg[binary]'
+  PATH="$VIRTUAL_ENV/bin:$WORK/patroni/bin:$PATH"
+  the_rest -n 2 tests/tools/test_patroni.py
+}
+
+stage_vault() {
+  need_conda vault vault=2.0.1
+  the_rest -n 2 tests/tools/test_vault.py
+}
+
+stage_powershell() {
+  need_programs
+  has pwsh || need_conda powershell powershell
+  the_rest -m powershell
+}
+
+stage_systemd() {
+  need_debian curl ip=iproute2 systemd-nspawn=systemd-container systemctl=systemd
+  the_rest -m systemd tests/shipped
+}
+
+# The stage "browser" uses a build without windows, which needs half the time.
+stage_chromium() {
+  need_browser chromium
+  need_extra test
+  python -m pytest --no-skips --thorough tests/dashboard
+}
+
+stage_benchmarks() {
+  need_extra test
+  need_load_generators
+  need_conda consul consul=1.7.3 opentofu=1.11.5 traefik=3.7.1
+  follow_guides slow docs/benchmarks.md
+}
+
+stage_floods() {
+  need_extra test
+  python -m tests.attack
+}
+
+stage_planted() {
+  need_extra test
+  python -m tests.sim.planted
+}
+
+# Runs three nodes, and the tests of the code that differs on Windows.
+stage_windows() {
+  [ -x "${MINICLOUD_WINDOWS_PYTHON:-}" ] || fail "set MINICLOUD_WINDOWS_PYTHON to a program that runs Windows' Python with this clone"
+  "$MINICLOUD_WINDOWS_PYTHON" -m pytest --no-skips -n 0 tests/cluster/test_windows.py tests/unit/http/test_tcp.py \
+    tests/unit/storage/test_{real_files,files_contract}.py tests/unit/service/test_{console,resources}.py tests/unit/cli/test_backups.py
+}
+
+# Checks the image and compose.yml. Debian's podman-compose is too old for profiles. With Docker, this one is not used.
+stage_containers() {
+  need_extra test
+  need_pip 'podman-compose >=1.3, <2'
+  ${MINICLOUD_WITH_CONTAINERS:+"$MINICLOUD_WITH_CONTAINERS"} python tests/shipped/containers/check.py
+}

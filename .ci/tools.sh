@@ -1,0 +1,104 @@
+# shellcheck shell=bash
+# Installs what the stages need. Each function does nothing if its tool is there, and fails if it cannot be installed.
+# Debian's packages go to the machine, everything else to $WORK.
+
+export VIRTUAL_ENV="$WORK/venv" PIP_DISABLE_PIP_VERSION_CHECK=1
+export PATH="$VIRTUAL_ENV/bin:$PATH:/usr/sbin:/sbin:$WORK/unpacked/usr/bin:$WORK/unpacked/usr/sbin"
+
+fail() {
+  echo "$*" >&2
+  exit 1
+}
+
+has() { command -v "$1" >/dev/null; }
+as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi; }
+
+# Runs a command unless it has succeeded before under this name.
+once() {
+  [ -e "$WORK/$1.done" ] && return
+  "${@:2}" || fail "could not install $1"
+  touch "$WORK/$1.done"
+}
+
+apt_get() { as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"; }
+
+# Arguments: PROGRAM, or PROGRAM=PACKAGE if their names differ.
+need_debian() {
+  local tool missing=()
+  for tool; do has "${tool%=*}" || missing+=("${tool#*=}"); done
+  ((${#missing[@]})) || return 0
+  once package-lists apt_get update
+  apt_get install -y --no-install-recommends "${missing[@]}" >/dev/null || fail "could not install ${missing[*]}"
+  for tool; do has "${tool%=*}" || fail "${tool#*=} is installed, but ${tool%=*} is not on the PATH"; done
+}
+
+# Like need_debian, but only unpacks the packages. Installing them would start servers.
+need_unpacked() {
+  local tool
+  for tool; do
+    has "${tool%=*}" && continue
+    once package-lists apt_get update
+    (cd "$WORK" && apt-get download -qq "${tool#*=}" && dpkg -x "${tool#*=}"_*.deb unpacked) || fail "could not unpack ${tool#*=}"
+  done
+}
+
+# Arguments: a folder, then packages.
+conda_forge() { micromamba create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "${@:2}"; }
+
+# Arguments: a name for the environment, then packages.
+need_conda() {
+  once "$1" conda_forge "$WORK/$1" "${@:2}"
+  PATH="$PATH:$WORK/$1/bin"
+}
+
+find_python() {
+  local name
+  for name in python3.13 python3.12 python3.11 python3 python; do
+    if "$name" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+      command -v "$name"
+      return
+    fi
+  done
+  return 1
+}
+
+# Makes an empty environment in this folder.
+new_environment() {
+  find_python >/dev/null || { once package-lists apt_get update && apt_get install -y python3 python3-venv; }
+  local python
+  python=$(find_python) || fail "Python 3.11 or later is needed, with its module venv"
+  "$python" -m venv "$1" && hash -r
+}
+
+need_environment() { once environment new_environment "$VIRTUAL_ENV"; }
+
+# Changes with the dependencies, so that a folder that is kept gets the new ones.
+DEPENDENCIES=$(cksum setup.cfg | cut -d ' ' -f 1)
+
+# Installs minicloud with an extra.
+need_extra() {
+  need_environment
+  once "$1-$DEPENDENCIES" python -m pip install -e ".[$1]"
+}
+
+need_pip() {
+  need_environment
+  once "${1%%[ =]*}" python -m pip install "$1"
+}
+
+# The programs that tests in many folders run: shells for completion, HTTP clients, and what checks the example configs.
+need_programs() {
+  need_debian git curl wget zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
+  need_unpacked promtool=prometheus nginx
+  need_pip 'kubernetes-validate >=1.33, <2'
+}
+
+need_browser() {
+  [ -n "${MINICLOUD_BROWSER:-}" ] || need_debian "$1"
+  export MINICLOUD_BROWSER=${MINICLOUD_BROWSER:-$1}
+}
+
+need_load_generators() {
+  need_debian wrk h2load=nghttp2-client
+  need_unpacked etcd=etcd-server
+}

@@ -1,0 +1,86 @@
+"""``.ci/run`` cannot pass by accident."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.processes import TOP
+
+pytestmark = [pytest.mark.thorough, pytest.mark.skipif(sys.platform != "linux", reason="the script is for Linux")]
+
+SHELL_TOOLS = "awk bash cksum cut dirname env grep id mkdir mktemp realpath rm sed tail timeout touch"
+
+SKIPS = """
+import pytest
+
+@pytest.mark.skip(reason="needs Windows")
+def test_platform(): ...
+
+@pytest.mark.skip(reason="needs zsh")
+def test_marked(): ...
+
+def test_inside(): pytest.skip("nginx is not installed")
+
+@pytest.mark.xfail
+def test_expected(): assert False
+"""
+
+
+@pytest.fixture
+def gate(tmp_path):
+    """Return a function that runs a copy of the script on a machine with no tools, and with nothing that could install them."""
+    shutil.copytree(TOP / ".ci", tmp_path / ".ci", ignore=shutil.ignore_patterns("logs"))
+    for name in ("setup.cfg", "Dockerfile", "README.md"):
+        shutil.copy(TOP / name, tmp_path)
+    (tmp_path / "bin").mkdir()
+    for name in SHELL_TOOLS.split():
+        (tmp_path / "bin" / name).symlink_to(shutil.which(name))
+
+    def run(*stages):
+        command, variables = ["bash", ".ci/run", *stages], {"PATH": str(tmp_path / "bin")}
+        return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+
+    return run
+
+
+def results(output):
+    table = output.rpartition("\nstage ")[2].partition("\n\n")[0]
+    return {line[:13].strip(): line[13:22].strip() for line in table.splitlines()[1:]}
+
+
+def test_every_stage_fails_without_its_tools(gate):
+    done = gate("all")
+    found = set(results(done.stdout).values())
+    assert (done.returncode, found) == (1, {"failed"}), done.stdout
+    assert done.stdout.splitlines()[-1].startswith(f"0 passed, {len(results(done.stdout))} failed, 0 skipped")
+
+
+def test_a_stage_ends_at_its_first_error_and_the_next_one_runs(gate, tmp_path):
+    with (tmp_path / ".ci/stages.sh").open("a") as stages:
+        stages.write("stage_lint() { false; echo '9 passed in 1.0s'; }\n")
+        stages.write("stage_seeds() { echo '3 passed, 2 skipped, 5 deselected in 1.0s'; }\n")
+    done = gate("lint", "seeds")
+    found = results(done.stdout)
+    assert [found[stage] for stage in ("lint", "seeds", "quick")] == ["failed", "passed", "not run"]
+    assert done.stdout.splitlines()[-1].startswith("3 passed, 1 failed, 2 skipped")
+    assert (done.returncode, gate("seeds").returncode, gate("sedes").returncode) == (1, 0, 2)
+
+
+def test_only_the_platform_is_a_reason_to_skip(tmp_path):
+    (tmp_path / "test_skips.py").write_text(SKIPS)
+    (tmp_path / "test_module.py").write_text("import pytest; pytest.importorskip('a_missing_module')")
+    options = ["-q", "-p", "tests.support.skips", "--no-skips", "--continue-on-collection-errors"]
+    variables = os.environ | {"PYTHONPATH": str(TOP), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""}
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *options],
+        cwd=tmp_path,
+        env=variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 1
+    assert done.stdout.splitlines()[-1].startswith("2 failed, 1 skipped, 2 errors"), done.stdout
