@@ -8,11 +8,12 @@
         kv["greeting"] = b"hello"
 
 The clients use only the HTTP interface of a cluster. They share all code that does no I/O: ``methods`` has the API, ``routing`` chooses the
-server for each request, ``watching`` follows changes, ``locks``, ``leases`` and ``renewals`` hold locks and leases,
-``requests`` builds requests, and ``responses`` parses responses. ``transport`` explains how the same code runs in all three clients.
+server for each request, ``watching`` and ``mirrors`` follow changes, ``locks``, ``leases`` and ``renewals`` hold locks and
+leases, ``requests`` builds requests, and ``responses`` parses responses. ``transport`` explains how the same code runs in all three
+clients.
 
-The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. The second needs
-httpx, and the third needs Twisted. ``cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
+The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. Only the
+third needs Twisted. ``cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
 working.
 """
 

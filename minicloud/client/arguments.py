@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Callable
 from datetime import timedelta
+from math import inf, isnan
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar
 
 from minicloud.addresses import DEFAULT_SERVER
@@ -38,6 +39,13 @@ def seconds_of(name: str, duration: Duration) -> float:
     if not seconds > 0:
         raise ValueError(f"{name} must be more than 0 seconds, not {duration}")
     return seconds
+
+
+def seconds_to_wait(timeout_s: float | None) -> float:
+    """Return the limit of a wait; None stands for none. Raises ValueError."""
+    if timeout_s is not None and isnan(timeout_s):
+        raise ValueError("timeout_s must be a number of seconds")
+    return inf if timeout_s is None else timeout_s
 
 
 def duration_text(name: str, duration: Duration | None) -> str | None:

@@ -8,16 +8,15 @@ from collections.abc import Iterable
 from copy import copy
 from functools import partial
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Generic, Self, TypeVar
 from weakref import WeakKeyDictionary
-
-import httpx
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.arguments import Duration, FilePath, reading_environment
+from minicloud.client.asyncio_transport import AsyncioTransport
 from minicloud.client.base_transport import trusting
+from minicloud.client.call_queue import CALLS_AT_ONCE, HTTPX_CALLS_AT_ONCE, CallQueue
 from minicloud.client.errors import ClientError, LockTaken
-from minicloud.client.httpx_transport import CLIENT_OPTIONS, AsyncTransport, ConnectionsByLoop, connection_options
 from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
 from minicloud.client.methods import Methods
@@ -25,10 +24,20 @@ from minicloud.client.renewals import Renewed
 from minicloud.client.requests import ClientRequest
 from minicloud.client.servers import parse_servers
 from minicloud.client.transport import NodeResponse
-from minicloud.client.turns import Turns
 from minicloud.durations import DEFAULT_TIMEOUT_S
 
+if TYPE_CHECKING:
+    import httpx
+
+    from minicloud.client.httpx_transport import AsyncTransport
+
 _State = TypeVar("_State", bound=Renewed)
+
+
+def _through_httpx(transport: httpx.AsyncBaseTransport) -> AsyncTransport:
+    from minicloud.client.httpx_transport import AsyncTransport  # Imported late, because httpx loads slowly.
+
+    return AsyncTransport(transport)
 
 
 class AsyncClient(Methods):
@@ -56,13 +65,10 @@ class AsyncClient(Methods):
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
         bases, ssl_context = parse_servers(servers), trusting(ca_file, ssl_context)
-        transport = transport or ConnectionsByLoop(
-            partial(httpx.AsyncHTTPTransport, **connection_options(bases, ssl_context))
-        )
-        self._http = httpx.AsyncClient(transport=transport, **CLIENT_OPTIONS)
-        self._httpx = AsyncTransport(self._http)
-        super().__init__(self._httpx, bases, token=token, timeout_s=timeout_s)
-        self._turns: WeakKeyDictionary[asyncio.AbstractEventLoop, Turns] | None = WeakKeyDictionary()
+        self._connections = AsyncioTransport(bases, ssl_context) if transport is None else _through_httpx(transport)
+        super().__init__(self._connections, bases, token=token, timeout_s=timeout_s)
+        self._at_once = CALLS_AT_ONCE if transport is None else HTTPX_CALLS_AT_ONCE
+        self._queues: WeakKeyDictionary[asyncio.AbstractEventLoop, CallQueue] | None = WeakKeyDictionary()
         """None in a copy whose calls do not queue."""
 
     from_env = reading_environment(__init__)
@@ -75,15 +81,15 @@ class AsyncClient(Methods):
 
     async def close(self) -> None:
         """Close all connections, and end all watches."""
-        await self._http.aclose()
-        self._httpx.interrupt_streams()
+        await self._connections.aclose()
+        await asyncio.sleep(0)  # The loop closes them in its next turn.
 
     async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
-        if self._turns is None or request.stays_open:
+        if self._queues is None or request.stays_open:
             return await super()._send(request, wait_s)
         loop = asyncio.get_running_loop()
-        turns = self._turns.get(loop) or self._turns.setdefault(loop, Turns())
-        return await turns.run(partial(self._router.call, request), self._timeout_s + wait_s)
+        queue = self._queues.get(loop) or self._queues.setdefault(loop, CallQueue(self._at_once))
+        return await queue.run(partial(self._router.call, request), self._timeout_s + wait_s)
 
     def lock(
         self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None
@@ -107,7 +113,7 @@ class AsyncClient(Methods):
 
     def _urgent(self) -> Self:
         urgent = copy(self)
-        urgent._turns = None
+        urgent._queues = None
         return urgent
 
 

@@ -1,4 +1,4 @@
-"""What the transports of ``Client`` and ``AsyncClient`` share: limits, the reasons for failed attempts, and the end of streams."""
+"""What the transports share: limits, waiting, the reasons for failed attempts, and the end of streams."""
 
 from __future__ import annotations
 
@@ -7,15 +7,17 @@ import os
 import socket
 import ssl
 import struct
+import threading
 import time
-from collections.abc import Coroutine, Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from minicloud.client.arguments import FilePath
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import MAX_RESPONSE_BYTES
-from minicloud.client.transport import Interruptible, run
+from minicloud.client.transport import Interruptible, Resolver, Signal, run
 from minicloud.clock import monotonic
 from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.trust import system_context
@@ -27,32 +29,57 @@ DISCARD_UNSENT = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("hh" if os.na
 """Socket option that discards undelivered data on close. Otherwise, the kernel would retransmit the data for minutes. An abandoned
 write could arrive after the nodes have forgotten its Idempotency-Key. It would then be applied twice, and might overwrite later writes."""
 
+LONGEST_DOZE_S = 0.5
+"""How long a thread waits at a time, in seconds. On Windows, Ctrl+C does not interrupt the wait for an event."""
+
 _Result = TypeVar("_Result")
 _Stream = TypeVar("_Stream", bound=Interruptible)
 
 
-class BaseTransport:
-    """The clock, and the streams that are open."""
+class BaseTransport(ABC):
+    """The clock, the streams that are open, and the work in the background."""
+
+    resolver: Resolver | None = None
 
     def __init__(self) -> None:
         self._open_streams: set[Interruptible] = set()
-        self._is_closed = False
+        self._background: set[Callable[[], object]] = set()
+        """Has a function that cancels it for each piece of work."""
+        self.is_closed = False
 
     def now(self) -> float:
         """Return a monotonic time in seconds."""
         return monotonic()
 
+    async def wait(self, signal: Signal, is_ready: Callable[[], bool], timeout_s: float) -> bool:
+        """See :class:`Transport`."""
+        until = self.now() + timeout_s
+        while not is_ready():
+            await self._doze(signal, is_ready, max(until - self.now(), 0.0))
+            if self.now() >= until:
+                return is_ready()
+        return True
+
+    @abstractmethod
+    async def _doze(self, signal: Signal, is_ready: Callable[[], bool], seconds: float) -> None:
+        """Unless ``is_ready``, sleep until the signal, for at most ``seconds``, which may be infinite."""
+
+    def drop_connections(self, server: str) -> None:  # noqa: B027
+        """See :class:`Transport`. Connections that belong to the user's library stay."""
+
     def _opened(self, stream: _Stream) -> _Stream:
         self._open_streams.add(stream)
-        if self._is_closed:  # The client was closed while the stream began.
+        if self.is_closed:  # The client was closed while the stream began.
             stream.interrupt()
         return stream
 
     def interrupt_streams(self) -> None:
-        """End the open streams, and those that are beginning."""
-        self._is_closed = True
+        """End the open streams, those that are beginning, and the work in the background."""
+        self.is_closed = True
         for stream in self._open_streams.copy():
             stream.interrupt()
+        for cancel in self._background.copy():
+            cancel()
 
 
 class ThreadTransport(BaseTransport):
@@ -67,6 +94,17 @@ class ThreadTransport(BaseTransport):
     async def pause(self, seconds: float) -> None:
         """Sleep."""
         time.sleep(seconds)
+
+    async def _doze(self, signal: Signal, is_ready: Callable[[], bool], seconds: float) -> None:
+        woken = threading.Event()
+        with signal.calling(woken.set):
+            if not is_ready():
+                woken.wait(min(seconds, LONGEST_DOZE_S))
+
+    def start(self, work: Coroutine[Any, Any, None]) -> Callable[[], object]:
+        """Run a coroutine in a thread."""
+        threading.Thread(target=run, args=(work,), name="minicloud", daemon=True).start()
+        return lambda: None
 
 
 def trusting(ca_file: FilePath | None, given: ssl.SSLContext | None) -> ssl.SSLContext | None:

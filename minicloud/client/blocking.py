@@ -24,6 +24,7 @@ from minicloud.client.keys import GetOptions
 from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
 from minicloud.client.methods import Methods
+from minicloud.client.mirrors import Mirror
 from minicloud.client.renewals import Renewed
 from minicloud.client.results import Value, WatchEvent
 from minicloud.client.servers import parse_servers
@@ -194,6 +195,12 @@ class Client:
 
     watch.__doc__ = Methods.watch.__doc__
 
+    def mirror(self, prefix: str = "") -> Mirror:
+        """See :meth:`Methods.mirror`."""
+        return Mirror(self._keys._router, self._transport, self._keys._timeout_s, prefix)
+
+    mirror.__doc__ = Methods.mirror.__doc__
+
     def lock(
         self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None
     ) -> ClusterLock:
@@ -265,14 +272,22 @@ class Watch(Generator[WatchEvent, None, None]):
 
     def send(self, value: None) -> WatchEvent:
         """Wait for the next event, and return it."""
+        try:
+            return self._read(lambda: self._events.asend(value))
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+    def poll(self, timeout_s: float) -> WatchEvent | None:
+        """Return the next event, or None if there is none within ``timeout_s`` seconds. Raises ClientClosed if the watch has ended."""
+        return self._read(lambda: self._events.poll(timeout_s))
+
+    def _read(self, read: Callable[[], Coroutine[Any, Any, _Result]]) -> _Result:
         error, self._error = self._error, None
         if error is not None:
             raise error
         try:
             with self._reading:
-                return run(self._events.asend(value))
-        except StopAsyncIteration:
-            raise StopIteration from None
+                return run(read())
         finally:
             if self._is_closed:
                 self.close()

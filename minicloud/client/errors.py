@@ -42,9 +42,11 @@ class FailedAttempt:
     reached: bool = True
     """Whether a connection was made."""
     too_long: bool = False
-    """Whether the response was too long. A retry would get the same response."""
+    """Whether the response was too long, or compressed in an unknown way. A retry would get the same response."""
     uncertain: bool = False
     """Whether a write may have taken effect nevertheless."""
+    needs_lookup: bool = False
+    """Whether the server may be reachable once its name is looked up."""
 
     @property
     def endless(self) -> bool:
@@ -112,10 +114,10 @@ class NotModified(ClientError):
 
 
 class ClientClosed(ClientError, RuntimeError):
-    """The client was closed. A call that was in progress may still take effect."""
+    """The client, the watch or the mirror was closed. A call that was in progress may still take effect."""
 
     def __str__(self) -> str:
-        return "the client is closed"
+        return super().__str__() or "the client is closed"
 
 
 @define(eq=False)

@@ -1,40 +1,36 @@
-"""Sends requests with httpx: those of ``AsyncClient``, and those of a ``Client`` that was given a ``transport``."""
+"""Sends requests with httpx: those of a ``Client`` or an ``AsyncClient`` that was given a ``transport``."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import os
-import ssl
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Sequence
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx
 from attrs import define, field
 
+from minicloud.client.asyncio_transport import LoopTransport
 from minicloud.client.base_transport import (
-    DISCARD_UNSENT,
     OWN_CONNECTION,
-    BaseTransport,
     ThreadTransport,
     check_progress,
     failed_attempt,
     shut_down,
-    tls_context,
 )
 from minicloud.client.errors import ClientClosed, FailedAttempt
+from minicloud.client.messages import INFLATED
 from minicloud.client.requests import STREAM_SILENCE_S, ClientRequest, Upload
 from minicloud.client.transport import Interruptible, NodeResponse
 from minicloud.clock import monotonic
-from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
+from minicloud.limits import CONNECT_TIMEOUT_S
 
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL)
 """Errors that guarantee that the request was not sent."""
 
 _FAILURES = (httpx.HTTPError, httpx.InvalidURL)
-
-_Result = TypeVar("_Result")
 
 
 @define(eq=False)
@@ -57,7 +53,9 @@ class _HttpxResponse:
         return b"".join(self._pieces)
 
     def header(self, name: str) -> str:
-        return str(self._response.headers.get(name, ""))
+        value = str(self._response.headers.get(name, ""))
+        is_undone = name == "Content-Encoding" and value.lower().encode() in INFLATED
+        return "" if is_undone else value
 
     def add(self, piece: bytes) -> FailedAttempt | None:
         """Add a piece of the body. Return a FailedAttempt if the body is too long or too late."""
@@ -150,7 +148,13 @@ class BlockingTransport(ThreadTransport):
         self.interrupt_streams()
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
+        self,
+        server: str,
+        request: ClientRequest,
+        token: str,
+        timeout_s: float,
+        silence_s: float,
+        addresses: Sequence[str] = (),
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
         until = monotonic() + timeout_s
@@ -170,25 +174,28 @@ class BlockingTransport(ThreadTransport):
             return _failed(server, error, silence_s)
 
 
-class AsyncTransport(BaseTransport):
-    """A transport for asyncio."""
+class AsyncTransport(LoopTransport):
+    """Sends the requests of an ``AsyncClient`` through the user's transport for httpx."""
 
-    def __init__(self, http: httpx.AsyncClient) -> None:
+    def __init__(self, transport: httpx.AsyncBaseTransport) -> None:
         super().__init__()
-        self._http = http
+        self._http = httpx.AsyncClient(transport=transport, **CLIENT_OPTIONS)
         self._abandoned: set[asyncio.Task[Any]] = set()
         """Requests whose caller was cancelled."""
 
-    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
-        """Run several coroutines, each in a task."""
-        return await asyncio.gather(*work)
-
-    async def pause(self, seconds: float) -> None:
-        """Sleep without blocking the loop."""
-        await asyncio.sleep(seconds)
+    async def aclose(self) -> None:
+        """Close the connections."""
+        await self._http.aclose()
+        self.interrupt_streams()
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
+        self,
+        server: str,
+        request: ClientRequest,
+        token: str,
+        timeout_s: float,
+        silence_s: float,
+        addresses: Sequence[str] = (),
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
         deadline = _Deadline(monotonic() + timeout_s)
@@ -230,67 +237,12 @@ class AsyncTransport(BaseTransport):
             return _failed(server, error, silence_s)
 
 
-class ConnectionsByLoop(httpx.AsyncBaseTransport):
-    """Keeps one connection pool per event loop, because each ``asyncio.run`` creates a new loop.
-
-    A new loop must not reuse the connections of a closed one: they could still send a request, but not read the response.
-    """
-
-    def __init__(self, open_pool: Callable[[], httpx.AsyncBaseTransport]) -> None:
-        self._open_pool = open_pool
-        self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncBaseTransport] = {}
-
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send a request."""
-        if _has_own_connection(request):
-            return await self._send_alone(request)
-        loop = asyncio.get_running_loop()
-        pool = self._pools.get(loop)
-        if pool is None:
-            pool = self._open_pool()
-            # Build a new dict: an event loop in another thread may be reading the old one.
-            kept = {other: old for other, old in self._pools.items() if not other.is_closed()}
-            self._pools = {**kept, loop: pool}
-        return await pool.handle_async_request(request)
-
-    async def _send_alone(self, request: httpx.Request) -> httpx.Response:
-        pool = self._open_pool()
-        try:
-            return await pool.handle_async_request(request)
-        except BaseException:
-            await pool.aclose()
-            raise
-
-    async def aclose(self) -> None:
-        """Close the connections of this loop."""
-        if pool := self._pools.get(asyncio.get_running_loop()):
-            await pool.aclose()
-
-
-def _has_own_connection(request: httpx.Request) -> bool:
-    name, value = OWN_CONNECTION
-    return bool(request.headers.get(name) == value)
-
-
 CLIENT_OPTIONS: dict[str, Any] = {
     "trust_env": False,
     "follow_redirects": False,
     "headers": {"Accept-Encoding": "identity"},
 }
 """Arguments for httpx's clients: no proxies, no redirects, no compression."""
-
-
-def connection_options(servers: Iterable[str], ssl_context: ssl.SSLContext | None) -> dict[str, Any]:
-    """Return the arguments for httpx's transports."""
-    return {
-        "verify": tls_context(servers, ssl_context),
-        "trust_env": False,
-        # No limit, so that the renewal of a lock never waits. ``Turns`` limits the other requests.
-        "limits": httpx.Limits(
-            max_connections=None, max_keepalive_connections=None, keepalive_expiry=IDLE_CONNECTION_S
-        ),
-        "socket_options": [DISCARD_UNSENT],
-    }
 
 
 def _build(

@@ -14,6 +14,7 @@ from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
 from minicloud.client.arguments import Duration, LeaseName, duration_text, lease_for_put, lease_id
 from minicloud.client.errors import NotFound
+from minicloud.client.mirrors import AsyncMirror
 from minicloud.client.requests import (
     JSON_HEADERS,
     ClientRequest,
@@ -319,7 +320,7 @@ class KeyMethods:
         ``after``: begin right after this revision or event ``id``. By default, the watch begins with the next change.
 
         The watch of a ``Client`` has begun when this method returns. Other watches begin at ``async with``, or else when they are first
-        iterated. ``close()`` ends the iteration, and so does closing the client.
+        iterated. ``close()`` ends the iteration, and so does closing the client. ``poll(timeout_s)`` waits for one event with a limit.
 
         If a connection breaks, the watch continues on another node, without gaps or duplicates. If the whole cluster is down, the watch
         waits.
@@ -332,7 +333,19 @@ class KeyMethods:
             raise ValueError("give either a prefix or a key, not both")
         watched = {"key": key} if key is not None else {"prefix": prefix}
         watch = watching.ResumingWatch(self._router, self._transport, self._timeout_s, watched, initial, after)
-        return watching.AsyncWatch(watch)
+        return watching.AsyncWatch(watch, self._transport)
+
+    def mirror(self, prefix: str = "") -> AsyncMirror:
+        """Return a live view of the keys that begin with ``prefix``, for a ``with`` block (``async with``, if asynchronous)::
+
+            with kv.mirror("app/") as settings:
+                print(settings["db/host"])
+
+        It is a read-only mapping from keys without the prefix to values. It is complete when the block begins, follows the cluster in
+        the background, and is read without a request. It changes by whole revisions; use its ``snapshot()`` to read several keys of
+        one revision. In an outage it keeps its last state, and ``is_stale`` is true.
+        """
+        return AsyncMirror(self._router, self._transport, self._timeout_s, prefix)
 
     async def create_lease(self, ttl: Duration = 10.0, *, name: str = "") -> LeaseResult:
         """Create a lease that ends after ``ttl``, unless you call :meth:`renew_lease`. ``lease`` does both for you."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from math import inf
 from typing import ClassVar
 
 from attrs import evolve
@@ -14,7 +15,7 @@ from minicloud.client.errors import ClientError, LeaseLost, LockLost, OutcomeUnk
 from minicloud.client.keys import KeyMethods
 from minicloud.client.requests import ClientRequest
 from minicloud.client.routing import SILENCE_S
-from minicloud.client.transport import Transport
+from minicloud.client.transport import Signal, Transport
 from minicloud.durations import DEFAULT_TIMEOUT_S
 
 RENEW_AFTER = 1 / 3
@@ -29,6 +30,9 @@ MIN_SILENCE_S = 0.25
 
 RETRY_AFTER = 1 / 20
 """A failed renewal is retried after this fraction of the ttl."""
+
+RENEWALS_AT_ONCE = 4
+"""How many renewals may wait for a single address. One follows the other after SILENT_AFTER, so this many fit into the rest of the ttl."""
 
 
 class Renewed(ABC):
@@ -84,9 +88,45 @@ class Renewed(ABC):
         return not self._not_held
 
     async def _send_renewal(self, keys: KeyMethods) -> None:
+        is_alone = keys._router.has_one_address
+        self._renewed_at = await (
+            self._renew_side_by_side(keys) if is_alone else self._renew_once(keys, self._silence_s)
+        )
+
+    async def _renew_once(self, keys: KeyMethods, silence_s: float) -> float:
+        """Send a renewal, and return when it was sent."""
         sent_at = self._transport.now()
-        responses.json_object(await keys._send(evolve(self._renewal(), silence_s=self._silence_s)))
-        self._renewed_at = sent_at
+        responses.json_object(await keys._send(evolve(self._renewal(), silence_s=silence_s)))
+        return sent_at
+
+    async def _renew_side_by_side(self, keys: KeyMethods) -> float:
+        """Send renewals on new connections until one has a result. Return when that one was sent.
+
+        A silent address may be a load balancer that has given us a frozen node, or one slow node. So no renewal is given up for the next.
+        """
+        transport, ended = self._transport, Signal()
+        until = transport.now() + keys._timeout_s
+        outcomes: list[float | ClientError] = []
+
+        async def attempt() -> None:
+            try:
+                outcomes.append(await self._renew_once(keys.with_timeout(until - transport.now()), inf))
+            except ClientError as error:
+                outcomes.append(error)
+            ended.notify()
+
+        with ExitStack() as attempts:
+            for number in range(1, RENEWALS_AT_ONCE + 1):
+                attempts.callback(transport.start(attempt()))
+                wait_s = self._silence_s if number < RENEWALS_AT_ONCE else inf
+                await transport.wait(ended, lambda: bool(outcomes), min(wait_s, until - transport.now()))
+                if outcomes or transport.now() >= until:
+                    break
+                transport.drop_connections(keys._router.configured[0])
+            outcome = outcomes[0] if outcomes else Unavailable((), timed_out=True)
+        if isinstance(outcome, ClientError):
+            raise outcome
+        return outcome
 
     async def renew(self) -> None:
         """Try to renew it. Raises LockLost or LeaseLost if it is lost or has expired.

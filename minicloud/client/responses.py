@@ -272,6 +272,9 @@ def watch_event(response: NodeResponse, name: str, data: str, event_id: str) -> 
     document = _parse_object(data)
     if document is None:
         raise invalid(response, f"has an event {name!r} that is not a JSON object")
+    ends_revision = document.get("ends_revision")
+    if not isinstance(ends_revision, bool):  # An id such as 17.2 may or may not be the last of its revision.
+        ends_revision = None if "." in event_id else bool(event_id)
     return WatchEvent(
         kind=_EVENTS[name],
         key=_text(document.get("key")),
@@ -281,6 +284,7 @@ def watch_event(response: NodeResponse, name: str, data: str, event_id: str) -> 
         expires_in_s=parse_seconds(_text(document.get("expires_in"))),
         document=document,
         id=event_id,
+        ends_revision=ends_revision,
     )
 
 

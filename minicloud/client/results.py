@@ -166,6 +166,9 @@ class WatchEvent:
     id: str = ""
     """Pass this as ``after`` to resume a watch right after this event. A revision is not precise enough, because several events can
     share one revision. Empty for the keys that ``initial`` lists."""
+    ends_revision: bool | None = field(default=None, eq=False)
+    """Whether this is the watch's last event of its revision, so that the keys are now in a state that the store had. The keys that
+    ``initial`` lists count as one revision. None if a node older than 0.4 does not tell."""
 
 
 @frozen

@@ -28,6 +28,9 @@ are always retryable.
 
 After the last server, the client pauses, and starts again with the first. It gives up early if no server was reachable, or if a
 response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
+
+One server may stand for several nodes: a name with several addresses, or a load balancer. So the attempt after a failure uses the
+name's next address, and a new connection.
 """
 
 from __future__ import annotations
@@ -51,12 +54,14 @@ from minicloud.client.errors import (
     ProblemDetails,
     Unavailable,
 )
+from minicloud.client.names import Names
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import is_problem, members, problem
 from minicloud.client.results import ClusterMembers
 from minicloud.client.servers import member_server, origin_of
-from minicloud.client.transport import NodeResponse, Transport
+from minicloud.client.transport import BodyStream, NodeResponse, Transport
 from minicloud.durations import MAX_TIMEOUT_S
+from minicloud.limits import IDLE_CONNECTION_S
 
 FIRST_PAUSE_S = 0.05
 """First backoff after all servers have failed, in seconds. It doubles after each round."""
@@ -96,6 +101,8 @@ class _Call:
     request: ClientRequest
     started_at: float
     deadline: float
+    longest_silence_s: float
+    """Up to which ``silence_s`` may grow."""
     attempts: dict[str, FailedAttempt] = field(factory=dict)
     """The failed attempts since the last pause, by server."""
     unknown: FailedAttempt | None = None
@@ -115,10 +122,15 @@ class _Call:
         if attempt.problem is not None and attempt.problem.code == "outcome_unknown":
             self.allow_more_time()
 
-    def allow_more_time(self) -> None:
-        """Double a shortened ``silence_s``. Otherwise, no attempt could succeed on a cluster that is slow, but works."""
-        if self.request.silence_s is not None:
-            self.request = evolve(self.request, silence_s=min(2 * self.request.silence_s, SILENCE_S))
+    def allow_more_time(self, has_addresses: bool = False) -> None:
+        """Double a shortened ``silence_s``. Otherwise, no attempt could succeed on a cluster that is slow, but works.
+
+        ``has_addresses``: whether the server's name has several. They may all belong to one slow node.
+        """
+        if self.request.silence_s is not None or has_addresses:
+            self.request = evolve(
+                self.request, silence_s=min(2 * (self.request.silence_s or SILENCE_S), self.longest_silence_s)
+            )
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""
@@ -137,7 +149,8 @@ class _Call:
     @property
     def is_unreachable(self) -> bool:
         """Whether no server could be reached so far. If so, the call fails at once, because the addresses may be wrong."""
-        return bool(self.attempts) and not self.has_reached
+        needs_lookup = any(attempt.needs_lookup for attempt in self.attempts.values())
+        return bool(self.attempts) and not (self.has_reached or needs_lookup)
 
     def error(self) -> ClientError:
         """Return the error to raise when giving up."""
@@ -156,7 +169,7 @@ class Router:
     ``servers``: the configured servers as base URLs, in order of preference. ``token`` may be empty. ``random``: returns numbers
     from 0 to 1, for backoff jitter.
 
-    Several threads may share a router: it replaces its collections instead of changing them in place.
+    Several threads may share a router: it replaces the collections that it iterates instead of changing them in place.
     """
 
     def __init__(self, servers: Sequence[str], token: str, transport: Transport, random: Callable[[], float]) -> None:
@@ -165,6 +178,11 @@ class Router:
         self._token = token
         self._transport = transport
         self._random = random
+        self._names = Names(transport)
+        self._connected_until: dict[str, float] = {}
+        """By server that has responded: until when its connection would be used again. Until then, its name is not looked up."""
+        self._is_slow = False
+        """Whether the last response took more than half of SILENCE_S. Silence is then no sign of a frozen node."""
         self._leader: str | None = None
         self._members: dict[str, frozenset[str]] = {}
         """Maps each configured server to the members that it listed, as base URLs."""
@@ -176,6 +194,11 @@ class Router:
         """The configured servers."""
         return self._servers
 
+    @property
+    def has_one_address(self) -> bool:
+        """Whether only one server is configured, and it has only one address."""
+        return len(self._servers) == 1 and len(self._names.addresses(self._servers[0])) <= 1
+
     def is_configured(self, server: str) -> bool:
         """Return whether ``server`` is a configured server."""
         return server in self._servers
@@ -186,7 +209,7 @@ class Router:
         Raises Unavailable, OutcomeUnknown, ForeignRedirect, InvalidResponse.
         """
         now = self._transport.now()
-        call = _Call(request, now, now + timeout_s)
+        call = _Call(request, now, now + timeout_s, SILENCE_S if len(self._servers) > 1 else inf)
         pause_s = FIRST_PAUSE_S
         while True:
             call.attempts = {}
@@ -208,11 +231,15 @@ class Router:
             await self._transport.pause(pause_s * (0.5 + self._random() / 2))
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
             if all(attempt.problem is None for attempt in call.attempts.values()):  # No server has responded in time.
-                call.allow_more_time()
+                call.allow_more_time(len(self._names.addresses(self._servers[0])) > 1)
 
     async def send_once(self, server: str, request: ClientRequest, timeout_s: float) -> NodeResponse | FailedAttempt:
         """Send a read to this server only."""
-        return await self._send(server, request, self._transport.now() + timeout_s, request.silence_s or SILENCE_S)
+        # A lookup that hangs leaves the caller half of its time for the other servers.
+        deadline = self._transport.now() + timeout_s
+        if not self._names.addresses(server) and (failed := await self._names.look_up(server, timeout_s / 2)):
+            return failed
+        return await self._send(server, request, deadline, request.silence_s or SILENCE_S)
 
     def _order(self, request: ClientRequest) -> tuple[str, ...]:
         """Return the servers in the order in which to try them. Writes go to the leader first, if it is known."""
@@ -230,6 +257,17 @@ class Router:
         if server in self._servers:
             self._servers = (*_without(self._servers, server), server)
 
+    def leave(self, server: str, addresses: Sequence[str]) -> None:
+        """Make the next request to a server reach another node, if there is one. ``addresses``: their order for the failed request."""
+        self._connected_until.pop(server, None)
+        self._transport.drop_connections(server)
+        if addresses:
+            self._names.demote(server, addresses[0])
+
+    def addresses(self, server: str) -> Sequence[str]:
+        """Return the addresses of a server's name, in their current order."""
+        return self._names.addresses(server)
+
     async def _attempt(self, server: str, call: _Call) -> NodeResponse | FailedAttempt:
         """Try a server. Raise OutcomeUnknown instead of ForeignRedirect if an earlier attempt may have taken effect."""
         try:
@@ -245,7 +283,7 @@ class Router:
         for _hop in range(MAX_HOPS):
             if target != server and self._is_unreachable(target):
                 return await self._ask_to_forward(server, request, deadline)
-            outcome = await self._send(target, redirected, deadline, self._max_silence_s(target, request))
+            outcome = await self._send(target, redirected, deadline)
             if isinstance(outcome, FailedAttempt) and target == self._leader:
                 self._leader = None
             if isinstance(outcome, FailedAttempt) and target != server and not outcome.reached:
@@ -266,9 +304,7 @@ class Router:
     ) -> NodeResponse | FailedAttempt:
         """Ask a server to forward a request to the leader. Used if the client cannot reach the leader directly."""
         self._leader = None
-        outcome = await self._send(
-            server, request.with_query("forward"), deadline, self._max_silence_s(server, request)
-        )
+        outcome = await self._send(server, request.with_query("forward"), deadline)
         if not isinstance(outcome, FailedAttempt) and outcome.status == 307:  # A proxy has dropped ``?forward``.
             return FailedAttempt(server, "it does not forward requests, and the leader cannot be reached from here")
         return outcome
@@ -305,6 +341,30 @@ class Router:
             self._members = {**self._members, server: known}
 
     async def _send(
+        self, server: str, request: ClientRequest, deadline: float, max_silence_s: float | None = None
+    ) -> NodeResponse | FailedAttempt:
+        """Send a request to the first address of a server that takes a connection."""
+        now = self._transport.now()
+        was_connected = now < self._connected_until.get(server, -inf)
+        if not was_connected and (left_s := deadline - now) > 0:
+            wait_s = min(request.silence_s or SILENCE_S, left_s) if self._has_others(server) else left_s
+            if failed := await self._names.look_up(server, wait_s):
+                self._note_unreachable(server)
+                return failed
+        max_silence_s = max_silence_s or self._max_silence_s(server, request, was_connected)
+        addresses = self._names.addresses(server)
+        outcome = await self._send_to(server, request, deadline, max_silence_s)
+        for _ in addresses[1:]:
+            if not isinstance(outcome, FailedAttempt) or outcome.reached or self._remaining(deadline) <= 0:
+                break
+            outcome = await self._send_to(server, request, deadline, max_silence_s)
+        if isinstance(outcome, FailedAttempt) and not outcome.reached:
+            self._note_unreachable(server)
+            if addresses and (was_connected or self._names.is_pending(server)):  # The name may have moved.
+                return evolve(outcome, needs_lookup=True)
+        return outcome
+
+    async def _send_to(
         self, server: str, request: ClientRequest, deadline: float, max_silence_s: float
     ) -> NodeResponse | FailedAttempt:
         timeout_s = self._remaining(deadline)
@@ -314,11 +374,21 @@ class Router:
         token = self._token if self._is_trusted(server) else ""
         if request.waits:
             request = request.with_query(f"timeout={_node_timeout_ms(silence_s)}ms")
-        outcome = await self._transport.send(server, request, token, timeout_s, silence_s)
+        addresses = self._names.addresses(server)
+        outcome = await self._transport.send(server, request, token, timeout_s, silence_s, addresses)
         if not isinstance(outcome, FailedAttempt):
-            return _check(outcome, request)
+            # An overloaded node is not to get more work from new connections.
+            if outcome.status in (503, 504) and problem(outcome).code != "overloaded":
+                self.leave(server, addresses)
+            else:
+                now = self._transport.now()
+                self._connected_until[server] = now + IDLE_CONNECTION_S
+                self._is_slow = now - (deadline - timeout_s) > SILENCE_S / 2 + request.delay_s
+            outcome = await _readable(outcome)
+            if not isinstance(outcome, FailedAttempt):
+                return _check(outcome, request)
+        self.leave(server, addresses)
         if not outcome.reached:
-            self._note_unreachable(server)
             return outcome
         self.demote(server)
         return _uncertain(outcome, request) if request.writes else outcome
@@ -331,9 +401,17 @@ class Router:
         unreachable, until = self._unreachable
         return server == unreachable and self._transport.now() < until
 
-    def _max_silence_s(self, target: str, request: ClientRequest) -> float:
-        """Return how long a server may be silent. There is no limit if the request cannot be retried, or if there is no other server."""
-        has_others = len(self._servers) > 1 or not self.is_configured(target)
+    def _has_others(self, server: str) -> bool:
+        return len(self._servers) > 1 or not self.is_configured(server)
+
+    def _max_silence_s(self, target: str, request: ClientRequest, was_connected: bool) -> float:
+        """Return how long a server may be silent. There is no limit if the request cannot be retried, or if there is no other server.
+
+        Behind a single address, a new connection may reach another node. That is worth one try if the request uses an old connection,
+        and any number while it waits for a lock.
+        """
+        may_reach_other = (was_connected and not (request.stays_open or self._is_slow)) or request.queues
+        has_others = self._has_others(target) or may_reach_other or len(self._names.addresses(target)) > 1
         can_go_on = has_others and (request.can_repeat or not request.writes)
         return (request.silence_s or SILENCE_S) + request.delay_s if can_go_on else inf
 
@@ -343,6 +421,19 @@ class Router:
 
 def _without(servers: tuple[str, ...], excluded: str | None) -> tuple[str, ...]:
     return tuple(server for server in servers if server != excluded)
+
+
+async def _readable(response: NodeResponse) -> NodeResponse | FailedAttempt:
+    """Return the response, unless a proxy has compressed it in a way that the transport has not undone."""
+    encoding = response.header("Content-Encoding")
+    if encoding.lower() in ("", "identity"):
+        return response
+    if isinstance(response, BodyStream):
+        await response.close()
+    elif not response.body:
+        return response
+    reason = f"the response is compressed as {encoding!r}; turn off the compression in the proxy"
+    return FailedAttempt(response.server, reason, too_long=True)
 
 
 def _check(response: NodeResponse, request: ClientRequest) -> NodeResponse | FailedAttempt:

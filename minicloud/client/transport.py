@@ -1,19 +1,23 @@
 """The client's interface to the network and the clock.
 
 The clients' shared code consists of coroutines that call a :class:`Transport`. The transport of ``TwistedClient`` uses treq, and that of
-``AsyncClient`` uses httpx and asyncio. The transport of ``Client`` uses plain sockets, and blocks the thread. Its coroutines therefore
+``AsyncClient`` uses asyncio's connections. The transport of ``Client`` uses plain sockets, and blocks the thread. Its coroutines therefore
 never suspend, and :func:`run` needs no event loop.
 """
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Iterable
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Protocol, TypeAlias, TypeVar, runtime_checkable
 
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import ClientRequest
 
 _Result = TypeVar("_Result")
+
+Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], None]
+"""Begins the lookup of a host name, and calls the function with the addresses or the error."""
 
 
 class NodeResponse(Protocol):
@@ -58,8 +62,37 @@ class Interruptible(Protocol):
         """Make ``read`` return as at the end of the body. Any thread may call this."""
 
 
+class Signal:
+    """Wakes those who wait for a condition. See :meth:`Transport.wait`. It has no lock that a forked process could inherit."""
+
+    def __init__(self) -> None:
+        self._waiting: set[Callable[[], object]] = set()
+
+    @contextmanager
+    def calling(self, wake: Callable[[], object]) -> Iterator[None]:
+        """Call ``wake`` for each ``notify`` during the block."""
+        self._waiting.add(wake)
+        try:
+            yield
+        finally:
+            self._waiting.discard(wake)
+
+    def notify(self) -> None:
+        """Say that the condition may have changed."""
+        for wake in self._waiting.copy():
+            wake()
+
+
 class Transport(Protocol):
-    """Network access and a clock."""
+    """Network access, a clock, and work in the background."""
+
+    @property
+    def resolver(self) -> Resolver | None:
+        """Looks names up. None if the library behind the transport does that by itself."""
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the client was closed."""
 
     def now(self) -> float:
         """Return a monotonic time in seconds."""
@@ -67,16 +100,32 @@ class Transport(Protocol):
     async def pause(self, seconds: float) -> None:
         """Sleep."""
 
+    async def wait(self, signal: Signal, is_ready: Callable[[], bool], timeout_s: float) -> bool:
+        """Wait until ``is_ready``, which is checked after each ``signal.notify``. Return False if ``timeout_s`` passes first."""
+
+    def start(self, work: Coroutine[Any, Any, None]) -> Callable[[], object]:
+        """Run a coroutine in the background. Return a function that cancels it, unless it runs in a thread."""
+
+    def drop_connections(self, server: str) -> None:
+        """Make the next request to a server use a new connection."""
+
     async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
         """Run several coroutines concurrently, and return their results. If one fails, raise its error."""
 
     async def send(
-        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
+        self,
+        server: str,
+        request: ClientRequest,
+        token: str,
+        timeout_s: float,
+        silence_s: float,
+        addresses: Sequence[str] = (),
     ) -> NodeResponse | FailedAttempt:
         """Send a request once, without following redirects. Return the response or a FailedAttempt.
 
         ``server``: a base URL. ``token`` may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``:
         timeout for the headers, and for each piece of the body. With ``request.streams``, a successful response is a BodyStream.
+        ``addresses``: those of the server's name. A new connection goes to the first; without any, to the host in ``server``.
         """
 
 

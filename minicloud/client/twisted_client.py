@@ -3,113 +3,26 @@
 from __future__ import annotations
 
 import random as random_module
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Self, TypeVar, cast
+from typing import Self, cast
 
-from twisted.internet.defer import CancelledError, Deferred, DeferredLock, FirstError, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.iweb import IAgent
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.arguments import Duration, FilePath, reading_environment
-from minicloud.client.base_transport import BaseTransport, trusting
-from minicloud.client.errors import ClientClosed, ClientError, FailedAttempt, LockTaken
-from minicloud.client.exchange import Exchange
+from minicloud.client.base_transport import trusting
+from minicloud.client.errors import ClientError, LockTaken
 from minicloud.client.leases import LeaseState
 from minicloud.client.locks import LockState
 from minicloud.client.methods import Methods
 from minicloud.client.renewals import Renewed
-from minicloud.client.requests import ClientRequest
-from minicloud.client.transport import Interruptible, NodeResponse
-from minicloud.client.uploads import FileUpload
+from minicloud.client.treq_transport import TreqTransport
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.sender import NoResponse, NotSent, ResponseStream, ResponseTooLong, Sender
-
-_Result = TypeVar("_Result")
-
-
-class _TreqStream:
-    """A response that is read piece by piece."""
-
-    body = b""
-
-    def __init__(self, response: ResponseStream, open_streams: set[Interruptible]) -> None:
-        self.server, self.status, self.header = response.server, response.status, response.header
-        self.read = response.read
-        self._response = response
-        self._open_streams = open_streams
-
-    @property
-    def is_complete(self) -> bool:
-        return self._response.is_complete
-
-    def interrupt(self) -> None:
-        self._response.pieces.close()
-
-    async def close(self) -> None:
-        self._open_streams.discard(self)
-        await self._response.close()
-
-
-class TreqTransport(BaseTransport):
-    """Sends requests with treq. ``reactor`` is the clock."""
-
-    def __init__(self, exchange: Exchange, reactor: IReactorTime) -> None:
-        super().__init__()
-        self._exchange = exchange
-        self.reactor = reactor
-
-    def now(self) -> float:
-        """Return a monotonic time in seconds."""
-        return float(self.reactor.seconds())
-
-    async def pause(self, seconds: float) -> None:
-        """Sleep without blocking the reactor."""
-        slept: Deferred[None] = Deferred(lambda _: timer.cancel())
-        timer = self.reactor.callLater(seconds, slept.callback, None)
-        await slept
-
-    async def together(self, work: Iterable[Coroutine[Any, Any, _Result]]) -> list[_Result]:
-        """Run several coroutines concurrently, and return their results.
-
-        If one fails, cancel the others and raise its error. If the caller cancels, all are cancelled, and CancelledError is raised.
-        """
-        started = [Deferred.fromCoroutine(one) for one in work]
-        try:
-            return list(await gatherResults(started, consumeErrors=True))
-        except FirstError as error:
-            for other in started:
-                other.cancel()
-            error.subFailure.raiseException()
-
-    async def send(
-        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float
-    ) -> NodeResponse | FailedAttempt:
-        """Send a request once. See :class:`Transport`."""
-        if self._is_closed:
-            raise ClientClosed
-        upload = None if request.upload is None else FileUpload(request.upload.file, self.reactor).body
-        try:
-            response = await self._exchange.send(server, request, token, timeout_s, silence_s, upload)
-        except NotSent as error:
-            return FailedAttempt(server, str(error), reached=False)
-        except NoResponse as error:
-            return FailedAttempt(server, str(error), too_long=isinstance(error, ResponseTooLong))
-        finally:
-            if self._is_closed:  # The connection has just become idle.
-                self.close_idle()
-        return (
-            self._opened(_TreqStream(response, self._open_streams))
-            if isinstance(response, ResponseStream)
-            else response
-        )
-
-    def close_idle(self) -> Deferred[None]:
-        """Close the idle connections."""
-        return self._exchange.close()
 
 
 class _DeferredBlock(Renewed):
@@ -201,7 +114,7 @@ class TwistedClient(Methods):
             reactor = cast(IReactorTime, global_reactor)
         trusting(ca_file, None)  # Refuses a file without certificates, as the other clients do.
         authority = b"" if ca_file is None else Path(ca_file).read_bytes()
-        self._treq = TreqTransport(Exchange(Sender(reactor, agent, authority)), reactor)
+        self._treq = TreqTransport(reactor, agent, authority)
         super().__init__(self._treq, servers, token=token, timeout_s=timeout_s, random=random)
 
     from_env = reading_environment(__init__)

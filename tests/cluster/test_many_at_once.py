@@ -1,6 +1,7 @@
 """One client that many threads or tasks use at once, and cancel. A real node."""
 
 import asyncio
+import gc
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -9,8 +10,8 @@ import httpx
 import pytest
 
 from minicloud import AsyncClient, Client
-from minicloud.client import ClientClosed, Compacted, Unavailable, turns
-from minicloud.client.turns import CALLS_AT_ONCE
+from minicloud.client import ClientClosed, Compacted, Unavailable, call_queue
+from minicloud.client.call_queue import HTTPX_CALLS_AT_ONCE
 from tests.support.cluster import TIMEOUT_S, nodes_in, wait_for
 
 WATCHES = 140
@@ -54,9 +55,9 @@ def test_a_burst_finishes_although_it_takes_longer_than_the_timeout(monkeypatch)
         async with AsyncClient(transport=httpx.MockTransport(respond), timeout_s=TIMEOUT_S) as kv:
             return await asyncio.gather(*(kv.put(f"k{number}", b"v") for number in range(300)))
 
-    monkeypatch.setattr(turns, "monotonic", lambda: now)
+    monkeypatch.setattr(call_queue, "monotonic", lambda: now)
     assert len(asyncio.run(burst())) == now == 300
-    assert most == CALLS_AT_ONCE
+    assert most == HTTPX_CALLS_AT_ONCE
 
 
 def test_a_call_behind_calls_that_hang_times_out_but_a_lock_is_renewed():
@@ -71,7 +72,7 @@ def test_a_call_behind_calls_that_hang_times_out_but_a_lock_is_renewed():
 
     async def work():
         async with AsyncClient(transport=httpx.MockTransport(respond)) as kv, kv.lock("lock", ttl=1.5):
-            hanging.extend(asyncio.create_task(kv.put("hangs", b"")) for _ in range(CALLS_AT_ONCE))
+            hanging.extend(asyncio.create_task(kv.put("hangs", b"")) for _ in range(HTTPX_CALLS_AT_ONCE))
             await asyncio.sleep(0)
             with pytest.raises(Unavailable):
                 await kv.with_timeout(0.01).put("k", b"v")
@@ -108,9 +109,12 @@ def test_calls_that_are_cancelled_at_any_step_leave_no_connection_and_no_lock(no
                     task.cancel()
                 await asyncio.wait(tasks)
             assert await kv.count("cancelled/") == 0
-            await asyncio.gather(*kv._httpx._abandoned)
-            (pool,) = kv._http._transport._pools.values()
-            assert all(each.is_idle() or each.is_closed() for each in pool._pool.connections)
+            await asyncio.sleep(0.01)
+            idle = [each for pool in kv._transport._idle.values() for each in pool]
+            made = [each for each in gc.get_objects() if type(each) is type(idle[0])]
+            assert {each for each in made if hasattr(each, "_transport") and not each._transport.is_closing()} == {
+                *idle
+            }
 
     asyncio.run(cancel_at_each_step())
     wait_for_watchers(node, 0)

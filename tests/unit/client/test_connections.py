@@ -26,8 +26,7 @@ from minicloud.client import (
     TwistedClient,
     Unavailable,
     base_transport,
-    httpx_transport,
-    socket_transport,
+    pooled_transport,
 )
 from minicloud.clock import monotonic
 from tests.support.certificates import Authority
@@ -320,7 +319,7 @@ def test_a_request_is_not_sent_after_a_pause_that_was_longer_than_its_timeout(
 
     real_connect = socket.socket.connect
     monkeypatch.setattr(socket.socket, "connect", connect)
-    for module in (base_transport, httpx_transport, socket_transport):
+    for module in (base_transport, pooled_transport):
         monkeypatch.setattr(module, "monotonic", lambda: monotonic() + slept_s)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         with pytest.raises(Unavailable):

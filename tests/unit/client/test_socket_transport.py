@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from minicloud.client import Client, ClientClosed, FailedAttempt, base_transport, socket_transport
+from minicloud.client import Client, ClientClosed, FailedAttempt, base_transport, pooled_transport
 from minicloud.client.requests import ClientRequest
 from minicloud.client.socket_transport import SocketTransport
 from minicloud.client.transport import run
@@ -174,7 +174,7 @@ def test_a_connection_that_the_server_may_close_soon_gets_no_request(
 ) -> None:
     server = serve(OK, OK)
     send(transport, server)
-    monkeypatch.setattr(socket_transport, "monotonic", lambda: monotonic() + IDLE_CONNECTION_S + 0.1)
+    monkeypatch.setattr(pooled_transport, "monotonic", lambda: monotonic() + IDLE_CONNECTION_S + 0.1)
     assert (send(transport, server).body, server.connections) == (b"value", 2)
 
 

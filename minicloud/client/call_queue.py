@@ -14,22 +14,25 @@ from typing import TypeVar
 from minicloud.client.errors import Unavailable
 from minicloud.clock import monotonic
 
-CALLS_AT_ONCE = 16
-"""Calls that are in progress at the same time. One Python process cannot keep more of them busy, and each further connection makes
-httpcore's steps slower."""
+CALLS_AT_ONCE = 64
+"""Calls that are in progress at the same time, each on its own connection. More would not make one Python process faster, and would use
+up the connections that a node allows."""
+
+HTTPX_CALLS_AT_ONCE = 16
+"""The same with a ``transport`` of httpx, where each further connection makes httpcore's steps slower."""
 
 _Result = TypeVar("_Result")
 
 
-class Turns:
-    """Lets CALLS_AT_ONCE calls run, and the others wait in order. For one event loop.
+class CallQueue:
+    """Lets ``at_once`` calls run, and the others wait in order. For one event loop.
 
     Waiting in a queue that moves does not use up a call's timeout, so a burst of any size finishes. If the cluster stops responding, all
     calls fail within their timeout from then on.
     """
 
-    def __init__(self) -> None:
-        self._free = CALLS_AT_ONCE
+    def __init__(self, at_once: int) -> None:
+        self._free = at_once
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._responded_at = 0.0
 
