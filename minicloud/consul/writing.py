@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 
 from minicloud.consul.api import NO_LEADER, ConsulApi
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.http.messages import PROBLEM_TYPE, Response, Result, Uncancellable
+from minicloud.http.messages import PROBLEM_TYPE, UNCANCELLABLE, Response, Result
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Command
 from minicloud.kv.outcomes import Outcome
@@ -32,7 +32,6 @@ RETRY_S = 0.1
 _BETWEEN_LEADERS = frozenset((Code.NO_LEADER, Code.LEADER_UNREACHABLE, Code.LEADER_UNCONFIRMED, Code.PROPOSAL_LOST))
 """The problems that an election ends. After each, nothing was written."""
 
-_PROPOSED = Uncancellable()
 
 Respond: TypeAlias = Callable[[ConsulApi, KvRequest[Any], Any], Result]
 """Gets the outcome of the command."""
@@ -43,7 +42,7 @@ def write(api: ConsulApi, request: KvRequest, command: Command, respond: Respond
     if request.token is not None:
         command = authorize(api.node.store, request, command)
     api.node.submit(command, DEFAULT_TIMEOUT_S, partial(request.resume, _finish, api, request, command, respond))
-    return _PROPOSED
+    return UNCANCELLABLE
 
 
 def _finish(
@@ -55,7 +54,7 @@ def _finish(
     again = partial(write, api, request, command, respond)
     relayed = maybeDeferred(forward, Failure(outcome), request)
     relayed.addBoth(partial(request.resume, _hold, api, request, again))
-    return _PROPOSED
+    return UNCANCELLABLE
 
 
 def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], result: Response | Failure) -> Result:
@@ -77,4 +76,4 @@ def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], resul
         return result if site.server.is_stopping or site.now() > request.started_at + HOLD_S else again()
 
     site.reactor.callLater(RETRY_S, request.resume, retry)
-    return _PROPOSED
+    return UNCANCELLABLE

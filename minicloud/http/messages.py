@@ -202,12 +202,13 @@ class Pending(Protocol):
         """If possible, stop waiting and resume the request with CancelledError. Otherwise let the request finish."""
 
 
-class Uncancellable:
-    """A ``Pending`` for work that continues if the client disconnects."""
-
+class _Uncancellable:
     def cancel(self) -> None:
         """Do nothing."""
 
+
+UNCANCELLABLE: Pending = _Uncancellable()
+"""For work that continues if the client disconnects."""
 
 Result: TypeAlias = "Response | Failure | Deferred[Response] | Pending"
 """Return type of a request handler."""

@@ -1,41 +1,14 @@
-"""The Site with all routes."""
+"""The Site with all routes. Importing a module of ``routes`` adds its routes to the Klein app."""
 
 from __future__ import annotations
 
-from minicloud.web.routes import (
-    backup,
-    bulk,
-    events,
-    leases,
-    listing,
-    locks,
-    membership,
-    pages,
-    reads,
-    status,
-    tokens,
-    transactions,
-    watch,
-    writes,
-)
+from importlib import import_module
+from pkgutil import iter_modules
+
+from minicloud.web import routes
 from minicloud.web.site import Site
 
-_ROUTE_MODULES = (
-    listing,
-    reads,
-    writes,
-    transactions,
-    leases,
-    locks,
-    bulk,
-    watch,
-    membership,
-    tokens,
-    status,
-    backup,
-    events,
-    pages,
-)
-"""Importing these modules adds their routes to the Klein app."""
+for _module in iter_modules(routes.__path__):
+    import_module(f"{routes.__name__}.{_module.name}")
 
 __all__ = ["Site"]

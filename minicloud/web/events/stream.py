@@ -79,7 +79,6 @@ class Events:
         self._report_requests = report_requests
         self._now = reactor.seconds
         self._watchers: dict[_Watcher, None] = {}
-        self.is_stopping = False
         self._last_signature: object = None
         self._last_cluster_event_at = 0.0
         self._tasks = (
@@ -99,7 +98,6 @@ class Events:
 
     def stop(self) -> None:
         """Stop the tasks; a second call does nothing. The server ends the streams."""
-        self.is_stopping = True
         self._poller.stop()
         self._gatherer.stop()
         for task in self._tasks:

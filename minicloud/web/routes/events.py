@@ -27,7 +27,7 @@ _POLLED_BY = POLLED_BY.lower().encode("ascii")
 )
 def get_events(site: Site, request: KvRequest[EventsOptions]) -> Response:
     """Return a stream of events, or a single document with ``format=json``."""
-    if site.events.is_stopping:
+    if site.server.is_stopping:
         raise NodeStopping  # a new stream would delay the shutdown
     options = request.options
     if options.as_json:

@@ -8,7 +8,7 @@ import msgspec
 from attrs import frozen
 
 from minicloud.durations import format_ttl
-from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line, json_response
+from minicloud.http.messages import NO_STORE, Response, Result, json_line, json_response
 from minicloud.http.problems import Code
 from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease
 from minicloud.kv.leases import Lease
@@ -22,7 +22,7 @@ from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest, has_body
 from minicloud.web.rights import any_token, check_owner, reaches, writes
 from minicloud.web.routes.items import lease_number
-from minicloud.web.routes.reads import read
+from minicloud.web.routes.reads import lazy_json, read
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, begin_write, propose
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
@@ -170,12 +170,7 @@ class ListLeasesOptions(ReadOptions):
 def list_leases(site: Site, request: KvRequest[ListLeasesOptions]) -> Result:
     """List the leases. An application's token gets only its own."""
     respond = partial(_page, site.node, request.token, request.options)
-    return read(
-        site.node,
-        request,
-        request.options,
-        lambda lines: LazyResponse(200, header_lines=NO_STORE + lines, build=respond),
-    )
+    return read(site.node, request, request.options, partial(lazy_json, respond))
 
 
 def _page(node: Node, token: Token | None, options: ListLeasesOptions) -> bytes:

@@ -16,7 +16,7 @@ from zlib import crc32
 import msgspec
 from attrs import evolve, frozen
 
-from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result, json_line
+from minicloud.http.messages import Result, json_line
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.keys import key_problem
 from minicloud.kv.ranges import KeyRange, end_of_prefix
@@ -37,7 +37,7 @@ from minicloud.web.request import KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routes.bulk import NDJSON_TYPE, export, exported_lines
 from minicloud.web.routes.items import KeyDocument, item, item_without_value
-from minicloud.web.routes.reads import read
+from minicloud.web.routes.reads import lazy_json, read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 
@@ -257,12 +257,8 @@ def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
         lines = partial(exported_lines, site.node, contains=options.contains, keys_only=options.keys_only)
         respond = partial(export, site, request, options.keys, lines)
     else:
-        respond = partial(_respond, site, options, options.keys)
+        respond = partial(lazy_json, partial(_body, site, options, options.keys))
     return read(site.node, request, options, respond)
-
-
-def _respond(site: Site, options: ListOptions, keys: KeyRange, header_lines: bytes) -> Response:
-    return LazyResponse(200, header_lines=NO_STORE + header_lines, build=partial(_body, site, options, keys))
 
 
 def _body(site: Site, options: ListOptions, keys: KeyRange) -> bytes:

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from minicloud.durations import format_ttl
-from minicloud.http.messages import REVALIDATE, LazyResponse, Request, Response, Result, json_line
+from minicloud.http.messages import NO_STORE, REVALIDATE, LazyResponse, Request, Response, Result, json_line
 from minicloud.http.problems import Code
 from minicloud.kv.records import ExtraRecord
 from minicloud.kv.watch_buffer import WatchedKeys
@@ -53,6 +53,11 @@ def read(node: Node, request: Request, options: ReadOptions, respond: Callable[[
 
 def _finish(respond: Callable[[bytes], Result], error: Exception | None) -> Result:
     return respond(b"") if error is None else Failure(error)
+
+
+def lazy_json(build: Callable[[], bytes], header_lines: bytes) -> Response:
+    """Return a 200 whose body is built when there is time for it. With ``partial``, this is a ``respond`` for ``read``."""
+    return LazyResponse(200, header_lines=NO_STORE + header_lines, build=build)
 
 
 def _age_lines(node: Node) -> bytes:

@@ -14,7 +14,7 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.http.messages import JSON_TYPE, Response, Result, Uncancellable, json_response
+from minicloud.http.messages import JSON_TYPE, UNCANCELLABLE, Response, Result, json_response
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Add, Delete, DeletePrefix, Fence, Keyed, Once, Put, RenewLease
 from minicloud.kv.outcomes import AddDone, DeleteDone, DeletePrefixDone, Outcome, PutDone
@@ -59,8 +59,6 @@ _encode_command = msgspec.msgpack.Encoder().encode
 _Command = TypeVar("_Command", bound=Once | RenewLease)
 _Request = TypeVar("_Request", bound=KvRequest[Any])
 _Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
-
-_PROPOSED = Uncancellable()
 
 
 def _fence(text: str) -> Fence | None:
@@ -122,7 +120,7 @@ def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, re
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
     on_outcome = partial(request.resume, _finish, site, request, command, respond)
     site.node.submit(proposed, request.options.timeout_s, on_outcome)
-    return _PROPOSED
+    return UNCANCELLABLE
 
 
 def _finish(

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from minicloud.http.limits import JOINED_BODY_BYTES
-from minicloud.http.messages import Response, Uncancellable
+from minicloud.http.messages import UNCANCELLABLE, Response
 from tests.support.memory_http import encode_request
 
 
@@ -16,7 +16,7 @@ def waiting(stage):
 
     def wait(request):
         found.append(partial(request.resume, partial(Response, 200)))
-        return Uncancellable()
+        return UNCANCELLABLE
 
     stage.echo.routes[b"/wait"] = wait
     return found
