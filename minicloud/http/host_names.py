@@ -1,17 +1,36 @@
-"""Looks up host names without delaying process exit."""
+"""Looks up host names without delaying process exit, and without depending on the name server once a name is known."""
 
 from __future__ import annotations
 
+import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from threading import Thread
 from typing import Any
 
-from twisted.internet._resolver import GAIResolver
+from attrs import Factory, define, evolve
+from twisted.internet._resolver import HostResolution
+from twisted.internet.address import IPv4Address, IPv6Address
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IHostnameResolver, IHostResolution, IResolutionReceiver
+from twisted.internet.threads import deferToThreadPool
+from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
+
+PATIENCE_S = 0.25
+"""How long a lookup may take before the last addresses are used. That leaves time within the shortest timeout of a request, 0.5 s."""
+
+DENIAL_S = 600.0
+"""How long the last addresses are still used once a name is called unknown. A name server that restarts may say that, and so do some
+systems that reach none. But if it is true, the addresses will go to another host, which must not get our token."""
+
+_DENIALS = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
+_KINDS: dict[int, type[IPv4Address | IPv6Address]] = {socket.AF_INET: IPv4Address, socket.AF_INET6: IPv6Address}
+
+_MAX_NAMES = 1000
+"""How many names are remembered: many more than a cluster has. The one that was used longest ago goes first."""
 
 _MAX_LOOKUPS = 10
 """Limit on concurrent lookups, the same as Twisted's default."""
@@ -31,22 +50,40 @@ def look_up_in_daemon_threads(reactor: Any) -> ThreadPool:
     # vars() bypasses the type check: ``threadFactory`` is typed as a class, but any callable works.
     vars(pool)["threadFactory"] = partial(Thread, daemon=True)
     pool.start()
-    reactor.installNameResolver(SharedLookups(GAIResolver(reactor, lambda: pool)))
+
+    def look_up(host: str) -> Deferred[Any]:
+        return deferToThreadPool(reactor, pool, socket.getaddrinfo, host, 0, socket.AF_UNSPEC, socket.SOCK_STREAM)
+
+    reactor.installNameResolver(HostNames(reactor, look_up))
     return pool
 
 
-@implementer(IHostnameResolver)
-class SharedLookups:
-    """Runs at most one lookup for each name, and gives its result to all callers.
+@define
+class _Name:
+    """What is known about a host name, and who waits for its lookup."""
 
-    A node retries an unreachable peer every few seconds. If DNS hangs, each attempt would otherwise block another thread, until
-    none is left for other names.
+    addresses: Sequence[IPv4Address | IPv6Address] = ()
+    """The last result that was not empty."""
+    asked_s: float | None = None
+    """When the current lookup began; None if there is none."""
+    denied_s: float | None = None
+    """Since when the name has been called unknown."""
+    waiting: deque[Callable[[], None]] = Factory(lambda: deque(maxlen=_MAX_WAITING))
+
+
+@implementer(IHostnameResolver)
+class HostNames:
+    """Looks a name up for each connection, and uses its last addresses if that fails or takes long.
+
+    At most one lookup runs for each name. A node retries an unreachable peer every few seconds. If DNS hangs, each attempt would
+    otherwise block another thread, until none is left for other names.
     """
 
-    def __init__(self, resolver: IHostnameResolver) -> None:
-        """Use ``resolver`` for the lookups."""
-        self._resolver = resolver
-        self._under_way: dict[object, _Lookup] = {}
+    def __init__(self, reactor: Any, look_up: Callable[[str], Deferred[Any]]) -> None:
+        """``look_up`` is like ``socket.getaddrinfo``."""
+        self._reactor = reactor
+        self._look_up = look_up
+        self._names: dict[str, _Name] = {}
 
     def resolveHostName(
         self,
@@ -57,40 +94,43 @@ class SharedLookups:
         transportSemantics: str = "TCP",
     ) -> IHostResolution:
         """See IHostnameResolver."""
-        key = hostName, portNumber, addressTypes and tuple(addressTypes), transportSemantics
-        lookup = self._under_way.get(key)
-        if lookup is None:
-            lookup = self._under_way[key] = _Lookup(partial(self._under_way.pop, key))
-            lookup.resolution = self._resolver.resolveHostName(
-                lookup, hostName, portNumber, addressTypes, transportSemantics
-            )
-        resolutionReceiver.resolutionBegan(lookup.resolution)
-        lookup.receivers.append(resolutionReceiver)
-        return lookup.resolution
+
+        def respond() -> None:
+            for address in name.addresses:
+                if addressTypes is None or type(address) in addressTypes:
+                    resolutionReceiver.addressResolved(evolve(address, port=portNumber))
+            resolutionReceiver.resolutionComplete()
+
+        resolution, name = HostResolution(hostName), self.refresh(hostName)
+        resolutionReceiver.resolutionBegan(resolution)
+        name.waiting.append(respond)
+        if name.addresses or name.asked_s is None:
+            due_s = 0.0 if name.asked_s is None else name.asked_s + PATIENCE_S - self._reactor.seconds()
+            self._reactor.callLater(max(0.0, due_s), _release, name)
+        return resolution
+
+    def refresh(self, host: str) -> _Name:
+        """Begin a lookup, unless one runs."""
+        name = self._names[host] = self._names.pop(host, None) or _Name()
+        if len(self._names) > _MAX_NAMES:
+            del self._names[next(iter(self._names))]
+        if name.asked_s is None:
+            name.asked_s = self._reactor.seconds()
+            self._look_up(host).addBoth(self._found, name)
+        return name
+
+    def _found(self, result: Any, name: _Name) -> None:
+        name.asked_s = None
+        if not isinstance(result, Failure):
+            name.denied_s = None
+            name.addresses = [_KINDS[family]("TCP", *place) for family, *_, place in result if family in _KINDS]
+        elif getattr(result.value, "errno", None) in _DENIALS:
+            name.denied_s = self._reactor.seconds() if name.denied_s is None else name.denied_s
+            if self._reactor.seconds() - name.denied_s > DENIAL_S:
+                name.addresses = ()
+        _release(name)
 
 
-@implementer(IResolutionReceiver)
-class _Lookup:
-    """One lookup and its receivers. It never completes in the reactor turn in which it began."""
-
-    resolution: IHostResolution
-
-    def __init__(self, forget: Callable[[], object]) -> None:
-        self.receivers: deque[IResolutionReceiver] = deque(maxlen=_MAX_WAITING)
-        self._addresses: list[IAddress] = []
-        self._forget = forget
-
-    def resolutionBegan(self, resolutionInProgress: IHostResolution) -> None:
-        """Do nothing: ``resolveHostName`` notifies each receiver."""
-
-    def addressResolved(self, address: IAddress) -> None:
-        """Collect an address."""
-        self._addresses.append(address)
-
-    def resolutionComplete(self) -> None:
-        """Give all addresses to each receiver."""
-        self._forget()
-        for receiver in self.receivers:
-            for address in self._addresses:
-                receiver.addressResolved(address)
-            receiver.resolutionComplete()
+def _release(name: _Name) -> None:
+    while name.waiting:
+        name.waiting.popleft()()

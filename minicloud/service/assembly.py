@@ -116,7 +116,9 @@ class Assembly:
         self.server = self._site.server
         self.node.respond_together(self.server.respond_together)
         self._metrics.register(ConnectionCounters(self.server))
-        self._reach = LeaderReach(self.node, self._sender, reactor, self._web_settings.scheme)
+        self._reach = LeaderReach(
+            self.node, self._sender, reactor, self._web_settings.scheme, reactor.nameResolver.refresh
+        )
         self._credentials.on_changed = self._use_credentials
         self._use_credentials()
 

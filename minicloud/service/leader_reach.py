@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from minicloud.addresses import Address
 from minicloud.http.asking import WrongNode, ask
 from minicloud.http.sender import NotSent, RequestFailed, Sender
 from minicloud.limits import CONNECT_TIMEOUT_S
@@ -20,13 +23,23 @@ LOOK_S = 0.2
 RECHECK_S = 5.0
 """How often we ask a leader that could be reached."""
 
+NAMES_S = 30.0
+"""How often the members' host names are looked up, so that their addresses are known if one is elected while DNS is down."""
+
 _log = Logger()
 
 
 class LeaderReach:
-    """Keeps the condition LEADER_UNREACHABLE up to date. ``scheme`` is that of the members' URLs."""
+    """Keeps the condition LEADER_UNREACHABLE up to date. ``scheme`` is that of the members' URLs.
 
-    def __init__(self, node: Node, sender: Sender, reactor: IReactorTime, scheme: str) -> None:
+    For ``look_up``, see HostNames.refresh.
+    """
+
+    def __init__(
+        self, node: Node, sender: Sender, reactor: IReactorTime, scheme: str, look_up: Callable[[str], object]
+    ) -> None:
+        self._look_up = look_up
+        self._looked_up: tuple[object, int] | None = None
         self._node = node
         self._sender = sender
         self._reactor = reactor
@@ -46,6 +59,7 @@ class LeaderReach:
         reached, reached_s = None, 0.0
         while "check" in self._tasks:
             await deferLater(self._reactor, LOOK_S)
+            self._look_up_members()
             leader = self._node.leader
             if leader is None or leader.node_id == self._node.node_id:
                 self._node.conditions.set(NodeCondition.LEADER_UNREACHABLE, "")
@@ -53,6 +67,14 @@ class LeaderReach:
                 reason = await self._ask(leader)
                 self._record(leader, reason)
                 reached, reached_s = None if reason else leader, now()
+
+    def _look_up_members(self) -> None:
+        due = self._node.committed_configuration, int(self._reactor.seconds() / NAMES_S)
+        if due != self._looked_up:
+            self._looked_up = due
+            for host in (member.http_addr.rpartition(":")[0].strip("[]") for member in due[0].members):
+                if not Address(host, 0).is_ip:
+                    self._look_up(host)
 
     async def _ask(self, leader: Member) -> str:
         """Return why writes cannot reach the leader; empty if they can."""

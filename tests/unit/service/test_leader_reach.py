@@ -9,8 +9,8 @@ from twisted.web.http_headers import Headers
 
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent
 from minicloud.node.conditions import Conditions, NodeCondition
-from minicloud.raft.configuration import Member
-from minicloud.service.leader_reach import LOOK_S, RECHECK_S, LeaderReach
+from minicloud.raft.configuration import Configuration, Member
+from minicloud.service.leader_reach import LOOK_S, NAMES_S, RECHECK_S, LeaderReach
 
 LEADER = Member("node1", "a:9011", "a:9001")
 
@@ -20,9 +20,11 @@ class Follower:
         self.answer = answer
         """The node that answers, or the error."""
         self.asked: list[str] = []
+        self.looked_up: list[str] = []
         self.clock = Clock()
         self.node = SimpleNamespace(node_id="node2", leader=LEADER, conditions=Conditions())
-        self.reach = LeaderReach(self.node, self, self.clock, "http")
+        self.node.committed_configuration = Configuration((LEADER,))
+        self.reach = LeaderReach(self.node, self, self.clock, "http", self.looked_up.append)
         self.reach.start()
         self.advance(LOOK_S)
 
@@ -69,3 +71,13 @@ def test_a_reachable_leader_is_asked_again_rarely_or_when_it_moves() -> None:
     assert follower.asked == ["http://a:9001", "http://a:9001", "http://b:9001"]
     follower.reach.stop()
     assert follower.clock.getDelayedCalls() == []
+
+
+def test_the_names_of_all_members_are_looked_up_before_they_are_needed() -> None:
+    follower = Follower("node1")
+    others = Member("node3", "10.0.0.3:9011", "c:9001"), Member("node4", "10.0.0.4:9011", "10.0.0.4:9001")
+    follower.node.committed_configuration = Configuration((LEADER, *others))
+    follower.advance(1.0)
+    assert follower.looked_up == ["a", "a", "c"]
+    follower.advance(NAMES_S)
+    assert follower.looked_up[3:] == ["a", "c"]
