@@ -32,6 +32,7 @@ Level: TypeAlias = Literal["bad", "warn", "unknown", "ok"]
 
 GUIDES = {
     "no_response": "docs/operations.md#after-a-crash",
+    "data_lost": "docs/operations.md#when-a-data-folder-is-deleted",
     "two_clusters": "docs/operations.md#two-clusters",
     "wrong_secret": "docs/operations.md#change-the-token-or-the-secret",
     "wrong_data_folder": "docs/operations.md#copied-machines",
@@ -178,7 +179,10 @@ def _who_is_up(members: Sequence[Observed], leader: Observed | None) -> dict[str
 
 
 def _is_up(node: Observed, leader: Observed | None) -> bool | None:
-    if node.text("problem_code") in ("copy", "displaced", "disk_full") or (node.status or {}).get("cluster_id") == "":
+    if (
+        node.text("problem_code") in ("data_lost", "copy", "displaced", "disk_full")
+        or (node.status or {}).get("cluster_id") == ""
+    ):
         return False
     if node.status is None:
         return node.responds if node.healthy is None else node.healthy
@@ -207,10 +211,8 @@ def _quorum(members: Sequence[Observed], leader: Observed | None, up: Mapping[st
         )
         yield Verdict("no_cluster", "unknown", "No cluster yet", "The node waits to be added to a cluster.", step)
     elif len(voters) - lost < needed:
-        text = (
-            f"{count}, but {needed} {'is' if needed == 1 else 'are'} needed. Keys can only be read with ?stale. "
-            "No acknowledged write is lost."
-        )
+        text = f"{count}, but {needed} {'is' if needed == 1 else 'are'} needed. Keys can only be read with ?stale."
+        text += "" if _with_problem(members, "data_lost") else " No acknowledged write is lost."
         step = (
             f"{_bring_back(down)} If they run, check the network: they may have a quorum of their own. "
             "Use cloudctl recover only if a majority is gone for good: it can lose writes."
@@ -320,6 +322,9 @@ def _secrets(nodes: Sequence[Observed], leader: Observed | None) -> Iterator[Ver
 
 
 def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterator[Verdict]:
+    if lost := _with_problem(nodes, "data_lost"):
+        step = f"Stop no node before you have run cloudctl backup --stale FILE. Then restart {_names(lost)}."
+        yield Verdict("data_lost", "bad", "Data lost", _quote(lost), step)
     code, title = "wrong_data_folder", "Wrong data folder"
     # A node with an outdated configuration also complains of a member that was rebuilt. That member is up.
     if wrong := sorted({peer for node in nodes for peer in _failed_links(node, "wrong_instance") if not up.get(peer)}):
@@ -339,7 +344,7 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
 
 def _problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     """Yield the problems that no other finding covers, including those of older and newer versions."""
-    covered = ("two_clusters", "copy", "displaced", "wrong_token", "disk_full", "leader_unreachable")
+    covered = ("data_lost", "two_clusters", "copy", "displaced", "wrong_token", "disk_full", "leader_unreachable")
     others = [node for node in nodes if node.text("problem_code") not in covered]
     if removed := [node for node in others if node.text("state") == "Removed"]:
         text = _quote(removed) if removed[0].text("problem") else f"The cluster has removed {_names(removed)}."

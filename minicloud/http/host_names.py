@@ -111,7 +111,7 @@ class HostNames:
 
     def refresh(self, host: str) -> _Name:
         """Begin a lookup, unless one runs."""
-        name = self._names[host] = self._names.pop(host, None) or _Name()
+        name = self._names[host] = self._names.pop(host, _Name())
         if len(self._names) > _MAX_NAMES:
             del self._names[next(iter(self._names))]
         if name.asked_s is None:

@@ -167,7 +167,8 @@ class Participation:
 
     def _fail(self, error: Exception) -> None:
         self.stop()
-        self._on_failed(error)
+        if not (isinstance(error, StorageError) and self._node.driver.check_folder()):
+            self._on_failed(error)
 
     # The start
 

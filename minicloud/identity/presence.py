@@ -119,7 +119,7 @@ class NodePresence:
                 f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
                 f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
             )
-        return self._driver.conditions.problem(NodeCondition.COPY).removesuffix(self._advice)
+        return self._driver.exclusion.removesuffix(self._advice)
 
     def refused_as_copy(self, node_id: str) -> None:
         """See Presence."""
@@ -143,7 +143,7 @@ class NodePresence:
 
     def _exclude(self, reason: str) -> None:
         driver = self._driver
-        if self.is_excluded or not driver.is_running:
+        if driver.exclusion or not driver.is_running:
             return
         record = Exclusion(reason + self._advice, driver.storage.identity.cluster_id, self._position)
         _log.warn("{problem}", problem=record.problem)

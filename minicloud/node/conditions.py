@@ -22,6 +22,8 @@ class Severity(enum.IntEnum):
 class NodeCondition(enum.Enum):
     """Of those that hold, the first is reported. Its name in lower case is the ``problem_code``."""
 
+    DATA_LOST = enum.auto(), Severity.HALTS
+    """Files of the data folder were deleted, moved or replaced while the node ran."""
     COPY = enum.auto(), Severity.HALTS
     """The data folder is a copy, and must be replaced before this node takes part again."""
     TWO_CLUSTERS = enum.auto(), Severity.REJECTS

@@ -162,6 +162,12 @@ class Driver:
     def stop(self) -> None:
         """Stop for good, and fail all requests that still wait."""
         self.is_running = False
+        self._stop_disk_work()
+        self.proposals.stop()
+        self.reads.stop()
+        self.watches.stop()
+
+    def _stop_disk_work(self) -> None:
         for call in (self._call, self._room_check):
             if call is not None and call.active():
                 call.cancel()
@@ -171,9 +177,6 @@ class Driver:
                 part.stop()
             except (StorageError, OSError) as error:
                 _log.info("while stopping: {error}", error=error)
-        self.proposals.stop()
-        self.reads.stop()
-        self.watches.stop()
 
     def rejection(self) -> NodeError | None:
         """Return why this node rejects requests, or None if it accepts them."""
@@ -199,13 +202,28 @@ class Driver:
             self.gate.tell(self.raft.step_down)
         self.proposals.stop(partial(Suspended, problem))
         self.reads.stop(partial(Suspended, problem))
-        if self._is_out and self.network is not None:
+        if self.exclusion and self.network is not None:
             self._update_links()
 
     @property
-    def _is_out(self) -> bool:
-        """Whether this data folder takes no more part in the cluster. A full disk halts the node, too, but only for a while."""
-        return self.conditions.is_halted and bool(self.conditions.problem(NodeCondition.COPY))
+    def exclusion(self) -> str:
+        """Why this data folder takes no more part in the cluster; empty if it does. A full disk halts the node only for a while."""
+        return self.conditions.problem(NodeCondition.DATA_LOST) or self.conditions.problem(NodeCondition.COPY)
+
+    def check_folder(self) -> bool:
+        """Return whether the data folder is lost. The node then acknowledges nothing, but runs on: its memory may be the last copy."""
+        if not self.is_running or self.conditions.problem(NodeCondition.DATA_LOST):
+            return self.is_running
+        if path := self.storage.lost_file():
+            problem = (
+                f"The data of this node is lost: {path} was deleted, moved or replaced. It serves only reads with ?stale. If a majority "
+                "has lost its data, first save the keys from memory: cloudctl backup --stale FILE. Then restart this node."
+            )
+            _log.error("{problem}", problem=problem)
+            self._stop_disk_work()
+            self.gate.ready = None
+            self.suspend(NodeCondition.DATA_LOST, problem)
+        return bool(path)
 
     def wake(self) -> None:
         """Schedule a drain for the next turn of the reactor."""
@@ -230,7 +248,7 @@ class Driver:
 
     def failed(self, error: Exception) -> None:
         """Stop for good after a disk error or a bug, because the state on disk or in memory can no longer be trusted."""
-        if self.is_running:
+        if self.is_running and not (isinstance(error, StorageError) and self.check_folder()):
             self.stop()
             self._on_failed(error)
 
@@ -238,7 +256,7 @@ class Driver:
 
     def _drain(self) -> None:
         self._call = None
-        if self._is_out:
+        if self.conditions.is_halted and self.exclusion:
             return
         self._guard(self._drain_or_wait)
         if self.watches.notify():
@@ -271,7 +289,7 @@ class Driver:
     def _try_again(self) -> None:
         self._room_check = None
         self._drain()
-        if self._room_check is None and self.is_running:
+        if self._room_check is None and self.is_running and not self.exclusion:
             _log.info("there is space on the disk again")
             self.conditions.set(NodeCondition.DISK_FULL, "")
             self.wake()
@@ -479,7 +497,7 @@ class Driver:
     def _update_links(self) -> None:
         """Tell the network which peers to connect to, if the configuration has changed."""
         assert self.network is not None, "started"
-        if self._is_out:
+        if self.conditions.is_halted and self.exclusion:
             self.network.set_peers({}, 0)
             return
         committed_index, _configuration = self.raft.committed_configuration

@@ -43,6 +43,9 @@ from minicloud.storage.storage import Storage
 HANDOVER_TIMEOUT_S = 2.0
 """How long a stopping leader tries to transfer its leadership. After that, it is faster to stop and let the others hold an election."""
 
+FOLDER_CHECK_S = 0.5
+"""How often the node checks that its files are still there. A check costs a few system calls, too many for each write."""
+
 FAR_BEHIND_ENTRIES = 1000
 """A node that lacks more committed entries than this is far behind. A follower always lacks those that are on their way."""
 
@@ -97,7 +100,7 @@ class Node:
             Driver, settings, storage, reactor, random, on_failed, instruments or NodeInstruments(), self._store_limits
         )
         self._tick_call: IDelayedCall | None = None
-        self._tick_due_s = 0.0
+        self._tick_due_s = self._folder_due_s = 0.0
         self._pauses = Pauses(reactor.seconds)
         self.belonging: Belonging | None = None
         """Set by whoever brings this node into its cluster."""
@@ -183,6 +186,9 @@ class Node:
         driver.reads.sweep()
         driver.proposals.sweep()
         self._waiters.tick()
+        if self._tick_due_s >= self._folder_due_s:
+            self._folder_due_s = self._tick_due_s + FOLDER_CHECK_S
+            driver.check_folder()
         if driver.conditions.is_halted:
             return
         driver.gate.tell(driver.raft.tick, missed)

@@ -34,6 +34,9 @@ class AppendFile(Protocol):
     def truncate(self, size: int) -> None:
         """Cut the file to ``size`` bytes."""
 
+    def is_in_place(self) -> bool:
+        """Return whether its path still leads to this very file. Never raises OSError."""
+
     def close(self) -> None:
         """Close without syncing. Closing twice does nothing."""
 
@@ -78,6 +81,9 @@ class Files(Protocol):
 
     def exists(self, path: str) -> bool:
         """Return whether there is a file of that name."""
+
+    def has(self, path: str, min_bytes: int = 0) -> bool:
+        """Return False if a file is gone, or shorter than ``min_bytes``. Never raises OSError."""
 
     def size(self, path: str) -> int:
         """Return the size of a file in bytes."""

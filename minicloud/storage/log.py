@@ -140,6 +140,12 @@ class Log:
         """Size of all segments."""
         return sum(segment.size for segment in self._segments)
 
+    def lost_segment(self) -> str:
+        """Return the path of a segment that somebody has removed, replaced or cut short; empty if there is none."""
+        if self._file is not None and not self._file.is_in_place():
+            return self._segments[-1].path
+        return next((each.path for each in self._segments if not self._files.has(each.path, each.size)), "")
+
     def holds(self, index: int, term: int) -> bool:
         """Return whether the log has, or had before compaction, an entry with that index and term."""
         return self._terms.holds(index, term)

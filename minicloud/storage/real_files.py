@@ -14,7 +14,7 @@ import stat
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from minicloud.storage.errors import OUT_OF_FILES_ERRNOS, UnsafeFolder
@@ -124,9 +124,17 @@ def _sync_descriptor(descriptor: int) -> None:
         os.fsync(descriptor)
 
 
+def _is_there(path: Path, fits: Callable[[os.stat_result], bool]) -> bool:
+    try:
+        return fits(path.stat())
+    except OSError as error:
+        return error.errno in (errno.EIO, errno.ENOMEM)  # these say nothing about the file
+
+
 class _RealAppendFile:
-    def __init__(self, descriptor: int) -> None:
+    def __init__(self, descriptor: int, path: Path) -> None:
         self._descriptor = descriptor
+        self._path = path
 
     def _opened(self) -> int:
         if self._descriptor < 0:
@@ -151,6 +159,10 @@ class _RealAppendFile:
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._opened(), size)
+
+    def is_in_place(self) -> bool:
+        # Windows lets nobody remove or move an open file.
+        return os.name == "nt" or _is_there(self._path, lambda found: os.path.samestat(found, os.fstat(self._opened())))
 
     def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
@@ -316,6 +328,10 @@ class RealFiles:
         """See Files."""
         return self._at(path).is_file()
 
+    def has(self, path: str, min_bytes: int = 0) -> bool:
+        """See Files."""
+        return _is_there(self._at(path), lambda found: found.st_size >= min_bytes)
+
     def size(self, path: str) -> int:
         """See Files."""
         return self._at(path).stat().st_size
@@ -331,11 +347,11 @@ class RealFiles:
 
     def create(self, path: str) -> _RealAppendFile:
         """See Files."""
-        return _RealAppendFile(_descriptors.open(self._at(path), os.O_WRONLY | os.O_CREAT | os.O_TRUNC))
+        return _RealAppendFile(_descriptors.open(self._at(path), os.O_WRONLY | os.O_CREAT | os.O_TRUNC), self._at(path))
 
     def open_append(self, path: str) -> _RealAppendFile:
         """See Files."""
-        return _RealAppendFile(_descriptors.open_or_wait(self._at(path), os.O_WRONLY))
+        return _RealAppendFile(_descriptors.open_or_wait(self._at(path), os.O_WRONLY), self._at(path))
 
     def open_read(self, path: str) -> _RealReadFile:
         """See Files."""

@@ -10,14 +10,14 @@ from attrs import evolve, frozen
 from msgspec import Struct
 
 from minicloud.raft.entries import Entry, HardState, SnapshotMeta
-from minicloud.storage.errors import Damaged, DiskFull
+from minicloud.storage.errors import Damaged, DiskFull, StorageFailed
 from minicloud.storage.extent import EXTENT_RECORD, Extent
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import Files, Lock
 from minicloud.storage.folder import FoundFolder, lock_folder, make_folder, read_folder, replace_folder, tidy_folder
 from minicloud.storage.garbage import Garbage
 from minicloud.storage.hard_state import HARD_STATE_FILE, write_hard_state
-from minicloud.storage.identity import Identity, is_recovered_from, write_identity
+from minicloud.storage.identity import IDENTITY_FILE, Identity, is_recovered_from, write_identity
 from minicloud.storage.log import Log
 from minicloud.storage.new_snapshots import IncomingSnapshot, SnapshotWriter
 from minicloud.storage.records import Record, read_record, write_record
@@ -163,6 +163,20 @@ class Storage:
         )
         vars(self).update(vars(opened))
         return kept
+
+    def lost_file(self) -> str:
+        """Return a file that a restart would need, but that is no longer in its place; empty if there is none.
+
+        Writes to an open file go on although it was deleted, so only this check notices. After a loss, the disk is no longer used.
+        """
+        failure, snapshot = self._fail_stop.failure, self._snapshots.newest
+        if failure is not None and not isinstance(failure.__cause__, FileNotFoundError | NotADirectoryError):
+            return ""
+        needed = (IDENTITY_FILE, HARD_STATE_FILE, *([] if snapshot is None else [snapshot.path]))
+        if path := next((each for each in needed if not self._files.has(each)), "") or self._log.lost_segment():
+            path = self._files.describe(path)
+            self._fail_stop.failure = StorageFailed(f"{path} is gone")
+        return path
 
     # Records, see minicloud.storage.records
 

@@ -71,6 +71,9 @@ class _MemoryAppendFile(_OpenFile):
         self._check_open()
         self._file.change(Truncate(size))
 
+    def is_in_place(self) -> bool:
+        return self._files.has(self._path) and self._files._file(self._path) is self._file
+
 
 class _MemoryReadFile(_OpenFile):
     def read(self, offset: int, length: int) -> bytes:
@@ -153,6 +156,16 @@ class MemoryFiles:
         folder, name = self._parent(path)
         file = DiskFile(bytearray(content), bytearray(content))
         folder.names[name] = folder.durable[name] = file
+
+    def lose(self, path: str) -> None:
+        """Delete a file or a folder from outside, even if it is open."""
+        folder, name = self._parent(path)
+        del folder.names[name]
+        folder.durable.pop(name, None)
+
+    def replace_all(self, other: MemoryFiles) -> None:
+        """Put another folder in the place of this one. Open files stay open."""
+        self._root = other._root
 
     def clone(self) -> MemoryFiles:
         """Return an independent copy of everything that can be read now, all of it on disk, without locks."""
@@ -242,6 +255,13 @@ class MemoryFiles:
         self.step("exists", path)
         folder, name = self._parent(path)
         return isinstance(folder.names.get(name), DiskFile)
+
+    def has(self, path: str, min_bytes: int = 0) -> bool:
+        """See Files. It is no step: a node calls it by the clock, and it changes nothing."""
+        try:
+            return len(self._file(path).content) >= min_bytes
+        except FileNotFoundError:
+            return False
 
     def size(self, path: str) -> int:
         """See Files."""
