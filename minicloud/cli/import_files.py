@@ -89,6 +89,8 @@ class KeyFile:
             return "backup"
         if not text:
             return "yaml" if self._only_settings else "ndjson"
+        if text.startswith("```"):
+            raise BadInput("expected no ``` around the text, as Markdown has it", number)
         if others and _is_entry(found):
             return "ndjson"
         return self._detect_settings(number, text, found)
@@ -100,7 +102,7 @@ class KeyFile:
         if self._name.endswith((".yaml", ".yml")) and not _is_entry(found):
             return "yaml"
         is_section, is_ini = _SECTION.fullmatch(text), self._name.endswith(".ini")
-        if (is_section and not is_ini) or (self._name.endswith(".toml") and not text.startswith("{")):
+        if (is_section and not is_ini) or (self._name.endswith((".toml", ".toml.txt")) and not text.startswith("{")):
             return "toml"
         if text.startswith(("{", "[", "/*")) and not is_section:
             return "json"

@@ -36,7 +36,10 @@ def parse(text: str) -> dict[str, Any]:
         found = _PLACE.fullmatch(str(error))
         assert found is not None
         reason = next((said for words, said in _REASONS.items() if found[1].startswith(words)), found[1])
-        raise BadInput(f"expected valid TOML: {reason}", int(found[2] or 0), int(found[3] or 0)) from None
+        line, column = int(found[2] or 0), int(found[3] or 0)
+        if line and text.split("\n")[line - 1][column - 1 : column] == "\xa0":
+            reason = "found a no-break space, as in text from a web page"
+        raise BadInput(f"expected valid TOML: {reason}", line, column) from None
     for string in _STRING_OR_COMMENT.finditer(text):
         if string[0].startswith('"') and WINDOWS_PATH.match(string[0].lstrip('"')):
             raise BadInput(_BACKSLASH, text.count("\n", 0, string.start()) + 1)

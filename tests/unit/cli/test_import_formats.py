@@ -216,6 +216,8 @@ def test_empty_values_of_consul_and_etcd() -> None:
         ("password:\n  &abc\n", "line 1: YAML drops text that begins with #"),
         ("a: [!!binary /w==]\n", '"a": expected text, not !!binary'),
         ("[a]\nb = text\n", "line 2, column 5: expected valid TOML: text needs straight quotes"),
+        ("[a]\nb =\xa01\n", "line 2, column 4: expected valid TOML: found a no-break space"),
+        ("```yaml\na: 1\n```\n", "line 1: expected no ```"),
         ("[a]\nb = 1\nb = 2\n", "this name occurs twice"),
         ('[a]\nb = "C:\\data"\n', "a backslash begins an escape"),
         ('[a]\nb = ["C:\\temp"]\n', "line 2: in double quotes, a backslash begins an escape"),
