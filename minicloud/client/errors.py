@@ -45,6 +45,8 @@ class FailedAttempt:
     """Whether the response was too long, or compressed in an unknown way. A retry would get the same response."""
     uncertain: bool = False
     """Whether a write may have taken effect nevertheless."""
+    tls: str = ""
+    """``certificate`` or ``handshake`` if ``TwistedClient`` made a connection, but TLS failed for that reason."""
     needs_lookup: bool = False
     """Whether the server may be reachable once its name is looked up."""
 
