@@ -17,14 +17,14 @@ import msgspec
 from minicloud import backups
 from minicloud.durations import format_ttl
 from minicloud.inputs import entries, env_text, json_text, toml_text, yaml_text
-from minicloud.inputs.entries import Entry, check_key
+from minicloud.inputs.entries import ImportedKey, check_key
 from minicloud.inputs.text import BadInput, TextFile, decode
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 
 MAX_SETTINGS = 1_000_000
 """Limit on the values in a file of settings. With aliases, a few lines of YAML can stand for billions."""
 
-_Entries: TypeAlias = Iterator[tuple[int, Entry]]
+_Entries: TypeAlias = Iterator[tuple[int, ImportedKey]]
 """Each entry with the number of its line, or with 0 if that is unknown."""
 
 _IGNORED_LINE = re.compile(rb"\s*(#|//|$)")
@@ -180,13 +180,13 @@ class KeyFile:
             return _each(items, self._consul_entry)
         return _each(items, entries.from_object)
 
-    def _consul_entry(self, found: Any) -> Entry:
+    def _consul_entry(self, found: Any) -> ImportedKey:
         """Read an item of ``consul kv export``, or of ``GET /v1/kv/?recurse``, which has capitals, and null for an empty value."""
         fields = {name.lower(): value for name, value in found.items()} if isinstance(found, dict) else {}
         if not isinstance(fields.get("key"), str) or "value" not in fields:
             raise BadInput("expected an object with key and value, as 'consul kv export' prints it")
         value = entries.from_base64("value", "" if fields["value"] is None else fields["value"])
-        return Entry(str(fields["key"]), value, flags=entries.flags_of(fields.get("flags")))
+        return ImportedKey(str(fields["key"]), value, flags=entries.flags_of(fields.get("flags")))
 
     def _etcd(self, document: dict[str, Any]) -> _Entries:
         """Read the output of ``etcdctl get -w json``. It omits empty values, and ``kvs`` if there are no keys."""
@@ -200,14 +200,14 @@ class KeyFile:
             self.warn("etcd has more keys than this file, which was made with --limit.")
         return _each([(0, each) for each in items], self._etcd_entry)
 
-    def _etcd_entry(self, found: dict[str, Any]) -> Entry:
+    def _etcd_entry(self, found: dict[str, Any]) -> ImportedKey:
         if found.get("lease", "0") != "0":
             self.warn("Keys with an etcd lease become permanent: the file does not say when they expire.")
         try:
             key = entries.from_base64("key", found.get("key")).decode("utf-8")
         except UnicodeDecodeError:
             raise BadInput("expected a key in UTF-8") from None
-        return Entry(key, entries.from_base64("value", found.get("value", "")))
+        return ImportedKey(key, entries.from_base64("value", found.get("value", "")))
 
     def _yaml(self) -> _Entries:
         text = self._file.text()
@@ -242,7 +242,7 @@ class KeyFile:
         for line, name, value in found:
             if "${" in value:
                 self.warn("Variables such as ${NAME} are stored as they are written, not expanded.")
-            yield line, Entry(name, value.encode("utf-8"))
+            yield line, ImportedKey(name, value.encode("utf-8"))
 
     def warn(self, text: str) -> None:
         """Add a warning, unless it is there already."""
@@ -260,7 +260,7 @@ def _edited_line(number: int, line: bytes) -> _Entries:
             raise BadInput(error.reason, number, error.column) from None
 
 
-def _lone_entry(found: dict[str, Any]) -> Entry:
+def _lone_entry(found: dict[str, Any]) -> ImportedKey:
     try:
         return entries.from_object(found)
     except BadInput as error:
@@ -307,7 +307,7 @@ def _is_etcd(document: dict[str, Any]) -> bool:
     )
 
 
-def _each(items: Iterable[tuple[int, Any]], read: Callable[[Any], Entry]) -> _Entries:
+def _each(items: Iterable[tuple[int, Any]], read: Callable[[Any], ImportedKey]) -> _Entries:
     """Read a list. Errors name the line. They name the item's number if the line is unknown, or has several items."""
     previous = 0
     for position, (line, item) in enumerate(items, 1):
@@ -333,7 +333,7 @@ def _settings(document: dict[str, Any]) -> _Entries:
             )
         except BadInput as error:
             raise BadInput(f"{json_text.describe(key)}: {error.reason}") from None
-        yield 0, Entry(key, data)
+        yield 0, ImportedKey(key, data)
 
 
 def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:
@@ -362,7 +362,7 @@ class PreparedImport:
         self.lines = lines
         self.skipped = 0
         """How many keys of the file were not selected."""
-        self.largest = Entry("", b"")
+        self.largest = ImportedKey("", b"")
         """The entry with the longest value."""
         self._origins = array("Q")
         """For each line, its line in the user's file, or 0."""
@@ -390,7 +390,7 @@ class PreparedImport:
             except BadInput as error:
                 raise BadInput(error.reason if line else f"the key {key[:60]!r}: {error.reason}", line) from None
             if len(value) > len(self.largest.value):
-                self.largest = Entry(key, value)
+                self.largest = ImportedKey(key, value)
             self.lines.write(_line(key, value, entry.ttl_ms, entry.flags))
             self._origins.append(line)
         self.lines.seek(0)

@@ -16,7 +16,7 @@ from twisted.internet.task import deferLater
 
 from minicloud.backups import BadBackup, verify
 from minicloud.errors import StartError
-from minicloud.inputs.entries import Entry
+from minicloud.inputs.entries import ImportedKey
 from minicloud.inputs.text import BadInput, TextFile
 from minicloud.kv.contents import records_of
 from minicloud.kv.revisions import first_revision
@@ -79,7 +79,7 @@ class FirstContent:
         footer = snapshot_record(size, encode_snapshot_footer(SnapshotFooter(count)))
         yield footer + snapshot_record(size + len(footer), b"")
 
-    def _parts(self) -> Iterator[tuple[int, list[Entry]]]:
+    def _parts(self) -> Iterator[tuple[int, list[ImportedKey]]]:
         """Yield the keys in batches, each with the snapshot's index. Raises StartError."""
         keys = BackupKeys()
         try:
@@ -101,7 +101,7 @@ def _readable(file: TextFile) -> TextFile:
     return file
 
 
-def _payloads(index: int, puts: list[Entry]) -> Iterator[bytes]:
+def _payloads(index: int, puts: list[ImportedKey]) -> Iterator[bytes]:
     records = records_of(*puts_of(puts), index)
     view = FrozenView(index, len(records), 0, [records])
     while part := view.next_records():

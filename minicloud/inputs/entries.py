@@ -15,7 +15,7 @@ from minicloud.inputs.json_text import as_text, describe
 from minicloud.inputs.text import BadInput, decode
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False):
+class ImportedKey(msgspec.Struct, frozen=True, gc=False):
     """A key to be stored."""
 
     key: str
@@ -61,7 +61,7 @@ class _KeyLine(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 _decode = msgspec.json.Decoder(_KeyLine).decode
 
 
-def from_line(text: bytes) -> Entry:
+def from_line(text: bytes) -> ImportedKey:
     """Return the entry in a line of JSON. Raises BadInput."""
     try:
         line = _decode(text)
@@ -76,7 +76,7 @@ def from_line(text: bytes) -> Entry:
     return _entry(line.key, line.value, line.value_base64, line.expires_in)
 
 
-def _from_unusual_line(text: bytes) -> Entry:
+def _from_unusual_line(text: bytes) -> ImportedKey:
     # The slow parser would block a node for seconds with a list of millions of numbers.
     if len(text) > _SHORT_LINE_BYTES and not _is_flat(text):
         raise BadInput('expected valid JSON such as {"key": "a", "value": "1"}, without lists or inner objects')
@@ -92,7 +92,7 @@ def _is_flat(text: bytes) -> bool:
         return False
 
 
-def from_object(found: Any) -> Entry:
+def from_object(found: Any) -> ImportedKey:
     """Return the entry in a parsed object. Raises BadInput."""
     if not isinstance(found, dict):
         raise BadInput(f'expected an object such as {{"key": "a", "value": "1"}}, not {describe(found)}')
@@ -132,14 +132,14 @@ def _text(name: str, value: Any) -> str | None:
     return text
 
 
-def _entry(key: str, text: str | None, raw: bytes | None, ttl: str | None) -> Entry:
+def _entry(key: str, text: str | None, raw: bytes | None, ttl: str | None) -> ImportedKey:
     check_key(key)
     if (text is None) == (raw is None):
         raise BadInput("expected either value or value_base64")
     ttl_ms = 0 if ttl is None else parse_ttl_ms(ttl)
     if ttl_ms is None:
         raise BadInput(f"ttl: expected a duration such as 500ms, 30s or 5m, not {describe(ttl)}")
-    return Entry(key, raw or b"" if text is None else to_bytes(text), ttl_ms)
+    return ImportedKey(key, raw or b"" if text is None else to_bytes(text), ttl_ms)
 
 
 def check_key(key: str) -> None:

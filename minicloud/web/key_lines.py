@@ -13,7 +13,7 @@ from minicloud.backups import (
     BackupStart,
     BadBackup,
 )
-from minicloud.inputs.entries import Entry, from_line
+from minicloud.inputs.entries import ImportedKey, from_line
 from minicloud.inputs.text import BadInput, Recoder
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.web.limits import (
@@ -38,7 +38,7 @@ class KeyLines:
         self.max_line_bytes = max_value_bytes * LONGEST_ESCAPE + MAX_LINE_FRAME_BYTES
         """Length of the longest valid line, in bytes."""
 
-    def parse(self, text: bytes) -> Entry:
+    def parse(self, text: bytes) -> ImportedKey:
         """Return the key in a line. Raises BadLine."""
         if len(text) > self.max_line_bytes:
             raise BadLine(f"the line has more than {self.max_line_bytes} bytes")
@@ -51,7 +51,7 @@ class KeyLines:
         return entry
 
 
-def puts_of(entries: Iterable[Entry]) -> tuple[tuple[tuple[str, bytes, int], ...], tuple[int, ...]]:
+def puts_of(entries: Iterable[ImportedKey]) -> tuple[tuple[tuple[str, bytes, int], ...], tuple[int, ...]]:
     """Return ``puts`` and ``flags`` for a PutMany or a Stage. Locks are left out."""
     kept = [entry for entry in entries if not entry.is_lock]
     flags = tuple([entry.flags for entry in kept])
@@ -145,7 +145,7 @@ class BackupKeys:
         """The revision of the backup; 0 until its first line has arrived."""
         return 0 if self._backup.start is None else self._backup.start.revision
 
-    def add(self, lines: Iterable[bytes]) -> list[Entry]:
+    def add(self, lines: Iterable[bytes]) -> list[ImportedKey]:
         """Parse the next lines, and return their keys. Raises BadBackup.
 
         The newest line is held back until the next call, because it may be the line with the checksum.

@@ -23,7 +23,7 @@ from minicloud.backups import (
 )
 from minicloud.http.messages import Response, Result, json_line, json_response
 from minicloud.http.problems import Code, Problem
-from minicloud.inputs.entries import Entry
+from minicloud.inputs.entries import ImportedKey
 from minicloud.kv.commands import Abandon, Restore, Stage
 from minicloud.kv.outcomes import RestoreDone, StageDone
 from minicloud.kv.ranges import KeyRange
@@ -156,7 +156,7 @@ class _RestoreRequest:
             detail += f" {IF_RESAVED}"
         return Code.BAD_BACKUP(detail, line=error.line)
 
-    async def _stage(self, entries: list[Entry]) -> None:
+    async def _stage(self, entries: list[ImportedKey]) -> None:
         puts, flags = puts_of(entries)
         outcome = await self._site.node.propose(Stage(self._id, self._staged, puts, flags), self._timeout_s)
         if not isinstance(outcome, StageDone):

@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 
 from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_response
 from minicloud.http.problems import Code, Problem
-from minicloud.inputs.entries import Entry
+from minicloud.inputs.entries import ImportedKey
 from minicloud.inputs.text import GarbledText, reject_garbled
 from minicloud.kv.commands import PutMany
 from minicloud.kv.outcomes import PutManyDone
@@ -122,7 +122,7 @@ class _Import:
         self._revision = revision
         self._request.progress = {"written": self._written}
 
-    def _parse(self, batch: list[bytes]) -> Iterator[Entry]:
+    def _parse(self, batch: list[bytes]) -> Iterator[ImportedKey]:
         for number, text in enumerate(batch, start=self._read + 1):
             if not text.strip():
                 continue

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from minicloud.cli.import_files import KeyFile
-from minicloud.inputs.entries import Entry
+from minicloud.inputs.entries import ImportedKey
 from minicloud.inputs.text import BadInput, TextFile
 from tests.support.saved_files import SAVED, powershell, random_text
 from tests.support.scripted_servers import Network, document, problem
@@ -109,7 +109,7 @@ def test_comments_and_anchors_of_yaml_are_no_dropped_values() -> None:
 
 def test_an_export_of_one_key_is_no_settings_whatever_its_name() -> None:
     file = KeyFile(TextFile(BytesIO(b'{"key":"a","value":"1"}\n')), "keys.yaml")
-    assert list(file.entries()) == [(1, Entry("a", b"1"))]
+    assert list(file.entries()) == [(1, ImportedKey("a", b"1"))]
 
 
 def test_the_format_decides_what_is_ambiguous() -> None:
