@@ -83,7 +83,7 @@ def test_an_entry_has_the_same_meaning_for_the_fast_and_the_slow_parser_and_for_
         for extra in ({}, {"ttl": None}):
             line = json.dumps({"key": key, "value": value, **extra}, ensure_ascii=random.random() < 0.5).encode()
             if key_problem(key.encode()) is None:
-                assert entries.from_line(line) == entries.Entry(key, value.encode())
+                assert entries.from_line(line) == entries.ImportedKey(key, value.encode())
             else:
                 with pytest.raises(BadInput, match="a key"):
                     entries.from_line(line)
@@ -129,7 +129,7 @@ def test_damaged_input_raises_nothing_but_bad_input(read, sample):
 
 
 def test_a_long_line_reaches_the_slow_parser_only_if_it_is_flat():
-    assert entries.from_line(b'{"key":"a","ttl":1,"value":"%b"}' % (b"," * 100_000)) == entries.Entry(
+    assert entries.from_line(b'{"key":"a","ttl":1,"value":"%b"}' % (b"," * 100_000)) == entries.ImportedKey(
         "a", b"," * 100_000, 1000
     )
     with pytest.raises(BadInput, match="without lists"):
