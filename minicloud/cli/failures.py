@@ -132,7 +132,7 @@ def _hint_if_unavailable(error: Unavailable) -> str:
         return _START_A_NODE
     if not any(attempt.reached for attempt in error.attempts):
         # A certificate error needs no hint: its message already says what to do.
-        return "" if any("certificate" in attempt.reason for attempt in error.attempts) else _CHECK_ADDRESS
+        return "" if any(attempt.tls == "certificate" for attempt in error.attempts) else _CHECK_ADDRESS
     problems = [attempt.problem for attempt in error.attempts if attempt.problem is not None]
     for problem in problems:
         if problem.code in _HINT_BY_CODE:
@@ -146,11 +146,8 @@ def _found_no_server(error: Unavailable) -> bool:
 
 
 def _accepted_connection(attempt: FailedAttempt) -> bool:
-    """Return whether a server accepted the connection, even if the TLS handshake failed.
-
-    ``reason`` contains "TLS" after a failed handshake, but never after a failed connection.
-    """
-    return attempt.reached or "TLS" in attempt.reason
+    """Return whether a server accepted the connection, even if the TLS handshake failed."""
+    return attempt.reached or bool(attempt.tls)
 
 
 def _is_from_node(problem: ProblemDetails | None) -> bool:

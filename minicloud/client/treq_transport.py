@@ -159,7 +159,7 @@ class TreqTransport(BaseTransport):
         try:
             response = await exchange.send(server, request, token, timeout_s, silence_s, upload)
         except NotSent as error:
-            return FailedAttempt(server, str(error), reached=False)
+            return FailedAttempt(server, str(error), reached=False, tls=error.tls)
         except NoResponse as error:
             return FailedAttempt(server, str(error), too_long=isinstance(error, ResponseTooLong))
         finally:

@@ -108,7 +108,7 @@ def test_the_authority_in_ssl_cert_file_is_trusted(https: str, authority: Author
 
 REFUSED = FailedAttempt("http://a:1", "connection refused", reached=False)
 NO_TLS = FailedAttempt(
-    "https://b:1", "the server does not seem to use TLS (wrong version number); check …", reached=False
+    "https://b:1", "the server does not seem to use TLS (wrong version number); check …", reached=False, tls="handshake"
 )
 SILENT = FailedAttempt("http://c:1", "no response within 10 s")
 FROM_A_NODE = ProblemDetails(503, "disk_full", "", "no room", False, "")
