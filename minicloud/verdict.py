@@ -332,7 +332,7 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
         step = "Set data_dir to the original folder. If that is lost, start the node with an empty folder and with join_url."
         yield Verdict(code, "bad", title, text, step)
     elif copies := _with_problem(nodes, "copy"):
-        step = "If the node also runs on another machine, stop the one that says this. Otherwise, set its join_url: it rebuilds itself."
+        step = "If the node also runs on another machine, stop the one that says this. Otherwise, do what its message says."
         yield Verdict(code, "bad", title, _quote(copies), step)
     elif displaced := _with_problem(nodes, "displaced"):
         step = "Stop the machine that says this. To use it again, give it another node_id and an empty data folder."

@@ -28,7 +28,7 @@ from minicloud.errors import StartError
 from minicloud.http.asking import MAX_DOCUMENT_BYTES, WrongResponse, ask
 from minicloud.http.sender import RequestFailed, Sender, found_no_server
 from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide
-from minicloud.identity.presence import NodePresence
+from minicloud.identity.presence import EXCLUDED_RECORD, TWIN_ADVICE, Exclusion, NodePresence
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.node import Node
 from minicloud.node.status import JoinRequest
@@ -37,6 +37,7 @@ from minicloud.storage.errors import Damaged, DiskFull, StorageError
 from minicloud.storage.files import Files
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity, is_recovered_from, read_identity
+from minicloud.storage.records import read_record, write_record
 from minicloud.storage.storage import Storage
 from minicloud.wire.fields import is_id
 
@@ -76,6 +77,10 @@ _RECORD = "joining"
 
 
 _log = Logger()
+
+
+class IdInUse(Exception):
+    """The leader has proof that a member with this node's id runs beside it. The message is for the operator."""
 
 
 class MemberClient:
@@ -142,7 +147,7 @@ class MemberClient:
     async def request_join(self, join: JoinRequest, may_drop_limit: bool = False) -> bool:
         """Ask one member after another to add this node to the cluster; return whether one did.
 
-        minicloud 0.2 rejects the field ``only``. With ``may_drop_limit``, such a member is asked again without it.
+        minicloud 0.2 rejects the field ``only``. With ``may_drop_limit``, such a member is asked again without it. Raises IdInUse.
         """
         statuses = []
         for base in dict.fromkeys((*self._preferred, *self._bases)):
@@ -185,7 +190,17 @@ class MemberClient:
                     break
         except RequestFailed as error:
             return 0, str(error)
+        if response.status == 409 and _field(response.body, "id_in_use") is True:
+            raise IdInUse(
+                f"This process is a copy: the member {join.node_id} runs elsewhere, with another data folder."
+            )
         return response.status, f"status {response.status}{_detail(response.body)}"
+
+    async def remind(self, join: JoinRequest) -> None:
+        """Send a request that is bound to be rejected. The leader then shows that another machine has this id."""
+        for base in self._bases:
+            if (await self._ask_to_join(base, evolve(join, only="move")))[0] == 409:
+                break
 
     def _log_result(self, base: str, result: str) -> None:
         """Log the result of a request, unless it is the same as the last one."""
@@ -194,13 +209,17 @@ class MemberClient:
             _log.info("{base} {result}", base=base, result=result, server=origin_of(base))
 
 
-def _detail(body: bytes) -> str:
-    """Return the ``detail`` of a problem document (RFC 9457); empty if the body is something else."""
+def _field(body: bytes, name: str) -> object:
+    """Return a field of a problem document (RFC 9457); None if the body is something else."""
     try:
-        detail = json.loads(body)["detail"]
+        return json.loads(body)[name]
     except (ValueError, KeyError, TypeError, RecursionError):
-        return ""
-    return f": {str(detail)[:MAX_DETAIL_CHARACTERS].rstrip('.')}"
+        return None
+
+
+def _detail(body: bytes) -> str:
+    detail = _field(body, "detail")
+    return "" if detail is None else f": {str(detail)[:MAX_DETAIL_CHARACTERS].rstrip('.')}"
 
 
 @frozen
@@ -317,7 +336,12 @@ class Joining:
         may_add = self._stage is JoinStage.JOINING or not status.cluster_id
         request = evolve(join_request(self._settings, self._storage.identity), only="" if may_add else "move")
         # A node that hears from a leader has not been removed.
-        is_granted = await self._members.request_join(request, may_drop_limit=status.leader is not None)
+        try:
+            is_granted = await self._members.request_join(request, may_drop_limit=status.leader is not None)
+        except IdInUse:
+            if self._presence.may_be_member:
+                return False  # this node has replaced the other one, which still believes that it leads
+            raise
         problem = "This node cannot join: a node in its join_url rejects its auth_token (401)."
         self._node.conditions.set(
             NodeCondition.WRONG_TOKEN,
@@ -375,13 +399,26 @@ async def rebuild(files: Files, damage: Damaged, surroundings: Surroundings) -> 
     a new instance id, which takes the place of the old one. The damaged data is kept next to the new data.
 
     Raises ``damage`` if no member adds the node within REBUILD_TIMEOUT_S, and StartError if the members in join_url belong to
-    another cluster. In both cases nothing has changed on disk.
+    another cluster, or if this node is a twin. The data is then left as it is.
     """
     _log.warn("{problem}; this node asks its cluster to rebuild it", problem=damage.problem)
     until_s = surroundings.reactor.seconds() + REBUILD_TIMEOUT_S
-    identity = await ask_to_replace(
-        surroundings, _cluster_of(files), surroundings.pauses(MAX_SETTLING_DELAY_S), until_s
-    )
+    old = Identity(surroundings.settings.node_id, "", "")
+    with suppress(StorageError, OSError):  # these files may be the damaged ones
+        old = read_identity(files) or old
+    with suppress(StorageError, OSError):
+        record = read_record(files, EXCLUDED_RECORD, old.instance_id, Exclusion)
+        if record is not None and record.is_twin:
+            raise StartError(record.problem)
+    try:
+        identity = await ask_to_replace(
+            surroundings, old.cluster_id, surroundings.pauses(MAX_SETTLING_DELAY_S), until_s
+        )
+    except IdInUse as error:
+        record = Exclusion(f"{error}{TWIN_ADVICE}", old.cluster_id, (0, 0), is_twin=True)
+        with suppress(StorageError, OSError):
+            write_record(files, EXCLUDED_RECORD, old.instance_id, record)
+        raise StartError(record.problem) from None
     if identity is None:
         raise damage
     kept = replace_folder(files, identity)
@@ -391,7 +428,7 @@ async def rebuild(files: Files, damage: Damaged, surroundings: Surroundings) -> 
 async def ask_to_replace(
     surroundings: Surroundings, cluster_id: str, pauses: Iterator[Deferred[None]], until_s: float = inf
 ) -> Identity | None:
-    """Ask to be listed with a new instance id. Return the new identity if that was granted by ``until_s``. Raises StartError.
+    """Ask to be listed with a new instance id. Return the new identity if that was granted by ``until_s``. Raises StartError and IdInUse.
 
     ``cluster_id`` is that of the old data folder. If that cluster has removed this node, it stays out.
     """
@@ -414,12 +451,3 @@ async def ask_to_replace(
         if is_last:
             return None
         await next(pauses)
-
-
-def _cluster_of(files: Files) -> str:
-    """Return the cluster id of a damaged data folder; empty if it is unreadable."""
-    try:
-        identity = read_identity(files)
-    except (StorageError, OSError):
-        return ""
-    return "" if identity is None else identity.cluster_id

@@ -29,7 +29,14 @@ from minicloud.identity.cluster_choice import (
     warning,
 )
 from minicloud.identity.first_content import FIRST_TERM, FirstContent
-from minicloud.identity.joining import MAX_SETTLING_DELAY_S, Joining, Surroundings, ask_to_replace
+from minicloud.identity.joining import (
+    MAX_SETTLING_DELAY_S,
+    IdInUse,
+    Joining,
+    Surroundings,
+    ask_to_replace,
+    join_request,
+)
 from minicloud.identity.presence import NodePresence
 from minicloud.identity.rivals import Rivals
 from minicloud.node.conditions import NodeCondition
@@ -42,7 +49,7 @@ from minicloud.peer.links import PeerLinks
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.storage.errors import DiskFull, StorageError
-from minicloud.storage.identity import is_recovered_from
+from minicloud.storage.identity import Identity, is_recovered_from
 from minicloud.storage.storage import Storage
 from minicloud.tasks import NamedTasks
 from minicloud.wire.handshake import FORMAT, Claim, Rulings
@@ -105,7 +112,7 @@ class Participation:
         self._joining = Joining(storage, node, self.presence, surroundings)
         self._on_failed = on_failed
         self._tasks = NamedTasks(self._work_failed)
-        """The work in progress: ``start``, then ``watch``, and ``join`` or ``replace``."""
+        """The work in progress: ``start``, then ``watch``, and ``join``, ``replace`` or ``remind``."""
         self._is_stopped = False
         self._may_found = True
         """False once this node has left its cluster for another one."""
@@ -146,7 +153,11 @@ class Participation:
     def start(self, links: PeerLinks) -> None:
         """Find out which cluster this node belongs to, and take part in it over ``links``."""
         self._links = links
-        self._begin("start", self._start)
+        if self.presence.is_twin:
+            self._take_part()
+            self._begin_joining()
+        else:
+            self._begin("start", self._start)
 
     def stop(self) -> None:
         """Stop asking other members. Stopping twice does nothing."""
@@ -160,7 +171,9 @@ class Participation:
             self._tasks.begin(name, work)
 
     def _work_failed(self, failure: Failure) -> None:
-        if isinstance(failure.value, StartError | StorageError):
+        if isinstance(failure.value, IdInUse):
+            self.presence.exclude(str(failure.value), is_twin=True)
+        elif isinstance(failure.value, StartError | StorageError):
             self._fail(failure.value)
         else:
             _log.failure("stopped trying to join the cluster", failure=failure)
@@ -319,11 +332,21 @@ class Participation:
             self._begin("join", self._joining.run)
             return
         self._tasks.cancel("join")
-        if self._settings.join_url:
+        if self.presence.is_twin:
+            self._tasks.cancel("replace")
+            self._begin("remind", self._remind)
+        elif self._settings.join_url:
             self._begin("replace", self._replace)
 
+    async def _remind(self) -> None:
+        """Keep the leader's note about this twin alive, so that an operator finds it."""
+        unlisted = Identity(self._settings.node_id, self._surroundings.new_id(), self._node.cluster_id)
+        for pause in self._surroundings.pauses():
+            await pause
+            await self._members.remind(join_request(self._settings, unlisted))
+
     async def _replace(self) -> None:
-        """Like ``joining.rebuild``, but while the node runs, and without a time limit: the original of a copy may run for long."""
+        """Like ``joining.rebuild``, but while the node runs, and without a time limit: a majority may be down for long."""
         pauses = self._surroundings.pauses(MAX_SETTLING_DELAY_S)
         await next(pauses)
         identity = await ask_to_replace(self._surroundings, self._node.cluster_id, pauses)

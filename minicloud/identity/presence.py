@@ -4,6 +4,9 @@ A copy has the instance id of its original, so peers would count its votes altho
 learns in a handshake that its folder is a copy: a leader has seen the folder acknowledge more than it holds, or a peer has a link
 with another process that uses the same folder. The node then *excludes* the folder for good. It comes back with a new one, see
 :mod:`minicloud.identity.joining`.
+
+A *twin* is a process that was seen to run at the same time as the member whose id it has, on whatever folder. It never comes back by
+itself: it would take the id from that member at its next restart.
 """
 
 from __future__ import annotations
@@ -21,11 +24,16 @@ from minicloud.raft.progress import Acknowledged
 from minicloud.storage.errors import DiskFull, StorageError
 from minicloud.wire.handshake import Introduction
 
-_RECORD = "excluded"
+EXCLUDED_RECORD = "excluded"
 
 _ADVICE = (
     "It takes no part in the cluster. If {node} runs on another machine, stop this process. Otherwise, this node sets its data aside "
     "and copies it from the others again, which needs a current member in join_url and a running majority."
+)
+
+TWIN_ADVICE = (
+    " It stays out of the cluster, also if the other process ends. Stop it. If this machine is to replace the other one, stop both, "
+    "move this data folder away, and start this node with join_url."
 )
 
 _log = Logger()
@@ -38,6 +46,7 @@ class Exclusion(Struct):
     cluster_id: str
     position: tuple[int, int]
     """Term and last log index. If the folder is beyond them, minicloud 0.2 has run on it and caught up."""
+    is_twin: bool = False
 
 
 class NodePresence:
@@ -50,16 +59,18 @@ class NodePresence:
         self._advice = " " + _ADVICE.format(node=node.node_id)
         self._addresses: tuple[str, str] | None = None
         self._on_excluded = on_excluded
+        self.is_twin = False
         self.load()
 
     def load(self) -> None:
         """Use the state that the node has just loaded, and exclude the folder if it was before. Raises StorageError."""
         driver = self._driver = self._node.driver
         self._node.membership.moves.own = self._addresses
-        record = driver.storage.read_record(_RECORD, Exclusion)
+        record = driver.storage.read_record(EXCLUDED_RECORD, Exclusion)
         is_same_cluster = record is not None and record.cluster_id == driver.storage.identity.cluster_id
         if record is not None and is_same_cluster and self._position <= record.position:
             _log.warn("{problem}", problem=record.problem)
+            self.is_twin = record.is_twin
             driver.suspend(NodeCondition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
@@ -115,15 +126,17 @@ class NodePresence:
         known = self._rivals.known
         has_left = not known.cluster_id and remote.cluster_id == known.left  # it has emptied its log on purpose
         if acknowledged.is_missing_from(term, last_index) and not has_left:
-            self._exclude(
+            self.exclude(
                 f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
                 f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
             )
-        return self._driver.exclusion.removesuffix(self._advice)
+        return self._driver.exclusion.removesuffix(self._advice).removesuffix(TWIN_ADVICE)
 
     def refused_as_copy(self, node_id: str) -> None:
         """See Presence."""
-        self._exclude(f"This data folder is a copy: {node_id} has a link with another process that uses the same one.")
+        self.exclude(
+            f"This data folder is a copy: {node_id} has a link with another process that uses the same one.", True
+        )
 
     def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
         """See Presence. A new folder that is still catching up gets the same rejection from peers that lag."""
@@ -141,15 +154,17 @@ class NodePresence:
             driver.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
             _log.warn("{problem}", problem=problem)
 
-    def _exclude(self, reason: str) -> None:
+    def exclude(self, reason: str, is_twin: bool = False) -> None:
+        """Exclude the data folder. A copy may later turn out to be a twin."""
         driver = self._driver
-        if driver.exclusion or not driver.is_running:
+        if (self.is_twin if is_twin else driver.exclusion) or not driver.is_running:
             return
-        record = Exclusion(reason + self._advice, driver.storage.identity.cluster_id, self._position)
+        self.is_twin, advice = is_twin, TWIN_ADVICE if is_twin else self._advice
+        record = Exclusion(reason + advice, driver.storage.identity.cluster_id, self._position, is_twin)
         _log.warn("{problem}", problem=record.problem)
         driver.suspend(NodeCondition.COPY, record.problem)
         try:
-            driver.storage.write_record(_RECORD, record)
+            driver.storage.write_record(EXCLUDED_RECORD, record)
         except DiskFull as error:
             _log.error(
                 "after a restart, this node will not remember that its data folder is a copy: {error}", error=error

@@ -448,9 +448,9 @@ class Driver:
         linked = None if self.network is None else self.network.linked(member.node_id)
         return linked if linked is not None and member.instance_id in ("", linked.instance_id) else None
 
-    def record_refusal(self, member: Member) -> None:
+    def record_refusal(self, node_id: str) -> None:
         """Record that another machine has tried to act as that member."""
-        self._refused_s[member.node_id] = self._reactor.seconds()
+        self._refused_s[node_id] = self._reactor.seconds()
 
     @property
     def refused_ids(self) -> list[str]:

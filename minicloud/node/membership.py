@@ -6,6 +6,7 @@ Also members that have moved to other addresses, and how to tell them from copie
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from attrs import evolve
@@ -80,7 +81,7 @@ class Membership:
         if member is None or self._driver.process_of(member) is None:
             self._wrong_instances[node_id] = instance_id
         else:
-            self._driver.record_refusal(member)
+            self._driver.record_refusal(member.node_id)
 
     def instance_of(self, node_id: str) -> str:
         """Return the instance id with which a peer last connected; empty if it has not."""
@@ -109,9 +110,10 @@ class Membership:
         self._check_limit(self._raft.log.configuration, request)
         if self._replaces_data(member):
             if member.node_id == self._node_id:
-                self._driver.record_refusal(member)
+                self._driver.record_refusal(member.node_id)
                 raise ChangeRejected(
-                    f"The leader already has the id {member.node_id}. Start the new node with another node_id."
+                    f"The leader already has the id {member.node_id}. Start the new node with another node_id.",
+                    id_in_use=True,
                 )
             await self._until_silent(member, min(deadline_s, self._reactor.seconds() + CHANGE_TIMEOUT_S))
         before = self._raft.log.configuration.get(member.node_id)
@@ -128,6 +130,7 @@ class Membership:
                 f"cloudctl join {request.node_id} {request.raft_addr} --http-addr {request.http_addr}"
             )
         if request.only == "move" and not configuration.names_instance(request.node_id, request.instance_id):
+            self._driver.record_refusal(request.node_id)
             raise ChangeRejected(f"Another data folder has taken over the id {request.node_id}.")
 
     def _with_joiner(self, old: Configuration, wanted: Member, request: JoinRequest) -> Configuration | None:
@@ -185,16 +188,23 @@ class Membership:
         replace an instance that is still running.
 
         A new leader does not know yet whether the old instance responds. It waits to find out, for at most an election timeout.
+
+        A link may outlast its process. So ``id_in_use`` is set only if the old instance has answered since the new one first asked.
         """
+        network = self._driver.network
+        assert network is not None, "it leads"
+        has_outlived = partial(network.has_outlived, member.node_id, member.instance_id)
+        has_outlived()
         while (present := self._raft.log.configuration.get(member.node_id)) and self._is_new_data(present, member):
             self._check_leads()
             responds = self._is_running(present)
             if responds is False:
                 break
             if responds and self._reactor.seconds() >= until_s:
-                self._driver.record_refusal(present)
+                self._driver.record_refusal(present.node_id)
                 raise ChangeRejected(
-                    f"{member.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id."
+                    f"{member.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
+                    id_in_use=bool(member.instance_id) and has_outlived(),
                 )
             await self._pause()
         self._check_leads()
@@ -506,7 +516,7 @@ class Moves:
         # If a process names no addresses in its handshake, only its place tells it from a copy.
         is_in_place = process is not None and process.reached_at == present.raft_addr != request.raft_addr
         if named != (request.raft_addr, request.http_addr) and (named is not None or is_in_place):
-            self._driver.record_refusal(present)
+            self._driver.record_refusal(present.node_id)
             raise ChangeRejected(
                 f"{present.node_id} already runs, and this is a copy of its data folder. Stop the copy. "
                 "To add its machine, start it with an empty data folder and another node_id."

@@ -116,6 +116,9 @@ class Network(Protocol):
     def linked(self, node_id: str) -> RemotePeer | None:
         """Return the process that messages to that node go to, or None if no link is up."""
 
+    def has_outlived(self, node_id: str, twin_id: str) -> bool:
+        """Return whether that node's process has answered since the first call with ``twin_id``, which names another. If not, ask it."""
+
     def send(self, to: str, message: Message) -> bool:
         """Send a message now. Returns False if no link is up or its buffer is full; then the message is lost.
 

@@ -175,6 +175,11 @@ class PeerLinks:
         link = self._route(node_id)
         return None if link is None or link.remote is None else evolve(link.remote, reached_at=link.dialled_addr)
 
+    def has_outlived(self, node_id: str, twin_id: str) -> bool:
+        """Return whether that node's process has answered since the first such call (see Network)."""
+        link = self._route(node_id)
+        return link is not None and link.has_outlived(twin_id)
+
     def send(self, to: str, message: Message) -> bool:
         """Send a message now, or drop it (see Network)."""
         link = self._route(to)

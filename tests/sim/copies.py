@@ -15,6 +15,7 @@ from attrs import evolve
 from tests.sim.disk import Disk
 from tests.sim.process import Process
 from tests.sim.violation import Violation
+from tests.support.memory_files import MemoryFiles
 
 if TYPE_CHECKING:
     from tests.sim.world import World
@@ -46,11 +47,11 @@ class Copies:
         self.witnesses: dict[str, Collection[Process]] = {}
         """For the instance id of each folder that was replaced by an old copy: the processes that know what it lacks."""
 
-    def start_twin(self, original: Process) -> Twin:
-        """Clone the machine of a process, and start the clone at other addresses."""
+    def start_twin(self, original: Process, files: MemoryFiles | None = None) -> Twin:
+        """Clone the machine of a process, and start the clone at other addresses. ``files`` replace those of the clone."""
         self._twins += 1
         disk = Disk()
-        disk.files = original.disk.files.clone()
+        disk.files = files or original.disk.files.clone()
         disk.heal()
         hosts = self._world.hosts | {original.node_id: f"copy{self._twins}"}
         machine = evolve(original.machine, hosts=hosts, disk=disk, started=-self._twins, process=None)

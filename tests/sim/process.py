@@ -371,6 +371,9 @@ class Process:
     def linked(self, node_id: str) -> RemotePeer | None:
         return self.links.linked(node_id)
 
+    def has_outlived(self, node_id: str, twin_id: str) -> bool:
+        return self.links.has_outlived(node_id, twin_id)
+
     def send(self, to: str, message: Message) -> bool:
         self.world.sending(self, to, message)
         return self.links.send(to, message)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from minicloud.identity.joining import MAX_DELAY_S
 from minicloud.node.driver import REFUSAL_S
 from minicloud.node.errors import ChangeRejected
 from minicloud.node.status import JoinRequest
@@ -10,6 +11,7 @@ from minicloud.raft.messages import PreVoteReply, VoteReply
 from minicloud.storage.whole_files import replace_whole
 from tests.sim.copies import Twin
 from tests.sim.stage import Traffic, check, elect, leader_of, read, result, settle, world_of, write
+from tests.support.memory_files import MemoryFiles
 
 
 def cluster():
@@ -100,6 +102,44 @@ def test_a_node_that_restarts_after_a_power_loss_is_not_taken_for_a_clone(host):
     world.until(lambda: world.process("n3").node.status().caught_up, 1.0)
     check(world)
     assert world.configuration.get("n3").instance_id == instance_id
+
+
+@pytest.mark.parametrize("folder", ["copy", "old copy", "empty"])
+@pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
+def test_a_refused_twin_stays_out_when_the_original_stops(node_id, folder, monkeypatch):
+    switch_off = Twin.switch_off
+    monkeypatch.setattr(Twin, "switch_off", lambda twin: None)
+    world = cluster()
+    monkeypatch.setattr(world.copies, "may_meet", lambda *_: True)
+    original, listed = world.process(node_id), world.configuration.get(node_id)
+    files = MemoryFiles() if folder == "empty" else original.disk.files.clone()
+    if folder == "old copy":
+        write(world)
+        settle(world)
+    twin = world.copies.start_twin(original, files)
+    world.until(lambda: twin.presence.is_twin, 5.0)
+    assert "move this data folder away" in twin.node.status().problem
+    world.kill(node_id)
+    world.run(MAX_DELAY_S)
+    switch_off(twin)
+    twin = world.copies.start_twin(original, twin.disk.files.clone())
+    world.run(REFUSAL_S + 1)
+    assert world.configuration.get(node_id) == listed
+    assert twin.node.status().problem_code == "copy"
+    assert leader_of(world).node.status().refused_ids == [node_id]
+    switch_off(twin)
+    back = world.start(node_id)
+    world.until(lambda: back.node.status().caught_up, 3.0)
+
+
+def test_a_node_that_lost_power_and_disk_is_no_twin_although_its_links_are_still_up():
+    world = cluster()
+    instance_id = world.process("n3").instance_id
+    world.cut_power("n3")
+    world.machines["n3"].disk.wiped()
+    world.hosts["n3"] = "elsewhere"
+    world.start("n3")
+    world.until(lambda: is_rebuilt(world, "n3", instance_id), 15.0)
 
 
 def test_an_old_copy_is_moved_aside_once_the_node_is_added_again():

@@ -74,6 +74,8 @@ class OtherNodes:
             raise response
         if response == "silence":
             await Deferred()
+        if isinstance(response, ClientResponse):
+            return response
         if isinstance(response, dict):
             return ClientResponse(server, 200, Headers(), json.dumps(response).encode())
         body = b"" if response == ADDED else json.dumps({"detail": f"this is a {response}."}).encode()

@@ -4,8 +4,9 @@ import json
 
 import pytest
 from twisted.internet.defer import Deferred
+from twisted.web.http_headers import Headers
 
-from minicloud.http.sender import NoResponse
+from minicloud.http.sender import ClientResponse, NoResponse
 from minicloud.identity.joining import MAX_DELAY_S, REBUILD_TIMEOUT_S, rebuild
 from minicloud.storage.errors import Damaged
 from minicloud.storage.identity import IDENTITY_FILE
@@ -92,3 +93,13 @@ def test_a_damaged_data_folder_of_another_cluster_is_rejected() -> None:
     startup.others.status = {A: status("theirs", node_id="other")}
     results = begin_rebuilding(startup, damage)
     assert "expected a data folder of cluster theirs" in str(results[0].value)
+
+
+def test_a_damaged_twin_does_not_ask_again_at_its_next_start() -> None:
+    startup, damage = damaged()
+    startup.others.status = {A: status("a-cluster")}
+    for response in (ClientResponse(A, 409, Headers(), b'{"id_in_use": true}'), ADDED):
+        startup.others.join = {A: response}
+        (result,) = begin_rebuilding(startup, damage)
+        assert "It stays out of the cluster" in str(result.value)
+    assert len(startup.others.join_requests) == 1
