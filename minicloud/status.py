@@ -66,6 +66,8 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
     unlinked_ids: list[str] = []
     """The other members with which this node has no link."""
+    other_token_ids: list[str] = []
+    """The members with which this node has no ``auth_token`` in common."""
     lag_entries: dict[str, int] = {}
     """The log entries that each member has yet to receive, where that is known. Only a leader knows."""
 

@@ -45,6 +45,7 @@ GUIDES = {
     "at_risk": "docs/operations.md#after-a-crash",
     "degraded": "docs/operations.md#after-a-crash",
     "broken_link": "docs/operations.md#when-a-link-is-broken",
+    "other_token": "docs/operations.md#change-the-token-or-the-secret",
     "cannot_forward": "docs/operations.md#troubleshooting",
     "store_full": "docs/operations.md#when-the-store-is-full",
     "lagging": "docs/operations.md#when-a-node-lags",
@@ -302,20 +303,28 @@ def _clusters(nodes: Sequence[Observed]) -> Iterator[Verdict]:
         yield Verdict("two_clusters", "warn", "Two clusters", " ".join(map(str, warnings.values())), step)
 
 
-def _secrets(nodes: Sequence[Observed], leader: Observed | None) -> Iterator[Verdict]:
+def _blame(links: set[frozenset[str]], what: str, leader: Observed | None) -> dict[str, str]:
     """Both ends of a link report a wrong secret. Blame the node with the most such links, and rather not the leader."""
-    links = {frozenset((node.node_id, peer)) for node in nodes for peer in _failed_links(node, "wrong_secret")}
-    texts, blamed = [], []
+    blamed = {}
     while links:
         ends = sorted(end for link in links for end in link)
         odd = max(ends, key=lambda end: (leader is None or end != leader.node_id, ends.count(end)))
         others = sorted(end for link in links if odd in link for end in link - {odd})
-        texts.append(f"{odd} has no secret in common with {', '.join(others)}.")
-        blamed.append(odd)
+        blamed[odd] = f"{odd} has no {what} in common with {', '.join(others)}."
         links = {link for link in links if odd not in link}
-    if blamed:
+    return blamed
+
+
+def _secrets(nodes: Sequence[Observed], leader: Observed | None) -> Iterator[Verdict]:
+    pairs = {frozenset((node.node_id, peer)) for node in nodes for peer in node.texts("other_token_ids")}
+    if blamed := _blame(pairs, "auth_token", leader):
+        step = f"Give {', '.join(blamed)} the auth_token of the others."
+        text = " ".join([*blamed.values(), "A client's token works on only some nodes."])
+        yield Verdict("other_token", "warn", "Different tokens", text, step)
+    pairs = {frozenset((node.node_id, peer)) for node in nodes for peer in _failed_links(node, "wrong_secret")}
+    if blamed := _blame(pairs, "secret", leader):
         step = f"Give {', '.join(blamed)} the cluster_secret of the others, or their auth_token if they have no cluster_secret."
-        yield Verdict("wrong_secret", "bad", "Wrong secret", " ".join(texts), step)
+        yield Verdict("wrong_secret", "bad", "Wrong secret", " ".join(blamed.values()), step)
     if refused := _with_problem(nodes, "wrong_token"):
         step = f"Give {_names(refused)} the auth_token of the cluster, and its cluster_secret if it has one."
         yield Verdict("wrong_secret", "bad", "Wrong secret", _quote(refused), step)
@@ -332,7 +341,7 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
         step = "Set data_dir to the original folder. If that is lost, start the node with an empty folder and with join_url."
         yield Verdict(code, "bad", title, text, step)
     elif copies := _with_problem(nodes, "copy"):
-        step = "If the node also runs on another machine, stop the one that says this. Otherwise, do what its message says."
+        step = "If the node also runs on another machine, stop the one that says this. An old copy rebuilds itself if it has a join_url."
         yield Verdict(code, "bad", title, _quote(copies), step)
     elif displaced := _with_problem(nodes, "displaced"):
         step = "Stop the machine that says this. To use it again, give it another node_id and an empty data folder."

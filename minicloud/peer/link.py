@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IProtocol, IReactorTime, ISSLTransport, ITCPTransport
 from twisted.internet.protocol import connectionDone
@@ -151,6 +152,8 @@ class Link(LineProtocol):
         self._proofs: LinkProofs | None = None
         self._secrets: tuple[bytes, ...] = ()
         """The secrets that we have proved last."""
+        self._token_proofs: tuple[str, ...] = ()
+        """Those that the other side has sent last."""
         self._long_line = bytearray()
         """The pieces of an incomplete line that have arrived so far."""
         self._handlers: dict[bytes, Callable[[bytes], None]] = {
@@ -209,11 +212,18 @@ class Link(LineProtocol):
             self._settle(LinkClosed("closed at once", self._is_closing))
         return waiting
 
-    def tell_members(self, members: MemberList) -> None:
-        """Send our newest configuration, if the peer understands control lines."""
-        assert self.remote is not None, "established"
+    def tell_members(self, members: MemberList, tokens: Sequence[str] = ()) -> None:
+        """Send our newest configuration and proofs of our tokens, if the peer understands control lines."""
+        assert self.remote is not None and self._proofs is not None, "established"
         if self.remote.format >= OWN_LINES_FORMAT:
-            self.send_line(_MEMBERS + encode_members(members))
+            proofs = tuple(sorted(self._proofs.of_tokens(self._secrets, tokens, is_ours=True)))
+            self.send_line(_MEMBERS + encode_members(replace(members, token_proofs=proofs)))
+
+    def lacks_all(self, tokens: Sequence[str]) -> bool:
+        """Return whether the other side is known to have none of these tokens."""
+        assert self._proofs is not None, "established"
+        told = self._token_proofs
+        return bool(told) and self._proofs.of_tokens(self._secrets, tokens, is_ours=False).isdisjoint(told)
 
     def use_secrets(self, secrets: tuple[bytes, ...]) -> None:
         """Prove our secrets again if they have changed. Close the link if the other side has proved none of them."""
@@ -351,7 +361,9 @@ class Link(LineProtocol):
         self._owner.still_arriving(self)
 
     def _take_members(self, line: bytes) -> None:
-        self._owner.told_members(self, decode_members(line))
+        members = decode_members(line)
+        self._token_proofs = members.token_proofs
+        self._owner.told_members(self, members)
 
     def _take_proofs(self, line: bytes) -> None:
         assert self._proofs is not None, "established"

@@ -80,6 +80,7 @@ class PeerLinks:
         self._warnings = ThrottledLog(reactor, self._log)
         self._admission = Admission(local, identity)
         self._factory = LinkFactory(reactor, local, Keyring(secret), jitter, new_nonce, endpoints, self)
+        self._tokens: Sequence[str] = ()
         self._diallers: dict[str, Dialler] = {}
         self._accepted: dict[str, Link] = {}
         """The newest established incoming link of each peer, by node id."""
@@ -131,6 +132,15 @@ class PeerLinks:
             link.use_secrets(self._factory.keyring.secrets)
         for dialler in self._diallers.values():
             dialler.dial_now()
+
+    def use_tokens(self, tokens: Sequence[str]) -> None:
+        """Compare these values of ``auth_token`` with those of the other members. Call this after each ``use_secrets``, too."""
+        self._tokens = tokens or ("",)
+        self._reconcile_soon()
+
+    def other_token_ids(self) -> list[str]:
+        """Return the members that have no token in common with this node."""
+        return [name for name in self._admission.peers if (link := self._route(name)) and link.lacks_all(self._tokens)]
 
     def abort_all(self) -> None:
         """Abort all connections, because this node leaves their cluster. No further line of them is read."""
@@ -272,7 +282,7 @@ class PeerLinks:
         elif link.is_member:
             instances = {node_id: address.instance_id for node_id, address in admission.peers.items()}
             instances[local.node_id] = local.instance_id
-            link.tell_members(MemberList(configuration_index, instances, local.rulings()))
+            link.tell_members(MemberList(configuration_index, instances, local.rulings()), self._tokens)
 
     def _guest_message_received(self, sender: str, message: Message) -> None:
         if is_accepted_from_guest(message):

@@ -109,6 +109,19 @@ class LinkProofs:
         first, *others = (prove(secret, self.role, self.hello, self.challenge) for secret in secrets)
         return Proof(first, tuple(others))
 
+    def of_tokens(self, secrets: Sequence[bytes], tokens: Sequence[str], is_ours: bool) -> set[str]:
+        """Return the proofs that one side sends if it has these values of ``auth_token``.
+
+        They differ on each link. Only who knows the cluster secret can use them to test a guess of the token.
+        """
+        role = ACCEPTOR if (self.role == ACCEPTOR) == is_ours else DIALLER
+        keys = (
+            hmac.digest(secret, b"minicloud token " + token.encode(), "sha256")
+            for secret in secrets
+            for token in tokens
+        )
+        return {prove(key, role, self.hello, self.challenge) for key in keys}
+
     def shared(self, secrets: Sequence[bytes]) -> bytes | None:
         """Return the first of our secrets that the other side has proved; None if there is none."""
         role = ACCEPTOR if self.role == DIALLER else DIALLER

@@ -125,12 +125,14 @@ class Assembly:
     def _use_credentials(self) -> None:
         credentials = self._credentials
         self._links.use_secrets(credentials.secrets)
+        self._links.use_tokens(credentials.tokens)
         self._site.use_secrets(credentials.tokens, [member_proof(each) for each in credentials.secrets])
         self._surroundings.members.tokens = credentials.tokens
         self._sender.trust(credentials.authority)
 
     def _describe_process(self, status: RaftStatusDocument) -> None:
         self._meter.describe(status)
+        status.other_token_ids = self._links.other_token_ids()
         left_s = min(self._credentials.seconds_left().values(), default=None)
         status.certificate_expires_in_seconds = None if left_s is None else round(left_s)
         due_s = min(self._credentials.seconds_to_renew().values(), default=None)

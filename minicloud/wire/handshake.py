@@ -175,6 +175,8 @@ class MemberList(Struct, frozen=True, gc=False):
     instances: Annotated[dict[Id, OptionalId], Meta(max_length=MAX_MEMBERS)]
     """The instance id of each member, by node id; empty if it is not known yet."""
     verdicts: Rulings = Rulings()
+    token_proofs: Annotated[tuple[str, ...], Meta(max_length=MAX_SECRETS**2)] = ()
+    """See ``LinkProofs.of_tokens``. Empty if the sender does not tell."""
 
 
 HandshakeMessage: TypeAlias = Hello | Challenge | Proof | Welcome | Rejection

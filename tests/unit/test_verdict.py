@@ -197,3 +197,14 @@ def test_the_runbook_leads_from_each_verdict_to_its_section() -> None:
     for code, guide in GUIDES.items():
         (row,) = [row for row in rows if row.startswith(f"| `{code}` |")]
         assert not guide or f"({guide.removeprefix('docs/').removeprefix('operations.md')})" in row
+
+
+def test_members_without_a_token_in_common_are_not_healthy() -> None:
+    nodes = [
+        node("n1", other_token_ids=["n3"]),
+        node("n2", other_token_ids=["n3"]),
+        node("n3", other_token_ids=["n1", "n2"]),
+    ]
+    verdict = judge(nodes)
+    assert (verdict.code, verdict.level) == ("other_token", "warn")
+    assert verdict.text.startswith("n3 has no auth_token in common with n1, n2.")

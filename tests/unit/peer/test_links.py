@@ -306,3 +306,33 @@ def test_a_peer_with_only_a_removed_secret_is_cut_off_until_it_has_the_new_one(w
     other.links.use_secrets([b"old", b"new"])
     world.advance(0.1)
     assert one.links.linked("n2") is not None
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "differ"),
+    [(["a"], ["a"], False), (["a", "b"], ["c", "b"], False), ([], [], False), (["a"], ["b"], True), (["a"], [], True)],
+)
+def test_members_notice_if_they_have_no_token_in_common(world, ours, theirs, differ):
+    one, other = world.pair(secret=b"old")
+    one.links.use_tokens(ours)
+    world.advance(0.1)
+    assert one.links.other_token_ids() == [], "an older version does not tell"
+    for node, tokens, secrets in ((other, theirs, [b"old", b"new"]), (one, ours, [b"new"])):
+        node.links.use_secrets(secrets)
+        node.links.use_tokens(tokens)
+        world.advance(0.1)
+        assert (one.links.other_token_ids(), other.links.other_token_ids()) == (
+            (["n2"], ["n1"]) if differ else ([], [])
+        )
+    other.links.use_tokens(ours)
+    world.advance(0.1)
+    assert one.links.other_token_ids() == other.links.other_token_ids() == []
+
+
+def test_the_proof_of_a_token_is_different_on_each_link(world):
+    nodes = world.pair()
+    for node in nodes:
+        node.links.use_tokens(["the same token"])
+    world.advance(0.1)
+    proofs = [proof for node in nodes for link in node.links._open for proof in link._token_proofs]
+    assert len(proofs) == len(set(proofs)) == 4

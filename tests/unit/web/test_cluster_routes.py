@@ -91,6 +91,7 @@ def test_raft_status_of_the_leader(world):
         "problem_code",
         "failed_links",
         "unlinked_ids",
+        "other_token_ids",
         "lag_entries",
     ], "update the example in docs/http.md, too"
     assert (status["node_id"], status["state"], status["is_leader"]) == (leader.node_id, "Leader", True)
