@@ -7,16 +7,19 @@ from itertools import chain
 from operator import attrgetter
 
 from attrs import define, field
+from msgspec.structs import replace
 
 from minicloud.kv.contents import Contents, Staged
 from minicloud.kv.leases import Delay, Lease, Leases
+from minicloud.kv.past import Past
 from minicloud.kv.queues import Queues, Waiter
-from minicloud.kv.records import ExtraRecord, Record, extras_of
+from minicloud.kv.records import ExtraRecord, Record, author_of, extras_of, is_permanent
 from minicloud.kv.remembered import RememberedOutcome, RememberedOutcomes
 from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Tokens
 from minicloud.kv.ttl_clock import TtlClock
-from minicloud.kv.views import FrozenView, Other
+from minicloud.kv.versions import Version
+from minicloud.kv.views import FrozenView, Other, SavedPart
 
 _revision_of = attrgetter("revision")
 
@@ -35,6 +38,9 @@ class StoreBuilder:
     _queues: Queues = field(factory=Queues, init=False)
     _tokens: Tokens = field(factory=Tokens, init=False)
     _timers: list[str] = field(factory=list, init=False)
+    past: Past = field(factory=Past, init=False)
+    _versions: list[Version] = field(factory=list, init=False)
+    """The first versions of the next trail."""
 
     def add(self, records: dict[str, Record]) -> None:
         """Add the next records. The dict itself is kept, not a copy.
@@ -67,6 +73,24 @@ class StoreBuilder:
                 self._timers += [token_timer(other.name)] if other.ttl_ms else []
                 self._last_revision = max(self._last_revision, other.create_revision)
 
+    def add_past(self, part: SavedPart) -> None:
+        """Add the next part of the past, after its head and the records. Raises ValueError if they do not fit together."""
+        if isinstance(part, Version):
+            self._versions.append(part)
+            return
+        trails = self.past.trails
+        for saved in part:
+            key, group = saved.key, trails.groups.by_name.get(saved.group)
+            # All versions of an author share one copy of the name.
+            versions = [replace(each, by=author_of(each.by).name) for each in (*self._versions, *saved.versions)]
+            self._versions.clear()
+            if (record := self._contents.records.get(key)) is not None and is_permanent(record):
+                versions.append(Version.of(record, saved.note))
+            if group is None or not versions or trails.by_key.seek(key) is not None:
+                raise ValueError("the past of a key is empty, occurs twice, or has an unknown group")
+            trails.link(key, group, tuple(versions), saved.queued_at, saved.is_whole)
+            self._last_revision = max(self._last_revision, versions[-1].revision)
+
     def stage(self, restore_id: str, records: dict[str, Record]) -> None:
         """Add the next records of a restore in progress. Raises ValueError for unordered keys or a second ``restore_id``."""
         if self._staged is None:
@@ -87,7 +111,7 @@ class StoreBuilder:
         """Free what was added, a little at each step."""
         outcomes = FrozenView(0, 0, 0, [], list(self._outcomes))
         staged = () if self._staged is None else self._staged.free_in_steps()
-        return chain(self._contents.free_in_steps(), staged, outcomes.free_in_steps())
+        return chain(self._contents.free_in_steps(), staged, outcomes.free_in_steps(), self.past.trails.free_in_steps())
 
     def finish(self, applied_index: int) -> Store:
         """Return the store. Do not use the builder afterwards.
@@ -114,5 +138,6 @@ class StoreBuilder:
             leases=self._leases,
             queues=self._queues,
             tokens=self._tokens,
+            past=self.past,
             revision_offset=self._revision_offset,
         )

@@ -17,11 +17,20 @@ MAX_DELETED_KEYS = 10_000
 MAX_OPERATIONS = 1024
 """Limit on a transaction's conditions, and on the operations in each branch."""
 
+MAX_EDITS = MAX_DELETED_KEYS
+"""Limit on the keys that one Rewrite changes."""
+
+MAX_EDIT_BYTES = 8 * 1024 * 1024
+"""Limit on the keys and values of a Rewrite with several edits, in bytes. In base64, they must fit into one log entry."""
+
 OPERATION_OVERHEAD_BYTES = 64
 """Approximate size of an operation or an imported key in a log entry, without its key and value, in bytes."""
 
 REVISION_BYTES = 20
 """Longest revision in a log entry, in bytes: 19 digits and a comma."""
+
+NOTE_BYTES_PER_CHARACTER = 6
+"""Longest character of a note in a log entry, in bytes: an escaped control character."""
 
 
 class Precondition(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
@@ -178,7 +187,42 @@ class Transaction(_Command, frozen=True, tag="transaction"):
         return sum(map(len, parts)) + OPERATION_OVERHEAD_BYTES * len(parts)
 
 
-Write: TypeAlias = Put | Delete | Add | DeletePrefix | PutMany | Transaction
+class Edit(Struct, frozen=True, gc=False, array_like=True, omit_defaults=True):
+    """A part of a Rewrite."""
+
+    key: str
+    revision: int
+    """The key must be permanent and at this revision. 0 if it must not exist."""
+    value: bytes | None = None
+    """None deletes the key."""
+    flags: int = 0
+
+
+class Guard(Struct, frozen=True, gc=False, forbid_unknown_fields=True):
+    """The permanent keys with ``prefix`` must still be as they were at ``revision``."""
+
+    prefix: str
+    revision: int
+    keys: int
+    """How many there were. The store may not remember a key that was deleted since."""
+
+
+class Rewrite(_Command, frozen=True, tag="rewrite"):
+    """Carry out all edits, or none if one of the keys is not as expected. For an undo, and for applying a file."""
+
+    edits: tuple[Edit, ...]
+    """No key occurs twice."""
+    guard: Guard | None = None
+    fence: Fence | None = None
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        sizes = [len(edit.key) + len(edit.value or b"") for edit in self.edits]
+        guard_bytes = 0 if self.guard is None else len(self.guard.prefix)
+        return sum(sizes) + OPERATION_OVERHEAD_BYTES * (1 + len(sizes)) + guard_bytes + len(self.fence or ())
+
+
+Write: TypeAlias = Put | Delete | Add | DeletePrefix | PutMany | Transaction | Rewrite
 """The writes that clients request."""
 
 
@@ -351,7 +395,55 @@ class RevokeToken(_Command, frozen=True, tag="revoke_token"):
         return len(self.name)
 
 
-Once: TypeAlias = Put | Delete | Add | DeletePrefix | Transaction | GrantLease | RevokeLease | RevokeToken
+# The past of the keys, see minicloud.kv.past
+
+
+class SetRule(_Command, frozen=True, tag="set_rule"):
+    """Add or replace the rule for a prefix. See Rule for the fields."""
+
+    prefix: str
+    versions: int
+    age_ms: int
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.prefix) + OPERATION_OVERHEAD_BYTES
+
+
+class RemoveRule(_Command, frozen=True, tag="remove_rule"):
+    """Remove the rule for a prefix if there is one."""
+
+    prefix: str
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.prefix)
+
+
+class Forget(_Command, frozen=True, tag="forget"):
+    """Remove the earlier values and all notes of a key, or of all keys with a prefix. Each node then clears its disk of them."""
+
+    name: str
+    is_prefix: bool = False
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.name)
+
+
+class Tidy(_Command, frozen=True, tag="tidy"):
+    """Do one step of what rules and Forgets have left to do, or of dropping the versions that are too old or too many."""
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return 1
+
+
+PastCommand: TypeAlias = SetRule | RemoveRule | Forget | Tidy
+
+Once: TypeAlias = (
+    Put | Delete | Add | DeletePrefix | Transaction | Rewrite | PastCommand | GrantLease | RevokeLease | RevokeToken
+)
 """The commands that may have an ``Idempotency-Key``."""
 
 
@@ -450,4 +542,31 @@ Command: TypeAlias = (
     | Steps
     | CreateToken
     | RevokeToken
+    | PastCommand
 )
+
+
+class Stamped(_Command, frozen=True, tag="stamped"):
+    """A command with what only the leader knows. Clients do not send this: the leader wraps their commands as it appends them.
+
+    The time, the author and the note also hold for the next entries, up to the next Stamped. The leader wraps the first command of each
+    batch, so the others cost nothing. It wraps a Keyed from outside, so a retry may have another time and note.
+    """
+
+    command: Command
+    time_ms: int
+    """Unix time. It is only shown and searched: nothing is dropped because of it."""
+    by: str | None = None
+    note: str = ""
+    elapsed_ms: int = 0
+    """Monotonic time since this leader last logged any, or since it was elected."""
+    limit_bytes: int = 0
+    """The new limit on the size of the past; 0 keeps the limit."""
+
+    def __len__(self) -> int:
+        """Return the approximate size in a log, in bytes."""
+        return len(self.command) + OPERATION_OVERHEAD_BYTES + NOTE_BYTES_PER_CHARACTER * len(self.note)
+
+
+LoggedCommand: TypeAlias = Command | Stamped
+"""What a log entry holds."""

@@ -117,7 +117,15 @@ class NoLease(_Outcome, frozen=True, tag="no_lease"):
 class TooMany(_Outcome, frozen=True, tag="too_many"):
     """There would be more of something than the store allows. Nothing was changed."""
 
-    what: Literal["leases", "keys of a lease", "waiters", "tokens"]
+    what: Literal[
+        "leases",
+        "keys of a lease",
+        "waiters",
+        "tokens",
+        "keys under the prefix",
+        "history rules",
+        "unfinished changes of the history",
+    ]
     limit: int
 
 
@@ -140,6 +148,38 @@ class TransactionFailed(_Outcome, frozen=True, tag="transaction_failed"):
     succeeded: bool
     """Whether the conditions held. If so, the failed operation is in ``then``; if not, it is in ``otherwise``."""
     reason: PreconditionNotMet | FenceLost | NotANumber | ResultsTooLarge | NoLease | TooMany
+
+
+class RewriteDone(_Outcome, frozen=True, tag="rewrite"):
+    """A Rewrite was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    added: int
+    """Number of keys that it has created."""
+    changed: int
+    deleted: int
+
+
+class Conflict(_Outcome, frozen=True, tag="conflict"):
+    """A key is not as a Rewrite expects. Nothing was changed."""
+
+    key: str
+    """The prefix of the Guard if a key under it was deleted, and the store does not know which."""
+    reason: Literal["changed", "expires", "held"]
+    current_revision: int | None
+    """None if the key does not exist, or is missing from the permanent keys of a Guard."""
+
+
+class PastDone(_Outcome, frozen=True, tag="past"):
+    """A SetRule, RemoveRule, Forget or Tidy was applied."""
+
+    revision: int
+    """Revision of its log entry."""
+    changed: bool
+    """False if the rule was so already, or if there was none to remove."""
+    more: bool
+    """Whether some keys are not done yet. The leader goes on by itself. To wait for the end, propose Tidy until this is False."""
 
 
 class ResultsTooLarge(_Outcome, frozen=True, tag="results_too_large"):
@@ -267,6 +307,9 @@ WriteOutcome: TypeAlias = (
     | TooMany
     | LeaseDone
     | TokenDone
+    | RewriteDone
+    | Conflict
+    | PastDone
 )
 """The possible outcomes of a Write, and of the other commands that may have an ``Idempotency-Key``."""
 

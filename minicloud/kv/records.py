@@ -2,12 +2,32 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
 MAX_FLAGS = 2**64 - 1
 """Largest ``Extras.flags``. Consul's semaphores use the highest bit."""
+
+
+class Author(Struct, gc=False, array_like=True, omit_defaults=True):
+    """Who has written a record. Many records share one of these. It does not change once its log entry is applied."""
+
+    name: str | None
+    """See ``Signature.by``."""
+    keys: int = 1
+    """How many permanent keys the log entry has changed. Without it, nobody could tell whether the past still has all of them."""
+
+    def __hash__(self) -> int:
+        """Keep records hashable, although ``keys`` is known only after they are written."""
+        return hash(self.name)
+
+
+@lru_cache(maxsize=4096)
+def author_of(name: str | None, keys: int = 1) -> Author:
+    """Return a shared Author."""
+    return Author(name, keys)
 
 
 class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
@@ -24,6 +44,10 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     """Time after which the key expires, in milliseconds; 0 if it is permanent."""
     ttl_revision: int = 0
     """Revision of the log entry that started the ttl; 0 if the key is permanent. An Add does not restart the ttl."""
+    time_ms: int = 0
+    """The leader's Unix time at ``revision``; 0 if it is unknown."""
+    author: Author | None = None
+    """None if it is unknown. A store that has never kept a past records neither this nor the time."""
 
 
 Hold: TypeAlias = Literal["", "release", "delete"]
@@ -64,10 +88,16 @@ def extras_of(record: Record | None) -> Extras:
     return record.extras if type(record) is ExtraRecord else NO_EXTRAS
 
 
+def is_permanent(record: Record | None) -> bool:
+    """Return whether a key exists, and has neither a ttl nor a lease. Locks have one of the two."""
+    return record is not None and not record.ttl_ms and not (type(record) is ExtraRecord and record.extras.lease)
+
+
 def with_extras(record: Record, extras: Extras) -> Record:
     """Return the record with these extras instead of its own."""
     fields = record.value, record.revision, record.create_revision, record.version, record.ttl_ms, record.ttl_revision
-    return Record(*fields) if extras == NO_EXTRAS else ExtraRecord(*fields, extras)
+    stamp = record.time_ms, record.author
+    return Record(*fields, *stamp) if extras == NO_EXTRAS else ExtraRecord(*fields, *stamp, extras)
 
 
 ChangeKind: TypeAlias = Literal["put", "delete", "expire"]
@@ -83,6 +113,6 @@ class Change(Struct, frozen=True, gc=False):
     key: str
     kind: ChangeKind
     record: Record | None
-    """The new record; None if the key does not exist any longer."""
+    """The new record; None if the key does not exist any longer. In the watch buffer, also None for a ``put`` that was forgotten."""
     previous_revision: int | None
     """The key's previous revision; None if it did not exist."""

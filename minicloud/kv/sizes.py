@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Stage, Steps, Transaction
+from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Rewrite, Stage, Steps, Transaction
 from minicloud.kv.contents import byte_size
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.records import Record, extras_of
@@ -15,7 +15,7 @@ from minicloud.kv.store import Store
 KEY_OVERHEAD_BYTES = 300
 """Memory that a key needs besides its text and its value, in bytes: its record, its revisions and its place in a dict."""
 
-KeyWrite = Put | Delete | Add | PutMany | Transaction | Acquire | Steps
+KeyWrite = Put | Delete | Add | PutMany | Transaction | Rewrite | Acquire | Steps
 """The writes that name all keys that they read or change. Only a Step may delete more."""
 
 
@@ -73,6 +73,8 @@ class Trial:
         size = store_bytes(copy)
         if isinstance(write, Acquire):
             write = replace(write, mode="try")  # The copy has no queues, so a ``resume`` would never take the lock.
+        elif isinstance(write, Rewrite):
+            write = replace(write, guard=None)  # The copy lacks the other keys, so the guard would always fail.
         outcome = copy.apply(index, write)
         after = {key: copy.get(key) for key in before}
         return Effect(before, after, store_bytes(copy) - size, result_bytes_of(outcome))
@@ -90,6 +92,8 @@ def _keys_of(write: KeyWrite | Get) -> list[str]:
     keys = [] if write.fence is None else [write.fence.key]
     if isinstance(write, PutMany):
         return keys + [key for key, _value, _ttl_ms in write.puts]
+    if isinstance(write, Rewrite):
+        return keys + [edit.key for edit in write.edits]
     if isinstance(write, Transaction):
         keys += [condition.key for condition in write.conditions]
         return keys + [key for operation in (*write.then, *write.otherwise) for key in _keys_of(operation)]

@@ -22,11 +22,14 @@ from minicloud.kv.commands import (
     DeletePrefix,
     Expire,
     Fence,
+    Forget,
     Get,
     GrantLease,
     Keyed,
     Leave,
+    LoggedCommand,
     Once,
+    PastCommand,
     Precondition,
     Put,
     PutMany,
@@ -34,7 +37,9 @@ from minicloud.kv.commands import (
     Restore,
     RevokeLease,
     RevokeToken,
+    Rewrite,
     Stage,
+    Stamped,
     Steps,
     Transaction,
     Write,
@@ -61,6 +66,7 @@ from minicloud.kv.outcomes import (
     PutManyDone,
     RestoreDone,
     RestoreLost,
+    RewriteDone,
     StageDone,
     StepsDone,
     TokenDone,
@@ -69,10 +75,23 @@ from minicloud.kv.outcomes import (
     TransactionFailed,
     WriteOutcome,
 )
+from minicloud.kv.past import Past
 from minicloud.kv.queues import Queues, Waiter
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import NO_EXTRAS, Change, ChangeKind, ExtraRecord, Extras, Record, extras_of, with_extras
+from minicloud.kv.records import (
+    NO_EXTRAS,
+    Author,
+    Change,
+    ChangeKind,
+    ExtraRecord,
+    Extras,
+    Record,
+    extras_of,
+    is_permanent,
+    with_extras,
+)
 from minicloud.kv.remembered import RememberedOutcome, RememberedOutcomes
+from minicloud.kv.rewrites import conflict_of
 from minicloud.kv.steps import StepTaker
 from minicloud.kv.tokens import Token, Tokens
 from minicloud.kv.ttl_clock import TtlClock
@@ -109,6 +128,10 @@ class Store:
     queues: Queues = field(factory=Queues)
     """The clients that wait for locks."""
     tokens: Tokens = field(factory=Tokens)
+    past: Past = field(factory=Past)
+    """The earlier versions of the keys."""
+    forgets: list[tuple[int, Forget]] = field(factory=list, init=False)
+    """Forgets that the node has yet to carry out in its watch buffer, with their revisions. Recorded only together with ``changes``."""
     restored_at: int = field(default=0, init=False)
     """Revision of the newest Restore that this object applied, or 0. The node detects a Restore by it, because a Restore adds
     nothing to ``changes``."""
@@ -116,6 +139,8 @@ class Store:
     """Pending cleanups, for example after a Restore. Each iterator frees old data in steps. The node runs them and empties this list."""
     _next_number: int = field(default=0, init=False)
     """The next ``Change.number`` during a command that may change several keys; 0 at other times."""
+    _before: dict[str, Record | None] = field(factory=dict, init=False)
+    """During such a command: the records that it has replaced so far, as they were before it."""
 
     def __len__(self) -> int:
         """Return the number of keys."""
@@ -157,8 +182,9 @@ class Store:
     def not_acquired(self, key: str, ticket: str) -> NotAcquired:
         """Return the outcome for a ticket that does not hold that lock."""
         record = self.get(key)
-        is_permanent = record is not None and not record.ttl_ms and not extras_of(record).lease
-        return NotAcquired(self.queues.has(key, ticket), None if record is None else record.revision, is_permanent)
+        return NotAcquired(
+            self.queues.has(key, ticket), None if record is None else record.revision, is_permanent(record)
+        )
 
     def look_up(self, command: Transaction) -> TransactionDone | TransactionFailed | FenceLost:
         """Return the outcome of a transaction that only reads, without a log entry."""
@@ -166,7 +192,7 @@ class Store:
         lost = None if command.fence is None else self._lost(command.fence)
         return lost or self._transact(self.revision, command)
 
-    def apply(self, index: int, command: Command) -> Outcome:
+    def apply(self, index: int, command: LoggedCommand) -> Outcome:
         """Apply a committed command.
 
         Args:
@@ -176,8 +202,15 @@ class Store:
         assert index > self.applied_index, f"got entry {index}, but {self.applied_index} is already applied"
         self.applied_index = index
         revision = index + self.revision_offset
+        if type(command) is Stamped:
+            self.past.stamp(revision, command)
+            command = command.command
         if type(command) is Put or type(command) is Delete:  # nearly always
             return self._put_or_delete(revision, command)
+        assert not isinstance(command, Stamped), "it was unwrapped"
+        return self._apply_other(revision, command)
+
+    def _apply_other(self, revision: int, command: Command) -> Outcome:
         if isinstance(command, Steps):
             return self._set_plainly(revision, command) or self._together(partial(self._take_steps, revision, command))
         if isinstance(command, Keyed):
@@ -211,6 +244,7 @@ class Store:
         view = FrozenView(self.applied_index, len(self), self.bytes_used, blocks, outcomes, self.restored_at)
         view.revision_offset = self.revision_offset
         view.others = [*self.leases.freeze(), *self.queues.freeze(), *self.tokens][::-1]
+        view.past = self.past.freeze()
         view.clock = self.clock.freeze() if self.clock.revision else None
         if staged is not None:
             view.restore_id = staged.restore_id
@@ -239,28 +273,31 @@ class Store:
         old = self._records.seek(key)
         if old is not None and not old.revision:
             old = restored(old, self.restored_at)
-        if command.precondition is not ALWAYS:
-            current = None if old is None else old.revision
-            if not _holds(command.precondition, current):
-                return PreconditionNotMet(current)
-        if type(command) is Put:
-            if command.lease or type(old) is ExtraRecord:
-                return self._put_with_extras(revision, command, old)
-            value, ttl_ms = command.value, command.ttl_ms
-            ttl_revision = revision if ttl_ms else 0
-            if old is None:
-                record = Record(value, revision, revision, 1, ttl_ms, ttl_revision)
-                self.bytes_used += len(key.encode("utf-8")) + len(value)
-            else:
-                record = Record(value, revision, old.create_revision, old.version + 1, ttl_ms, ttl_revision)
-                self.bytes_used += len(value) - len(old.value)
-            self._records.put(key, record)
-            if ttl_ms or self._next_number or (old is not None and old.ttl_ms):
-                self._report("put", key, old, record)
-            elif self.changes is not None:  # the common case: ``_report`` is inlined for speed
-                self.changes.append(Change(revision, 0, key, "put", record, None if old is None else old.revision))
-            return PutDone(revision, old is None)
-        return self._delete(revision, key, old)
+        current = None if old is None else old.revision
+        if command.precondition is not ALWAYS and not _holds(command.precondition, current):
+            return PreconditionNotMet(current)
+        if type(command) is not Put:
+            return self._delete(revision, key, old)
+        if command.lease or type(old) is ExtraRecord:
+            return self._put_with_extras(revision, command, old)
+        value, ttl_ms, past = command.value, command.ttl_ms, self.past
+        ttl_revision = revision if ttl_ms else 0
+        if old is None:
+            record = Record(value, revision, revision, 1, ttl_ms, ttl_revision, past.time_ms, past.author)
+            self.bytes_used += len(key.encode("utf-8")) + len(value)
+        else:
+            created, version = old.create_revision, old.version + 1
+            record = Record(value, revision, created, version, ttl_ms, ttl_revision, past.time_ms, past.author)
+            self.bytes_used += len(value) - len(old.value)
+        self._records.put(key, record)
+        if ttl_ms or self._next_number or (old is not None and old.ttl_ms):
+            self._report("put", key, old, record)
+        else:  # the common case: ``_report`` is inlined for speed
+            if self.changes is not None:
+                self.changes.append(Change(revision, 0, key, "put", record, current))
+            if past.author is not None:
+                past.change(revision, key, old, record)
+        return PutDone(revision, old is None)
 
     def _delete(self, revision: int, key: str, old: Record | None) -> DeleteDone:
         if old is not None:
@@ -283,7 +320,8 @@ class Store:
         """Write a key at the current revision, and return its new record."""
         revision = self.revision
         created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
-        record = Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0)
+        stamp = self.past.time_ms, self.past.author
+        record = Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0, *stamp)
         if extras != NO_EXTRAS:
             record = with_extras(record, extras)
         self._replace("put", key, old, record)
@@ -302,9 +340,15 @@ class Store:
         if old is None:
             self._put_or_delete(revision, Put(command.key, b"%d" % total, ttl_ms=command.ttl_ms))
         else:
-            changed = replace(old, value=b"%d" % total, revision=revision, version=old.version + 1)
-            self._replace("put", command.key, old, changed)
+            self._replace("put", command.key, old, self._next_version(old, b"%d" % total))
         return AddDone(revision, total, created=old is None)
+
+    def _next_version(self, old: Record, value: bytes) -> Record:
+        """Return a record for the current revision that keeps the ttl and the extras."""
+        time_ms, author = self.past.time_ms, self.past.author
+        return replace(
+            old, value=value, revision=self.revision, version=old.version + 1, time_ms=time_ms, author=author
+        )
 
     def _replace(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
         """Replace the record of a key. None stands for no record."""
@@ -318,14 +362,17 @@ class Store:
         self._report(kind, key, old, new)
 
     def _report(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
-        """Record a change for watchers. If the key has or had a ttl, also add the key to ``ttl_changes``."""
+        """Record a change for watchers and for the past. If the key has or had a ttl, also add the key to ``ttl_changes``."""
         if (old is not None and old.ttl_ms) or (new is not None and new.ttl_ms):
             self.ttl_changes.append(key)
         if self.changes is not None:
             number, previous_revision = self._next_number, None if old is None else old.revision
             self.changes.append(Change(self.revision, number, key, kind, new, previous_revision))
-            if number:
-                self._next_number = number + 1
+        if self._next_number:
+            self._next_number += 1
+            self._before.setdefault(key, old)
+        elif self.past.is_on:
+            self.past.change(self.revision, key, old, new)
 
     # Other commands
 
@@ -344,22 +391,31 @@ class Store:
             return self._change_lease(revision, command)
         if isinstance(command, CreateToken | RevokeToken):
             return self._change_token(revision, command)
+        if isinstance(command, PastCommand):
+            if isinstance(command, Forget) and self.changes is not None:
+                self.forgets.append((revision, command))
+            return self.past.apply(self.applied_index, revision, command)
         if command.fence is not None and (lost := self._lost(command.fence)) is not None:
             return lost
         return self._together(lambda: self._write_many(revision, command))
 
     def _together(self, change: Callable[[], T]) -> T:
         """Call a function that may change several keys. Each changed key gets one Change, see ``Change.number``."""
-        if self.changes is None:
-            return change()
-        begin, self._next_number = len(self.changes), 1
+        begin, self._next_number = len(self.changes or ()), 1
+        if self.past.author is not None:
+            self.past.author = Author(self.past.author.name)
         result = change()
-        if self._next_number == 2 or isinstance(result, TransactionDone | TransactionFailed | StepsDone):
+        may_repeat = isinstance(result, TransactionDone | TransactionFailed | StepsDone)
+        if self.changes is not None and (self._next_number == 2 or may_repeat):
             self.changes[begin:] = merged(self.changes[begin:])
-        self._next_number = 0
+        before, self._before, self._next_number = self._before, {}, 0
+        if self.past.is_on:
+            self.past.change_together(self.revision, [(key, old, self.get(key)) for key, old in before.items()])
         return result
 
-    def _write_many(self, revision: int, command: DeletePrefix | PutMany | Transaction) -> WriteOutcome:
+    def _write_many(self, revision: int, command: DeletePrefix | PutMany | Transaction | Rewrite) -> WriteOutcome:
+        if isinstance(command, Rewrite):
+            return conflict_of(self, command) or self._rewrite(revision, command)
         if isinstance(command, Transaction):
             return self._transact(revision, command)
         if isinstance(command, PutMany):
@@ -377,16 +433,21 @@ class Store:
             self._replace("delete", key, record, None)
         return DeletePrefixDone(revision, len(deleted), more=len(found) > len(deleted))
 
+    def _rewrite(self, revision: int, command: Rewrite) -> RewriteDone:
+        added = changed = deleted = 0
+        for edit in command.edits:
+            old = self.get(edit.key)
+            if edit.value is None:
+                deleted += self._delete(revision, edit.key, old).deleted
+            else:
+                self._set(edit.key, old, edit.value, 0, Extras(flags=edit.flags))
+                added, changed = added + (old is None), changed + (old is not None)
+        return RewriteDone(revision, added, changed, deleted)
+
     def _transact(self, revision: int, command: Transaction) -> TransactionDone | TransactionFailed:
-        before: dict[str, Record | None] = {}
-
-        def write(operation: Put | Delete | Add) -> KeyOutcome:
-            before.setdefault(operation.key, self.get(operation.key))
-            return self._write_key(revision, operation)
-
-        outcome = transact(revision, command, self.get, write)
+        outcome = transact(revision, command, self.get, partial(self._write_key, revision))
         if isinstance(outcome, TransactionFailed):
-            self._undo(before)
+            self._roll_back()
         return outcome
 
     def _set_plainly(self, revision: int, command: Steps) -> StepsDone | None:
@@ -403,23 +464,19 @@ class Store:
         return StepsDone(revision, ((0, key, record),))
 
     def _take_steps(self, revision: int, command: Steps) -> StepsDone:
-        before: dict[str, Record | None] = {}
-
         def write(key: str, old: Record | None, value: bytes, extras: Extras) -> Record:
-            before.setdefault(key, old)
             return self._set(key, old, value, 0, extras)
 
         def delete(key: str, old: Record) -> None:
-            before.setdefault(key, old)
             self._replace("delete", key, old, None)
 
         outcome = StepTaker(self.get, self.items, self.leases, write, delete).take(revision, command)
         if outcome.failures:
-            self._undo(before)
+            self._roll_back()
         return outcome
 
-    def _undo(self, before: dict[str, Record | None]) -> None:
-        for key, old in before.items():
+    def _roll_back(self) -> None:
+        for key, old in self._before.items():
             current = self.get(key)
             if current != old:
                 self._replace("put", key, current, old)
@@ -470,7 +527,7 @@ class Store:
             old = self.get(key)
             assert old is not None, f"lease {lease.id} has a key that does not exist"
             if extras_of(old).hold == "release":
-                released = replace(old, revision=self.revision, version=old.version + 1)
+                released = self._next_version(old, old.value)
                 self._replace("put", key, old, with_extras(released, replace(extras_of(old), lease=0, hold="")))
             else:
                 self._replace(kind, key, old, None)
@@ -527,6 +584,8 @@ class Store:
         self.ttl_changes += [token_timer(token.name) for token in self.tokens if token.ttl_ms]
         self.revision_offset += max(0, command.min_revision - revision)
         self.staged, self.restored_at = None, self.revision
+        if self.past.is_on:
+            self.discarded.append(self.past.begin_anew(self.applied_index, self.revision))
         if self.changes is not None:
             self.changes = []
         return RestoreDone(self.revision, command.count)

@@ -14,7 +14,9 @@ from minicloud.kv.ordered import Block
 from minicloud.kv.queues import Waiter
 from minicloud.kv.remembered import RememberedOutcome
 from minicloud.kv.tokens import Token
+from minicloud.kv.trails import Trail
 from minicloud.kv.ttl_clock import Checkpoint, FrozenClock
+from minicloud.kv.versions import PastHead, SavedTrail, Version
 
 MAX_SLICE_BYTES = 256 * 1024
 """Limit on the keys and values that a view returns at once, in bytes. Encoding and writing them takes a millisecond."""
@@ -28,7 +30,42 @@ MAX_SLICE_OTHERS = 200
 Other: TypeAlias = Lease | Delay | Waiter | Token
 """What the store has besides keys and outcomes."""
 
+SavedPart: TypeAlias = list[SavedTrail] | Version
+"""A part of the past. The versions of a large trail come one by one, before that trail."""
+
 _ttl_revision_of = attrgetter("ttl_revision")
+
+
+@define(eq=False)
+class FrozenPast:
+    """The past as it was at one moment. It can be read once."""
+
+    head: PastHead
+    count: int
+    """Number of trails."""
+    blocks: list[dict[str, Trail]]
+    """The unread blocks, in reverse order."""
+
+    def parts(self) -> Iterator[SavedPart]:
+        """Yield the trails in key order, with about MAX_SLICE_BYTES in a part."""
+        while self.blocks:
+            part: list[SavedTrail] = []
+            block, size = self.blocks.pop(), 0
+            for key in sorted(block):
+                trail = block[key]
+                versions, note = trail.versions, ""
+                if versions[-1].value is not None:
+                    versions, note = versions[:-1], versions[-1].note
+                if part and size + trail.size_bytes > MAX_SLICE_BYTES:
+                    yield part
+                    part, size = [], 0
+                if trail.size_bytes > MAX_SLICE_BYTES:
+                    yield from versions
+                    versions = ()
+                part.append(SavedTrail(key, trail.group.name, trail.queued_at, trail.is_whole, versions, note))
+                size += trail.size_bytes
+            if part:
+                yield part
 
 
 @define(eq=False)
@@ -60,6 +97,8 @@ class FrozenView:
     """None before the first checkpoint, and in the view of a range."""
     others: list[Other] = field(factory=list)
     """The unread ones, in reverse order."""
+    past: FrozenPast | None = None
+    """None before the first Stamped, and in the view of a range."""
 
     @property
     def revision(self) -> int:
@@ -120,6 +159,9 @@ class FrozenView:
             yield
         while self._outcomes:
             del self._outcomes[-MAX_SLICE_OUTCOMES:]
+            yield
+        while self.past is not None and self.past.blocks:
+            self.past.blocks.pop()
             yield
         if self.staged is not None:
             yield from self.staged.free_in_steps()

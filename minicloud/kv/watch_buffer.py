@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from attrs import define, field, frozen
+from msgspec.structs import replace
 
 from minicloud.kv.records import Change
 
@@ -63,6 +64,13 @@ class _Part:
 
     changes: list[Change] = field(factory=list)
     byte_size: int = 0
+    forgets: list[Callable[[Change], bool]] = field(factory=list)
+    """Tell which of the values must be removed before anybody reads them."""
+
+    def scrub(self) -> None:
+        while self.forgets:
+            is_forgotten = self.forgets.pop()
+            self.changes = [replace(each, record=None) if is_forgotten(each) else each for each in self.changes]
 
 
 def _position_of(change: Change) -> Position:
@@ -113,6 +121,12 @@ class WatchBuffer:
         self._count -= len(oldest.changes)
         self._byte_size -= oldest.byte_size
 
+    def forget(self, is_forgotten: Callable[[Change], bool]) -> Iterator[None]:
+        """Remove the values of some changes. No reader gets them from now on, and the returned steps free them."""
+        for part in self._parts:
+            part.forgets.append(is_forgotten)
+        return map(_Part.scrub, self._parts.copy())
+
     def free_in_steps(self) -> Iterator[None]:
         """Free all changes, one part per step. Do not use this object afterwards."""
         while self._parts:
@@ -134,6 +148,7 @@ class WatchBuffer:
         place = bisect_right(parts, position, key=_end_of)
         if place == len(parts):
             return [], None
+        parts[place].scrub()
         changes = parts[place].changes
         found = keys.of(changes[bisect_right(changes, position, key=_position_of) :])
         return found, None if place == len(parts) - 1 else _end_of(parts[place])

@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable
 
 from minicloud.kv.store import Store
+from minicloud.kv.trails import TRAIL_OVERHEAD_BYTES
 from minicloud.storage.storage import Storage
 from minicloud.wire.limits import base64_bytes
 
@@ -30,6 +31,7 @@ def snapshot_bytes_of(store: Store) -> int:
     """Return about how large a snapshot of the store would be."""
     count = len(store) + len(store.outcomes) + len(store.leases)
     size = store.bytes_used + store.outcomes.result_bytes
+    size += store.past.bytes_used - TRAIL_OVERHEAD_BYTES * store.past.trails.by_key.count
     if store.staged is not None:
         count += store.staged.records.count
         size += store.staged.bytes_used

@@ -16,7 +16,6 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from minicloud.kv.outcomes import Outcome
-from minicloud.kv.store import Store
 from minicloud.node.conditions import Conditions, NodeCondition, Severity
 from minicloud.node.contact import LeaderContact, RoundTrips
 from minicloud.node.disk_room import DiskRoom
@@ -29,7 +28,8 @@ from minicloud.node.reads import Reads
 from minicloud.node.settings import NodeSettings
 from minicloud.node.slices import SlicedWork
 from minicloud.node.snapshot_transfer import SnapshotReceiver, SnapshotSender
-from minicloud.node.snapshots import SnapshotTaker, load_newest
+from minicloud.node.snapshots import SnapshotTaker, apply_entry, load_newest
+from minicloud.node.stamps import Stamps
 from minicloud.node.watches import Watches
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.interface import Network, PeerAddress
@@ -84,6 +84,7 @@ class Driver:
         on_failed: Callable[[Exception], None],
         instruments: NodeInstruments,
         store_limits: Mapping[str, int],
+        wall_s: Callable[[], float],
     ) -> None:
         """Load the newest snapshot and the log. Raises StorageError if the snapshot cannot be used."""
         self.storage = storage
@@ -129,7 +130,8 @@ class Driver:
         self.quota = Quota(
             self.raft, lambda: self.store, settings.memory, store_limits, now, room, lambda: self.taker.frees_space
         )
-        self.proposals = Proposals(self.gate, self.leader, instruments, now, self.quota)
+        self.stamps = Stamps(self.raft, self.quota.past_limit, now, wall_s)
+        self.proposals = Proposals(self.gate, self.leader, instruments, now, self.quota, self.stamps)
         self.reads = Reads(self.gate, now, settings.election_timeout_ms[0] / 1000, random.randint(1, MAX_FIRST_READ))
         self.round_trips = RoundTrips(now)
         self.contact = LeaderContact(self.raft, now)
@@ -418,12 +420,7 @@ class Driver:
         self._instruments.applied(len(outcomes) - outcomes.count(None))
         return entries
 
-    @staticmethod
-    def _apply_one(store: Store, entry: Entry) -> Outcome | None:
-        if entry.data is not None:
-            return store.apply(entry.index, entry.data)
-        store.skip(entry.index)
-        return None
+    _apply_one = staticmethod(apply_entry)
 
     # Links
 

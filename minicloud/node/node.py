@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import operator
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Protocol
@@ -18,6 +19,7 @@ from minicloud.kv.outcomes import Outcome
 from minicloud.kv.records import Record, extras_of
 from minicloud.kv.store import Store, lease_timer, token_timer
 from minicloud.kv.tokens import Token
+from minicloud.kv.versions import UNSIGNED, Signature
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 from minicloud.node.admission import Lobby, Pauses, too_old
 from minicloud.node.conditions import Conditions
@@ -78,6 +80,7 @@ class Node:
         random: RandomSource,
         on_failed: Callable[[Exception], None],
         instruments: NodeInstruments | None = None,
+        wall_s: Callable[[], float] = time.time,
     ) -> None:
         """Load the state on disk.
 
@@ -88,16 +91,25 @@ class Node:
             random: draws election timeouts.
             on_failed: called once if the disk fails (with a StorageError) or the node has a bug. The process must then end.
             instruments: callbacks for the metrics.
+            wall_s: returns the Unix time. It is only shown, so it may jump.
 
         Raises:
             StorageError: the newest snapshot cannot be used.
         """
         self.node_id = settings.node_id
-        self._reactor = reactor
+        self._reactor, self.wall_s = reactor, wall_s
         self._store_limits: dict[str, int] = {}
         """The largest store that each node can hold, in bytes, as it last reported; 0 for no limit."""
         self._load = partial(
-            Driver, settings, storage, reactor, random, on_failed, instruments or NodeInstruments(), self._store_limits
+            Driver,
+            settings,
+            storage,
+            reactor,
+            random,
+            on_failed,
+            instruments or NodeInstruments(),
+            self._store_limits,
+            wall_s,
         )
         self._tick_call: IDelayedCall | None = None
         self._tick_due_s = self._folder_due_s = 0.0
@@ -200,6 +212,7 @@ class Node:
         self._membership.raise_format()
         self._expiry.tick(driver.store)
         self._unfinished_restore.tick(driver.store)
+        driver.stamps.tick(driver.store, self.submit)
         if driver.quota.should_hand_over():
             self.hand_over()
         has_reads = driver.reads.tick()
@@ -280,17 +293,19 @@ class Node:
         """Time since the last contact with the leader, in milliseconds. See LeaderContact.age_ms."""
         return self._driver.contact.age_ms
 
-    def propose(self, command: Command, timeout_s: float) -> Deferred[Outcome]:
-        """Replicate and apply a command; fires with its outcome.
+    def propose(self, command: Command, timeout_s: float, signature: Signature = UNSIGNED) -> Deferred[Outcome]:
+        """Replicate and apply a command; fires with its outcome. The versions that it makes get the ``signature``.
 
         After ProposalUnresolved, the outcome is unknown. After ProposalLost, the command will never be applied. Any other NodeError
         means that nothing was proposed.
         """
         proposed: Deferred[Outcome] = Deferred()
-        self.submit(command, timeout_s, partial(fire, proposed))
+        self.submit(command, timeout_s, partial(fire, proposed), signature)
         return proposed
 
-    def submit(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
+    def submit(
+        self, command: Command, timeout_s: float, on_outcome: OnOutcome, signature: Signature = UNSIGNED
+    ) -> None:
         """Like :meth:`propose`, but call ``on_outcome`` instead of firing a Deferred. The callback may run before this returns."""
         driver = self._driver
         rejection = driver.rejection()
@@ -300,10 +315,10 @@ class Node:
             elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):
                 rejection = OutcomesFull()
         if rejection is None:
-            driver.proposals.propose(command, timeout_s, on_outcome)
+            driver.proposals.propose(command, timeout_s, on_outcome, signature)
             driver.wake()
         elif self.lobby.is_open:
-            waiting = self.lobby.wait(timeout_s, partial(self.propose, command))
+            waiting = self.lobby.wait(timeout_s, partial(self.propose, command, signature=signature))
             waiting.addCallbacks(on_outcome, lambda failure: on_outcome(failure.value))
         else:
             on_outcome(rejection)

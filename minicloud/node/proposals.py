@@ -13,8 +13,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from minicloud.kv.commands import Command, Expire, Put
+from minicloud.kv.commands import NOTE_BYTES_PER_CHARACTER, Command, Expire, LoggedCommand, Put
 from minicloud.kv.outcomes import Outcome
+from minicloud.kv.versions import Signature
 from minicloud.node.errors import (
     NodeError,
     NodeStopping,
@@ -28,13 +29,14 @@ from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.quota import Quota
 from minicloud.node.settings import NO_LEADER_TIMEOUT_S
+from minicloud.node.stamps import Stamps
 from minicloud.raft.configuration import Member
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 from minicloud.raft.role import Role
 from minicloud.wire.commands import check_command, check_size, format_of
 from minicloud.wire.entries import encode_entries
-from minicloud.wire.handshake import FORMAT
+from minicloud.wire.handshake import FORMAT, PAST_FORMAT
 
 MAX_PENDING = 10_000
 """Limit on the pending proposals. A healthy cluster has a few dozen; a stalled one may reach the limit."""
@@ -62,6 +64,7 @@ class _Proposal(Struct, eq=False):
     on_outcome: OnOutcome
     started_s: float
     deadline_s: float
+    signature: Signature
 
 
 class _ProposalBatch(Struct, eq=False):
@@ -89,6 +92,7 @@ class Proposals:
         instruments: NodeInstruments,
         now: Callable[[], float],
         quota: Quota,
+        stamps: Stamps,
     ) -> None:
         self._raft = gate.raft
         self._gate = gate
@@ -96,6 +100,7 @@ class Proposals:
         self._instruments = instruments
         self._now = now
         self._quota = quota
+        self._stamps = stamps
         self._is_holding = False
         """Whether ``_new`` waits until the log is applied, because the store is near a limit. See :mod:`minicloud.node.quota`."""
         self._new: list[_Proposal] = []
@@ -119,12 +124,14 @@ class Proposals:
             return not self._is_holding or self._quota.is_settled
         return self._leader() is not None
 
-    def propose(self, command: Command, timeout_s: float, on_outcome: OnOutcome) -> None:
+    def propose(self, command: Command, timeout_s: float, on_outcome: OnOutcome, signature: Signature) -> None:
         """Propose a command in the next drain; see Node.submit."""
         check_command(command)
         if type(command) is not Put:
             check_size(command)
         size = len(command)
+        if signature.note:
+            size += NOTE_BYTES_PER_CHARACTER * len(signature.note)
         is_expire = type(command) is Expire  # It comes one at a time, and no load may keep a lock from ending.
         if not is_expire and (self.pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES):
             on_outcome(Overloaded(self.pending))
@@ -133,7 +140,8 @@ class Proposals:
         else:
             now = self._now()
             self._new.insert(
-                0 if is_expire else len(self._new), _Proposal(command, size, on_outcome, now, now + timeout_s)
+                0 if is_expire else len(self._new),
+                _Proposal(command, size, on_outcome, now, now + timeout_s, signature),
             )
             self.pending += 1
             self._pending_bytes += size
@@ -158,14 +166,20 @@ class Proposals:
         if not self._quota.surely_fit([proposal.command for proposal in new], size_bytes):
             new = self._fitting(new)
         for proposals in _batches(new):
-            commands = [proposal.command for proposal in proposals]
-            first, term = self._gate.tell(self._raft.propose, commands, encode_entries)
+            first, term = self._gate.tell(self._raft.propose, self._logged(proposals), encode_entries)
             if self._batches and self._batches[0].term != term:
                 self._older += self._batches
                 self._batches.clear()
             deadline_s = min([proposal.deadline_s for proposal in proposals])
             self._batches.append(_ProposalBatch(term, first, list(proposals), deadline_s))
         self.deliver()
+
+    def _logged(self, proposals: list[_Proposal]) -> Sequence[LoggedCommand]:
+        """Return the commands of a batch for the log. Until all members understand stamps, the signatures are dropped."""
+        commands = [proposal.command for proposal in proposals]
+        if self._raft.log.configuration.format < PAST_FORMAT:
+            return commands
+        return self._stamps.stamp(commands, [proposal.signature for proposal in proposals])
 
     def _fitting(self, new: list[_Proposal]) -> list[_Proposal]:
         """Return the proposals that fit into the store, and reject those that do not. Hold back those that cannot be judged yet."""

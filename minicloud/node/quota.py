@@ -13,6 +13,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
+from attrs import evolve
 from twisted.logger import Logger
 
 from minicloud.kv.commands import (
@@ -28,23 +29,26 @@ from minicloud.kv.commands import (
     GrantLease,
     Keyed,
     Leave,
+    PastCommand,
     Put,
     RenewLease,
     Restore,
     RevokeLease,
     RevokeToken,
+    Rewrite,
     Stage,
     Steps,
     Transaction,
 )
 from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.kv.past import MAX_PAST_BYTES
 from minicloud.kv.records import extras_of
 from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
 from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.disk_room import DiskRoom
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, ResultsFull, StoreFull
-from minicloud.node.settings import SMALLEST_SCALE, MemoryBudget, buffer_scale
+from minicloud.node.settings import PAST_SHARE, SMALLEST_SCALE, MemoryBudget, buffer_scale
 from minicloud.raft.core import Raft
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 
@@ -127,6 +131,12 @@ class Quota:
             if limit and (not smallest[0] or (limit, voter) < smallest):
                 smallest = limit, voter
         return smallest
+
+    def past_limit(self) -> int:
+        """Return the limit on the size of the past, in bytes. All nodes keep it, so with ``auto`` the smallest voter decides."""
+        own = evolve(self.budget, configured_bytes=None)
+        share_bytes = own.max_store_bytes if self.budget.configured_bytes else self.limit()[0]
+        return min(MAX_PAST_BYTES, 1 + share_bytes // PAST_SHARE) if share_bytes else MAX_PAST_BYTES
 
     @property
     def is_settled(self) -> bool:
@@ -338,10 +348,13 @@ def _frees(write: Command | Get) -> bool:
     """Return whether a write adds nothing to the store, and has no values."""
     if isinstance(write, Transaction):
         return all(map(_frees, (*write.then, *write.otherwise))) and not any(each.value for each in write.conditions)
+    if isinstance(write, Rewrite):
+        return all(edit.value is None for edit in write.edits)
     if isinstance(write, Steps):
         return not any(step.value or step.verb in ("set", "cas", "lock") for step in write.steps)
     return isinstance(
-        write, Get | Delete | DeletePrefix | Expire | RevokeLease | RevokeToken | Leave | Restore | Abandon
+        write,
+        Get | Delete | DeletePrefix | Expire | RevokeLease | RevokeToken | Leave | Restore | Abandon | PastCommand,
     )
 
 
@@ -359,7 +372,7 @@ def _frees_or_renews(store: Store, write: Command) -> bool:
         return bool(writes) and all(_frees_or_renews(store, each) for each in writes)
     if isinstance(write, Put):
         return bool(write.ttl_ms and (old := store.get(write.key)) is not None and old.ttl_ms)
-    return isinstance(write, Delete | DeletePrefix | RevokeLease | RevokeToken)
+    return isinstance(write, Delete | DeletePrefix | RevokeLease | RevokeToken | PastCommand)
 
 
 def _is_conditional_lease(write: Command | Get) -> bool:

@@ -11,32 +11,37 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from minicloud.kv.builder import StoreBuilder
+from minicloud.kv.outcomes import Outcome
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import Checkpoint
+from minicloud.kv.versions import PastHead
 from minicloud.kv.views import FrozenView
 from minicloud.node.disk_room import FRESH_S, DiskRoom, snapshot_bytes_of
 from minicloud.node.gate import Gate
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.settings import NodeSettings
 from minicloud.node.slices import SlicedWork
-from minicloud.raft.entries import SnapshotMeta
+from minicloud.raft.entries import Entry, SnapshotMeta
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 from minicloud.raft.progress import Mode
 from minicloud.storage.errors import Damaged, DiskFull
 from minicloud.storage.new_snapshots import SnapshotWriter
 from minicloud.storage.storage import Storage
 from minicloud.wire.errors import WireError
+from minicloud.wire.handshake import PAST_FORMAT
 from minicloud.wire.snapshots import (
     SnapshotFooter,
     SnapshotItems,
     SnapshotOthers,
     SnapshotOutcomes,
+    SnapshotPast,
     SnapshotStaged,
     decode_snapshot_payload,
     encode_clock,
     encode_items,
     encode_others,
     encode_outcomes,
+    encode_past,
     encode_snapshot_footer,
     encode_staged,
 )
@@ -72,7 +77,21 @@ SETTLE_S = 2.0
 RETRY_S = 10.0
 """Delay before retrying a snapshot that failed on a full disk."""
 
+FORGET_S = 5.0
+"""After a Forget, a node waits this long before it clears its disk, and between two attempts. Followers get the entries meanwhile, and
+several Forgets share one snapshot."""
+
 _log = Logger()
+
+
+def apply_entry(store: Store, entry: Entry) -> Outcome | None:
+    """Apply a committed entry of any kind, and return the outcome of its command."""
+    if entry.data is not None:
+        return store.apply(entry.index, entry.data)
+    store.skip(entry.index)
+    if entry.index == 1 and entry.configuration is not None and entry.configuration.format >= PAST_FORMAT:
+        store.past.found()  # Only a new cluster has this entry. One that is founded from a backup begins with a snapshot.
+    return None
 
 
 def payloads_of(view: FrozenView) -> Iterator[bytes]:
@@ -82,6 +101,9 @@ def payloads_of(view: FrozenView) -> Iterator[bytes]:
         yield encode_others(others)
     while records := view.next_records():
         yield encode_items(records)
+    if view.past is not None:
+        yield encode_past(view.past.head)
+        yield from map(encode_past, view.past.parts())
     yield from map(encode_clock, view.clock_parts())
     outcome_count = 0
     while outcomes := view.next_outcomes():
@@ -93,7 +115,8 @@ def payloads_of(view: FrozenView) -> Iterator[bytes]:
         while records := view.staged.next_records():
             yield encode_staged(view.restore_id, records)
         staged_count = view.staged.count
-    footer = SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset, other_count)
+    trail_count = 0 if view.past is None else view.past.count
+    footer = SnapshotFooter(view.count, outcome_count, staged_count, view.revision_offset, other_count, trail_count)
     yield encode_snapshot_footer(footer)
 
 
@@ -123,6 +146,10 @@ class RestoredStore:
         elif isinstance(part, SnapshotOthers):
             self._builder.add_others(part.others)
             self._others += len(part.others)
+        elif isinstance(part, PastHead):
+            self._builder.past.load(part)
+        elif isinstance(part, SnapshotPast):
+            self._builder.add_past(part.part)
         elif isinstance(part, Checkpoint):
             self._builder.clock.load(part)
         elif isinstance(part, SnapshotFooter):
@@ -137,7 +164,8 @@ class RestoredStore:
 
     def finish(self, applied_index: int) -> Store:
         """Return the store. Raises ValueError if the snapshot is incomplete."""
-        found = SnapshotFooter(self._items, self._outcomes, self._staged, others=self._others)
+        trails = self._builder.past.trails.by_key.count
+        found = SnapshotFooter(self._items, self._outcomes, self._staged, others=self._others, trails=trails)
         if self._footer != found:
             raise ValueError(f"the snapshot has {found}, its footer says {self._footer}")
         return self._builder.finish(applied_index)
@@ -197,6 +225,8 @@ class SnapshotTaker:
         """The largest ``snapshot_bytes_of`` the store since the last clean-up."""
         self._shrunk_s = math.inf
         """Since when the store has been much smaller than that."""
+        self._forget_s = math.inf
+        """When to clear the disk of what was forgotten."""
 
     @property
     def frees_space(self) -> bool:
@@ -218,7 +248,21 @@ class SnapshotTaker:
         if now >= self._shrunk_s + SETTLE_S:
             self._largest_bytes = size
             self.clean_up()
+        if store.past.forgotten_index and self._work is None:
+            self._forget(store.past.forgotten_index, now)
         return self._work is None and now >= self._not_before_s and self._cleans_up(store)
+
+    def _forget(self, index: int, now: float) -> None:
+        """Go on until no file has anything from before a Forget. The files tell whether that is so, so a restart changes nothing."""
+        if not self._storage.has_before(index):
+            self._forget_s = math.inf
+        elif self._forget_s == math.inf:
+            self._forget_s = now + FORGET_S
+        elif now >= self._forget_s:
+            self._forget_s = now + FORGET_S
+            self._guarded(self._storage.drop_covered_log)
+            if self._storage.has_before(index):
+                self.clean_up()
 
     def _cleans_up(self, store: Store) -> bool:
         newest = self._raft.snapshot.index if self._raft.snapshot is not None else 0
@@ -259,7 +303,7 @@ class SnapshotTaker:
         if store.staged is not None:
             count += store.staged.records.count
             store_bytes += store.staged.bytes_used
-        store_bytes += count * ENTRY_OVERHEAD_BYTES
+        store_bytes += count * ENTRY_OVERHEAD_BYTES + store.past.bytes_used
         return self._log_bytes(newest, store.applied_index) > max(MIN_LOG_BYTES, store_bytes / LOG_SHARE)
 
     def _log_bytes(self, after: int, through: int) -> int:
@@ -311,14 +355,15 @@ class SnapshotTaker:
         is_newest = writer.commit()
         self._writer = self._view = self._work = None
         if is_newest:
-            self._taken(meta, self._reactor.seconds() - started_s)
+            forgotten_index = 0 if view.past is None else view.past.head.forgotten_index
+            self._taken(meta, forgotten_index, self._reactor.seconds() - started_s)
         self._room.written_bytes, self._is_cleaning_up = 0, False
 
-    def _taken(self, meta: SnapshotMeta, seconds: float) -> None:
+    def _taken(self, meta: SnapshotMeta, forgotten_index: int, seconds: float) -> None:
         newest = self._raft.snapshot
         if newest is not None and newest.index > meta.index:
             return  # a newer snapshot from the leader is about to be installed
-        through = self._compact_through(meta.index)
+        through = max(self._compact_through(meta.index), forgotten_index)
         self._tell(self._raft.snapshot_taken, meta, through)
         self._storage.compact(meta.index if self._is_cleaning_up else through)  # followers are served from memory
         self._instruments.snapshot_taken(self._storage.snapshot_bytes, seconds)

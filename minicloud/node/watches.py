@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import islice
 
 from attrs import define, field
 from twisted.logger import Logger
 
+from minicloud.kv.commands import Forget
 from minicloud.kv.records import Change
 from minicloud.kv.store import Store
 from minicloud.kv.watch_buffer import (
@@ -188,7 +190,10 @@ class Watches:
             raise NodeStopping
         if not self.watch_buffer.covers(position):
             raise HistoryCompacted(self.watch_buffer.start.revision)
-        return self.watch_buffer.after(position, keys)
+        changes, following = self.watch_buffer.after(position, keys)
+        if forgotten := [change.revision for change in changes if change.record is None and change.kind == "put"]:
+            raise HistoryCompacted(forgotten[-1])
+        return changes, following
 
     # Called by the driver
 
@@ -203,6 +208,9 @@ class Watches:
             self.watch_buffer.add(changes)
             if self._by_key or self._by_prefix:
                 self._offer(changes, Position(before))
+        while self._store.forgets:
+            is_forgotten = partial(_is_forgotten, self._store, *self._store.forgets.pop())
+            self._store.discarded.append(self.watch_buffer.forget(is_forgotten))
 
     def _offer(self, changes: Sequence[Change], before: Position) -> None:
         concerned: dict[_WatchGroup, None] = {}
@@ -261,3 +269,9 @@ class Watches:
                 except Exception:
                     _log.failure("a bug in minicloud: a watcher failed")
         return bool(self._woken)
+
+
+def _is_forgotten(store: Store, through: int, forget: Forget, change: Change) -> bool:
+    """Return whether a change has a value that a Forget covers: one that its key no longer has."""
+    is_named = change.key.startswith(forget.name) if forget.is_prefix else change.key == forget.name
+    return is_named and change.revision <= through and change.record != store.get(change.key)

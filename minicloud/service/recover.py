@@ -28,9 +28,9 @@ from minicloud.errors import StartError
 from minicloud.identity.participation import founding_configuration
 from minicloud.kv.revisions import first_revision
 from minicloud.kv.store import Store
-from minicloud.node.snapshots import load_newest
+from minicloud.node.snapshots import apply_entry, load_newest
 from minicloud.raft.configuration import Configuration, Member
-from minicloud.raft.entries import EntryKind, SnapshotMeta
+from minicloud.raft.entries import SnapshotMeta
 from minicloud.service.shipped import find_config
 from minicloud.storage.errors import StorageError
 from minicloud.storage.files import Files
@@ -44,6 +44,7 @@ from minicloud.wire.snapshots import (
     encode_items,
     encode_others,
     encode_outcomes,
+    encode_past,
     encode_snapshot_footer,
 )
 
@@ -90,10 +91,7 @@ def read_survivor(storage: Storage) -> Survivor:
         last_term = entry.term
         if entry.configuration is not None:
             configuration = entry.configuration
-        if entry.kind is EntryKind.COMMAND:
-            store.apply(entry.index, entry.data)
-        else:
-            store.skip(entry.index)
+        apply_entry(store, entry)
     return Survivor(store, configuration, last_term)
 
 
@@ -117,14 +115,19 @@ def _payloads(store: Store, revision: int) -> Iterator[bytes]:
     """Encode the store for a snapshot. An unfinished ``cloudctl restore`` is dropped, because it cannot continue.
 
     All keys get the new ``revision``. Recovery may lose writes, so any key may fall back to an older value. The higher revision makes
-    clients see that as a change.
+    clients see that as a change. For the same reason, only the rules remain of the past.
     """
+    store.past.recover(revision, int(time.time() * 1000))
     view = store.freeze()
     other_count = len(view.others)
     while others := view.next_others():
         yield encode_others(others)
     while records := view.next_records():
-        yield encode_items({key: replace(record, revision=revision) for key, record in records.items()})
+        yield encode_items(
+            {key: replace(each, revision=revision, time_ms=0, author=None) for key, each in records.items()}
+        )
+    if view.past is not None:
+        yield encode_past(view.past.head)
     yield from map(encode_clock, view.clock_parts())
     while outcomes := view.next_outcomes():
         yield encode_outcomes(outcomes)

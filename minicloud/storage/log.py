@@ -140,6 +140,11 @@ class Log:
         """Size of all segments."""
         return sum(segment.size for segment in self._segments)
 
+    @property
+    def first_index(self) -> int:
+        """No segment has an entry before this index."""
+        return self._segments[0].first_index
+
     def lost_segment(self) -> str:
         """Return the path of a segment that somebody has removed, replaced or cut short; empty if there is none."""
         if self._file is not None and not self._file.is_in_place():

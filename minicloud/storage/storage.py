@@ -362,6 +362,20 @@ class Storage:
             self._log.begin_segment()
         self.sync()
 
+    def has_before(self, index: int) -> bool:
+        """Return whether the snapshot or the log shows a state before that entry, or has that entry. Garbage does not count."""
+        return self.snapshot is None or self.snapshot.index < index or self._log.first_index <= index
+
+    def drop_covered_log(self) -> None:
+        """Empty the log if the snapshot covers all of it. Raises DiskFull, StorageFailed.
+
+        Unlike :meth:`compact`, this also removes segments that end with overwritten entries.
+        """
+        if self.snapshot is not None and self.snapshot.index == self._log.next_index - 1:
+            with self._fail_stop:
+                self._log.restart(self._log.prepare_restart(self._log.next_index))
+                self._record_extent()
+
     @property
     def has_garbage(self) -> bool:
         """Whether obsolete files are left. Each :meth:`sync` removes a few."""

@@ -12,6 +12,8 @@ from typing import Any
 
 from minicloud.kv.commands import (
     ALWAYS,
+    MAX_EDIT_BYTES,
+    MAX_EDITS,
     MAX_OPERATIONS,
     Abandon,
     Acquire,
@@ -23,24 +25,33 @@ from minicloud.kv.commands import (
     DeletePrefix,
     Expire,
     Fence,
+    Forget,
     Get,
     GrantLease,
     Keyed,
     Leave,
+    LoggedCommand,
+    PastCommand,
     Precondition,
     Put,
     PutMany,
+    RemoveRule,
     RenewLease,
     Restore,
     RevokeLease,
     RevokeToken,
+    Rewrite,
+    SetRule,
     Stage,
+    Stamped,
     Steps,
+    Tidy,
     Transaction,
 )
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.kv.records import MAX_FLAGS
 from minicloud.kv.ttl_clock import Checkpoint
+from minicloud.kv.versions import MAX_NOTE_CHARACTERS, MAX_VERSIONS
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
@@ -63,7 +74,7 @@ from minicloud.wire.limits import (
 )
 
 
-def check_command(command: Command) -> None:
+def check_command(command: LoggedCommand) -> None:
     """Raise WireError if the command is invalid. Members run the same check when they decode an entry."""
     if type(command) is not Put:
         _CHECKS[type(command)](command)
@@ -84,7 +95,10 @@ def check_size(command: Command) -> None:
     if type(command) is Steps and len(command.steps) == 1:
         return  # it fits like a Put
     inner = command.command if isinstance(command, Keyed) else command
-    if isinstance(inner, PutMany | Transaction | Stage | Steps) and len(ENCODER.encode(inner)) > MAX_MANY_BYTES:
+    if (
+        isinstance(inner, PutMany | Transaction | Rewrite | Stage | Steps)
+        and len(ENCODER.encode(inner)) > MAX_MANY_BYTES
+    ):
         raise WireError(f"the encoded command has more than {MAX_MANY_BYTES} bytes")
 
 
@@ -106,7 +120,7 @@ def format_of(command: Command) -> int:
 def _needs_past_format(command: Command) -> bool:
     if isinstance(command, Keyed):
         return _needs_past_format(command.command)
-    return False
+    return isinstance(command, Rewrite | PastCommand)
 
 
 def _needs_leases_format(command: Command | Get) -> bool:
@@ -198,6 +212,46 @@ def _check_condition(condition: Condition) -> None:
     check_key(condition.key)
     check_value(condition.value or b"")
     _check_numbers((condition.revision or 0, condition.create_revision or 0))
+
+
+def _check_rewrite(command: Rewrite) -> None:
+    edits, size = command.edits, 0
+    if len(edits) > MAX_EDITS:
+        raise WireError(f"at most {MAX_EDITS} keys can change at once, not {len(edits)}")
+    if len({edit.key for edit in edits}) < len(edits):
+        raise WireError("a key occurs twice")
+    for edit in edits:
+        check_key(edit.key)
+        check_value(edit.value or b"")
+        size += len(edit.key.encode("utf-8")) + len(edit.value or b"")
+    if size > MAX_EDIT_BYTES and len(edits) > 1:
+        raise WireError(f"at most {MAX_EDIT_BYTES} bytes of keys and values can change at once, not {size}")
+    check_flags([edit.flags for edit in edits])
+    _check_numbers([edit.revision for edit in edits])
+    if command.guard is not None:
+        _check_prefix(command.guard.prefix)
+        _check_numbers((command.guard.revision, command.guard.keys))
+    _check_fence(command.fence)
+
+
+def _check_set_rule(command: SetRule) -> None:
+    _check_prefix(command.prefix)
+    _check_numbers((command.age_ms,))
+    if not 0 <= command.versions <= MAX_VERSIONS:
+        raise WireError(f"a key keeps 0 to {MAX_VERSIONS} earlier versions")
+
+
+def _check_forget(command: Forget) -> None:
+    (_check_prefix if command.is_prefix else check_key)(command.name)
+
+
+def _check_stamped(stamped: Stamped) -> None:
+    numbers = stamped.time_ms, stamped.elapsed_ms, stamped.limit_bytes
+    if min(numbers) < 0 or max(numbers) > MAX_INT:
+        _check_numbers(numbers)
+    if len(stamped.note) > MAX_NOTE_CHARACTERS or len(stamped.by or "") > MAX_NAME_CHARACTERS:
+        raise WireError(f"a note has at most {MAX_NOTE_CHARACTERS} characters, a name {MAX_NAME_CHARACTERS}")
+    check_command(stamped.command)
 
 
 def _check_keyed(command: Keyed) -> None:
@@ -332,6 +386,12 @@ _CHECKS: dict[type, Callable[[Any], None]] = {
     DeletePrefix: _check_delete_prefix,
     PutMany: _check_put_many,
     Transaction: _check_transaction,
+    Rewrite: _check_rewrite,
+    SetRule: _check_set_rule,
+    RemoveRule: lambda command: _check_prefix(command.prefix),
+    Forget: _check_forget,
+    Tidy: lambda command: None,
+    Stamped: _check_stamped,
     Keyed: _check_keyed,
     Expire: _check_expire,
     Stage: _check_stage,

@@ -12,7 +12,7 @@ from typing import Literal
 
 import msgspec
 
-from minicloud.kv.commands import Command
+from minicloud.kv.commands import LoggedCommand
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.commands import check_command
 from minicloud.wire.errors import WireError
@@ -28,7 +28,7 @@ class CommandEntry(Entry, frozen=True, forbid_unknown_fields=True):
 
     term: Positive
     index: Positive
-    data: Command
+    data: LoggedCommand
 
 
 class EntryLine(Line, frozen=True):
@@ -36,7 +36,7 @@ class EntryLine(Line, frozen=True):
 
     term: Positive
     index: Positive
-    data: Command | None = None
+    data: LoggedCommand | None = None
     kind: Literal["command", "no_op", "configuration"] = "command"
     configuration: ConfigurationLine | None = None
 

@@ -1,9 +1,10 @@
 """The payloads of a snapshot: a header, the content in any number of parts, and a footer.
 
-There are five kinds of content:
+There are six kinds of content:
 
 - the *others*: leases, the waiters for locks, and tokens. They come first, because keys refer to leases;
 - the keys of the store, in order;
+- the *past*: its head, then the trails of the keys. They come after the keys, because they leave out the current values;
 - the *outcomes* of requests with an ``Idempotency-Key``, which the store remembers for retries;
 - the *staged* keys: those that an unfinished ``cloudctl restore`` has uploaded so far;
 - the *clock* of the ttls.
@@ -11,9 +12,9 @@ There are five kinds of content:
 Each payload is one JSON value with a ``type``, so that a later version can add other payloads between header and footer.
 
 Each key is stored as an *item*: ``[key, value in base64, revision, create_revision, version]``. Ttls are stored separately,
-in the payload's ``ttls`` field, and so are ``extras``.
+in the payload's ``ttls`` field, and so are ``extras``, ``times`` and ``authors``.
 
-Older versions cannot read ttls, outcomes, staged keys, others, extras, the clock or a revision offset.
+Older versions cannot read ttls, outcomes, staged keys, others, extras, authors, the past, the clock or a revision offset.
 A cluster uses these features only after all its members support them.
 
 A snapshot can have millions of keys, so this module leaves per-key work to msgspec and to built-in functions where it can.
@@ -22,6 +23,8 @@ A snapshot can have millions of keys, so this module leaves per-key work to msgs
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import repeat
+from operator import attrgetter
 from typing import Literal, TypeAlias
 
 import msgspec
@@ -29,10 +32,11 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.kv.keys import MAX_KEY_BYTES
-from minicloud.kv.records import ExtraRecord, Extras, Record, with_extras
+from minicloud.kv.records import Author, ExtraRecord, Extras, Record, author_of, with_extras
 from minicloud.kv.remembered import RememberedOutcome
 from minicloud.kv.ttl_clock import Checkpoint
-from minicloud.kv.views import Other
+from minicloud.kv.versions import PastHead, SavedTrail, Version
+from minicloud.kv.views import Other, SavedPart
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.commands import check_checkpoint, check_flags, check_key, check_value
@@ -55,6 +59,8 @@ TtlLine: TypeAlias = tuple[Positive, Positive]
 
 _SHORT_KEY_CHARACTERS = MAX_KEY_BYTES // 4
 """Keys with at most this many characters need no size check: a character has at most four bytes in UTF-8."""
+
+_time_of, _author_of = attrgetter("time_ms"), attrgetter("author")
 
 
 @frozen
@@ -98,6 +104,13 @@ class SnapshotOthers:
 
 
 @frozen
+class SnapshotPast:
+    """A part of the trails."""
+
+    part: SavedPart
+
+
+@frozen
 class SnapshotFooter:
     """The last payload. A snapshot without it is incomplete."""
 
@@ -111,10 +124,20 @@ class SnapshotFooter:
     """See ``Store.revision_offset``."""
     others: int = 0
     """Total number of leases, delays, waiters and tokens."""
+    trails: int = 0
+    """Total number of keys with a past."""
 
 
 SnapshotPayload: TypeAlias = (
-    SnapshotHeader | SnapshotItems | SnapshotOutcomes | SnapshotStaged | SnapshotOthers | Checkpoint | SnapshotFooter
+    SnapshotHeader
+    | SnapshotItems
+    | SnapshotOutcomes
+    | SnapshotStaged
+    | SnapshotOthers
+    | Checkpoint
+    | PastHead
+    | SnapshotPast
+    | SnapshotFooter
 )
 
 
@@ -132,6 +155,9 @@ class ItemsLine(TaggedLine, frozen=True, tag="items"):
     items: list[ItemLine]
     ttls: dict[str, TtlLine] = {}
     extras: dict[str, Extras] = {}
+    times: list[Count] = []
+    authors: list[Author | None] = []
+    """Like ``times``: one for each item, or none at all."""
 
 
 class OutcomesLine(TaggedLine, frozen=True, tag="outcomes"):
@@ -160,6 +186,24 @@ class ClockLine(TaggedLine, frozen=True, tag="clock"):
     part: Checkpoint
 
 
+class PastLine(TaggedLine, frozen=True, tag="past"):
+    """The head of the past."""
+
+    head: PastHead
+
+
+class TrailsLine(TaggedLine, frozen=True, tag="trails"):
+    """Mirror of a SnapshotPast with trails."""
+
+    trails: list[SavedTrail]
+
+
+class VersionLine(TaggedLine, frozen=True, tag="version"):
+    """Mirror of a SnapshotPast with one version."""
+
+    version: Version
+
+
 class FooterLine(TaggedLine, frozen=True, tag="footer"):
     """Mirror of SnapshotFooter."""
 
@@ -168,9 +212,21 @@ class FooterLine(TaggedLine, frozen=True, tag="footer"):
     staged: Count = 0
     revision_offset: Count = 0
     others: Count = 0
+    trails: Count = 0
 
 
-_PayloadLine: TypeAlias = HeaderLine | ItemsLine | OutcomesLine | StagedPartLine | OthersLine | ClockLine | FooterLine
+_PayloadLine: TypeAlias = (
+    HeaderLine
+    | ItemsLine
+    | OutcomesLine
+    | StagedPartLine
+    | OthersLine
+    | ClockLine
+    | PastLine
+    | TrailsLine
+    | VersionLine
+    | FooterLine
+)
 
 _DECODER: msgspec.json.Decoder[_PayloadLine] = msgspec.json.Decoder(_PayloadLine)
 
@@ -191,7 +247,9 @@ def encode_items(records: Mapping[str, Record]) -> bytes:
         (key, record.value, record.revision, record.create_revision, record.version) for key, record in records.items()
     ]
     ttls = {key: (record.ttl_ms, record.ttl_revision) for key, record in records.items() if record.ttl_ms}
-    encoded = ENCODER.encode(ItemsLine(items, ttls, _extras(records)))
+    authors = list(map(_author_of, records.values()))
+    stamps = (list(map(_time_of, records.values())), authors) if any(authors) else ([], [])
+    encoded = ENCODER.encode(ItemsLine(items, ttls, _extras(records), *stamps))
     assert len(encoded) <= MAX_LINE_BYTES, f"too many items for one payload: {len(encoded)} bytes"
     return encoded
 
@@ -231,10 +289,17 @@ def encode_clock(part: Checkpoint) -> bytes:
     return ENCODER.encode(ClockLine(part))
 
 
+def encode_past(part: PastHead | SavedPart) -> bytes:
+    """Return a part of the past as one JSON value without a newline."""
+    if isinstance(part, PastHead):
+        return ENCODER.encode(PastLine(part))
+    return ENCODER.encode(VersionLine(part) if isinstance(part, Version) else TrailsLine(part))
+
+
 def encode_snapshot_footer(footer: SnapshotFooter) -> bytes:
     """Return the footer as one JSON value without a newline."""
     return ENCODER.encode(
-        FooterLine(footer.items, footer.outcomes, footer.staged, footer.revision_offset, footer.others)
+        FooterLine(footer.items, footer.outcomes, footer.staged, footer.revision_offset, footer.others, footer.trails)
     )
 
 
@@ -250,9 +315,13 @@ def decode_snapshot_payload(data: bytes) -> SnapshotPayload:
     if isinstance(line, OutcomesLine):
         return SnapshotOutcomes(line.outcomes)
     if isinstance(line, FooterLine):
-        return SnapshotFooter(line.items, line.outcomes, line.staged, line.revision_offset, line.others)
+        return SnapshotFooter(line.items, line.outcomes, line.staged, line.revision_offset, line.others, line.trails)
     if isinstance(line, OthersLine):
         return SnapshotOthers(line.others)
+    if isinstance(line, PastLine):
+        return line.head
+    if isinstance(line, TrailsLine | VersionLine):
+        return SnapshotPast(line.trails if isinstance(line, TrailsLine) else line.version)
     if isinstance(line, ClockLine):
         check_checkpoint(line.part)
         return line.part
@@ -275,9 +344,13 @@ def decode_snapshot_header(data: bytes) -> SnapshotHeader:
 
 def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
     items = line.items
+    if not len(line.times) == len(line.authors) in (0, len(items)):
+        raise WireError("snapshot payload: expected times and authors for all keys, or for none")
+    authors = [author and author_of(author.name, author.keys) for author in line.authors]
+    stamps = zip(line.times, authors, strict=True) if authors else repeat((0, None))
     records = {
-        key: Record(value, revision, create_revision, version)
-        for key, value, revision, create_revision, version in items
+        key: Record(value, revision, create_revision, version, 0, 0, time_ms, author)
+        for (key, value, revision, create_revision, version), (time_ms, author) in zip(items, stamps, strict=False)
     }
     if len(records) != len(items):
         raise WireError("snapshot payload: a key occurs twice")

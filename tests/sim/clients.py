@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred
 from minicloud.kv.commands import ALWAYS, Acquire, Command, Delete, Leave, Precondition, Put
 from minicloud.kv.outcomes import DeleteDone, Outcome, PreconditionNotMet, PutDone
 from minicloud.kv.records import Record
+from minicloud.kv.versions import Signature
 from minicloud.node.errors import NodeError, NotLeader, ProposalUnresolved, fire
 from minicloud.node.node import Node
 from tests.sim.linearizability import Kind, Operation
@@ -77,6 +78,11 @@ class Call:
     def is_settled(self) -> bool:
         """Whether the client has stopped waiting."""
         return self.status != "under way"
+
+    @property
+    def signature(self) -> Signature:
+        """Calls that follow each other often have the same one."""
+        return Signature(f"client {self.number // 3 % 2}", f"note {self.number}" if self.number % 5 == 0 else "")
 
     def __str__(self) -> str:
         """Return the request and its result, for messages."""
@@ -193,7 +199,7 @@ class Clients:
         elif isinstance(call.command, Leave):
             self._await(node.leave(call.command, NODE_TIMEOUT_S), self._written, call, process)
         elif call.command is not None:
-            self._await(node.propose(call.command, NODE_TIMEOUT_S), self._written, call, process)
+            self._await(node.propose(call.command, NODE_TIMEOUT_S, call.signature), self._written, call, process)
         elif call.stale:
             self._read(None, call, process)
         elif call.min_revision:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from minicloud.kv.commands import Abandon, Acquire, Command, Expire, Fence, Keyed, Leave, Write
+from minicloud.kv.commands import Abandon, Acquire, Command, Expire, Fence, Keyed, Leave, Tidy, Write
 from minicloud.kv.outcomes import (
     Acquired,
     AddDone,
@@ -24,7 +24,9 @@ from minicloud.kv.outcomes import (
     TransactionDone,
 )
 from minicloud.raft.entries import Entry
+from tests.sim.past_model import agrees
 from tests.sim.violation import Violation
+from tests.support.stores import command_of
 
 if TYPE_CHECKING:
     from tests.sim.clients import Call
@@ -48,14 +50,17 @@ def check_log_order(calls: Sequence[Call], model: Model, entries: Iterable[Entry
     _check_time(done)
     for call in done:
         _check_result(call, model)
-    _check_counts(calls, Counter(entry.data for entry in entries if not isinstance(entry.data, Expire | None)))
+    _check_counts(
+        calls,
+        Counter(command_of(entry) for entry in entries if not isinstance(command_of(entry), Expire | Tidy | None)),
+    )
     _check_repeats(done)
     _check_fences(done)
 
 
 def _place_acquisitions(done: Sequence[Call], model: Model, entries: Sequence[Entry]) -> None:
     """A client that gets a lock must get it through an entry with its own ticket."""
-    commands = {entry.index: entry.data for entry in entries}
+    commands = {entry.index: command_of(entry) for entry in entries}
     for call in done:
         if isinstance(call.command, Acquire) and isinstance(call.outcome, Acquired):
             call.place = model.index_of(call.outcome.revision)
@@ -83,7 +88,7 @@ def _check_time(done: Sequence[Call]) -> None:
 def _check_result(call: Call, model: Model) -> None:
     """Each result must be that of the model at the same place."""
     if call.command is not None:
-        if call.outcome != model.outcomes[call.place]:
+        if not agrees(call.outcome, model.outcomes[call.place]):
             raise Violation("linearizable", f"{call} should get {model.outcomes[call.place]}")
         return
     if model.revisions[call.place] < call.min_revision:
@@ -96,12 +101,12 @@ def _check_result(call: Call, model: Model) -> None:
 def _check_counts(calls: Sequence[Call], applied: Counter[Command]) -> None:
     """A write that returned is in the log once, one with an unknown outcome at most once, and a refused one never.
 
-    Abandon, Acquire and Leave are left out, because leaders propose them, too.
+    Abandon, Acquire, Leave and Tidy are left out, because leaders propose them, too.
     """
     known = Counter(call.command for call in calls if call.status == "done" and call.command is not None)
     unknown = Counter(call.command for call in calls if call.status == "unknown" and call.command is not None)
     for command in applied | known:
-        if isinstance(command, Abandon | Acquire | Leave):
+        if isinstance(command, Abandon | Acquire | Leave | Tidy):
             continue
         if not known[command] <= applied[command] <= known[command] + unknown[command]:
             detail = (

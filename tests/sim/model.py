@@ -25,7 +25,9 @@ from minicloud.kv.commands import (
     GrantLease,
     Keyed,
     Leave,
+    LoggedCommand,
     Operation,
+    PastCommand,
     Precondition,
     Put,
     PutMany,
@@ -33,7 +35,9 @@ from minicloud.kv.commands import (
     Restore,
     RevokeLease,
     RevokeToken,
+    Rewrite,
     Stage,
+    Stamped,
     Step,
     Steps,
     Transaction,
@@ -43,6 +47,7 @@ from minicloud.kv.leases import Lease
 from minicloud.kv.outcomes import (
     Acquired,
     AddDone,
+    Conflict,
     DeleteDone,
     DeletePrefixDone,
     FenceLost,
@@ -53,11 +58,13 @@ from minicloud.kv.outcomes import (
     NotAcquired,
     NotANumber,
     Outcome,
+    PastDone,
     PreconditionNotMet,
     PutDone,
     PutManyDone,
     RestoreDone,
     RestoreLost,
+    RewriteDone,
     StageDone,
     StepFailure,
     StepsDone,
@@ -68,6 +75,7 @@ from minicloud.kv.outcomes import (
 from minicloud.kv.records import NO_EXTRAS, Change, ChangeKind, Extras, Record, extras_of, with_extras
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
+from tests.sim.past_model import PastModel, is_kept
 
 INT64 = range(-(2**63), 2**63)
 
@@ -99,6 +107,7 @@ class Model:
         self.tokens: dict[str, Token] = {}
         self.others: list[object] = [self._others()]
         """The leases, delays, waiters and tokens after each entry, by index, as :func:`others_of` returns them."""
+        self.past = PastModel()
         self._records: dict[str, Record] = {}
         self._written: dict[str, None] = {}
         """The keys that the current entry has written so far, in order."""
@@ -124,14 +133,19 @@ class Model:
         tokens = {f"token {token.name}": token for token in self.tokens.values()}
         return {name: each for name, each in (self._records | leases | tokens).items() if each.ttl_ms}
 
-    def apply(self, command: Command | None) -> None:
+    def apply(self, command: LoggedCommand | None, *, is_founding: bool = False) -> None:
         """Apply the next entry. ``command`` is None for an entry without a command."""
         self.revisions.append(self.revisions[-1] + 1)
+        if is_founding:
+            self.past.found()
+        stamped, command = (command, command.command) if isinstance(command, Stamped) else (None, command)
+        self.past.begin_entry(self.revisions[-1], stamped)
         before, self._records, self._written = self._records, dict(self._records), {}
         self.outcomes.append(None if command is None else self._apply(self.revisions[-1], command))
         self.states.append(self._records)
         self.others.append(self._others())
         changed = [key for key in self._written if before.get(key) != self._records.get(key)]
+        self.past.end_entry(self.revisions[-1], [(key, before.get(key), self._records.get(key)) for key in changed])
         self.changes.append(
             tuple(
                 self._change(self.revisions[-1], number, key, before.get(key), isinstance(command, Expire))
@@ -147,7 +161,7 @@ class Model:
     def _set(self, key: str, record: Record | None) -> None:
         """Replace the record of a key. None removes the key."""
         if record is not None:
-            self._records[key] = record
+            self._records[key] = replace(record, time_ms=self.past.time_ms, author=self.past.author)
         elif self._records.pop(key, None) is None:
             return
         self._written[key] = None
@@ -199,16 +213,25 @@ class Model:
         self._records, self.leases, self._delayed, self.waiters = {}, {}, {}, []
         for key, (value, ttl_ms, flags) in self._staged.items():
             self._put(revision, key, value, ttl_ms, Extras(flags=flags))
+        self._records = {key: replace(record, time_ms=0, author=None) for key, record in self._records.items()}
+        self.past.restore(revision, self._records)
         self._written = {}  # watchers have to start over, so they see no changes
         self.restores.append(revision)
         self.restore_id, self._staged = "", {}
         return RestoreDone(revision, count)
 
     def _write(self, revision: int, command: Command) -> Outcome:
+        if isinstance(command, PastCommand):
+            return PastDone(revision, self.past.apply(revision, command), more=False)
         if not isinstance(command, Write):
             return self._coordinate(revision, command)
         if command.fence is not None and (lost := self._lost(command.fence)):
             return lost
+        return (
+            self._rewrite(revision, command) if isinstance(command, Rewrite) else self._change_keys(revision, command)
+        )
+
+    def _change_keys(self, revision: int, command: Write) -> Outcome:
         match command:
             case Transaction():
                 return self._transact(revision, command)
@@ -225,6 +248,39 @@ class Model:
                 return PutManyDone(revision, len(puts))
             case _:
                 return self._operate(revision, command)
+
+    def _rewrite(self, revision: int, command: Rewrite) -> Outcome:
+        if conflict := self._conflict(command):
+            return conflict
+        kinds = [(edit.revision != 0, edit.value is not None) for edit in command.edits]
+        for edit in command.edits:
+            if edit.value is None:
+                self._set(edit.key, None)
+            else:
+                self._put(revision, edit.key, edit.value, 0, Extras(flags=edit.flags))
+        return RewriteDone(revision, *map(kinds.count, ((False, True), (True, True), (True, False))))
+
+    def _conflict(self, command: Rewrite) -> Conflict | None:
+        """The guard is judged by the keys as they really were, not by the number that the command names."""
+        for edit in command.edits:
+            key, record = edit.key, self._records.get(edit.key)
+            is_awaited = record is None and (key in self._delayed or key in dict(self.waiters))
+            if is_awaited or extras_of(record).ticket or extras_of(record).hold:
+                return Conflict(key, "held", record and record.revision)
+            if record is not None and not is_kept(record):
+                return Conflict(key, "expires", record.revision)
+            if edit.revision != (record.revision if record else 0):
+                return Conflict(key, "changed", record and record.revision)
+        if (guard := command.guard) is None:
+            return None
+        then, now = (
+            {key: record for key, record in records.items() if key.startswith(guard.prefix) and is_kept(record)}
+            for records in (self.states[self.index_of(guard.revision)], self._records)
+        )
+        written = min((key for key in now if now[key] != then.get(key)), default=None)
+        if written is not None:
+            return Conflict(written, "changed", now[written].revision)
+        return None if then == now else Conflict(guard.prefix, "changed", None)
 
     def _lost(self, fence: Fence) -> FenceLost | None:
         lock = self._records.get(fence.key)

@@ -47,6 +47,9 @@ TENANTS_SHARE = 0.6
 TENANTS = ("lease", "lease", "waiter", "waiter", "waiter", "session", "session", "steps", "steps", "token")
 """The kinds of clients in ``tenants``."""
 
+HISTORIANS = ("undo", "undo", "undo", "undo", "rule", "forget")
+"""The kinds of clients in ``historians``."""
+
 TTLS_MS = (100, 400, 1000, 2000)
 """From less than an election timeout to most of a run, in milliseconds."""
 
@@ -77,8 +80,8 @@ class Request:
 
     at_s: float
     kind: str
-    """``get``, ``stale``, ``newer``, ``put`` or ``delete``. With all operations also ``watch``, ``restore``, TENANTS, and the
-    writes of ``Mix``."""
+    """``get``, ``stale``, ``newer``, ``put`` or ``delete``. With all operations also ``watch``, ``restore``, TENANTS,
+    HISTORIANS, and the writes of ``Mix``."""
     key: str
     pick: float
     """From 0 to 1: selects the node that gets the request."""
@@ -124,7 +127,10 @@ def draw_plan(
     """
     random = Random(seed * 2 + 1)
     settings = evolve(
-        _settings(random, nodes, all_operations), small_turns=seed % 4 == 0, has_bootstrap_expect=seed % 5 == 1
+        _settings(random, nodes, all_operations),
+        small_turns=seed % 4 == 0,
+        has_bootstrap_expect=seed % 5 == 1,
+        small_past=seed % 7 == 3,
     )
     length_s = random.uniform(*LENGTH_S)
     chosen = random.sample(list(kinds), min(len(kinds), random.randint(*KINDS_A_RUN))) if kinds else []
@@ -180,6 +186,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float) -> list[Re
             requests += _restores(random, length_s)
         if random.random() < TENANTS_SHARE:
             requests += _tenants(random, settings, length_s)
+        requests += _historians(random, settings, length_s)
     return requests
 
 
@@ -196,6 +203,15 @@ def _tenants(random: Random, settings: SimSettings, length_s: float) -> list[Req
             amount=random.random(),
         )
         for _ in range(random.randint(3, 8))
+    ]
+
+
+def _historians(random: Random, settings: SimSettings, length_s: float) -> list[Request]:
+    """An upgraded cluster keeps no past without a rule, so one comes early."""
+    drawn = [(random.uniform(0.1, length_s), random.choice(HISTORIANS)) for _ in range(random.randint(2, 10))]
+    return [
+        Request(at_s, kind, f"k{random.randrange(settings.keys)}", random.random(), amount=random.random())
+        for at_s, kind in ([] if settings.founding_format == FORMAT else [(0.5, "rule")]) + drawn
     ]
 
 

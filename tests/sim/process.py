@@ -43,6 +43,9 @@ CLUSTER_ID = "c" * 32
 
 SECRET = b"the secret of the simulated cluster"
 
+EPOCH_S = 1_800_000_000
+"""The Unix time at which a machine's clock shows 0. The clocks differ and leap, so the leaders log times that go back and forth."""
+
 
 @define(eq=False)
 class Machine:
@@ -212,6 +215,7 @@ class Process:
             random=random,
             on_failed=self._node_failed,
             instruments=NodeInstruments(),
+            wall_s=lambda: EPOCH_S + self.clock.seconds(),
         )
         self.node.message_received = functools.partial(self._received, self.node.message_received)
         self.first_store = self.node.store

@@ -10,8 +10,8 @@ from attrs import Factory, define
 from twisted.logger import globalLogPublisher
 
 from minicloud.identity import participation
-from minicloud.kv import ordered, store, watch_buffer
-from minicloud.node import driver, expiry, membership, reads, snapshot_transfer, snapshots, waiters, watches
+from minicloud.kv import groups, ordered, past, past_reads, store, watch_buffer
+from minicloud.node import driver, expiry, membership, quota, reads, snapshot_transfer, snapshots, waiters, watches
 from minicloud.peer.links import BAR_S
 from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
@@ -19,6 +19,7 @@ from minicloud.raft.terms import MAX_TERM_JUMP
 from tests.sim.fault_kinds.targets import Undo, not_injected
 from tests.sim.faults import FAULTS
 from tests.sim.forks import end_second_clusters
+from tests.sim.historians import HISTORIANS
 from tests.sim.leftovers import leftovers
 from tests.sim.linearizability import BudgetExhausted, NotLinearizable, check_history
 from tests.sim.log_order import check_log_order
@@ -61,8 +62,12 @@ SMALL_LIMITS = {
     (store, "MAX_DELETED_KEYS"): 3,
     (watch_buffer, "MAX_PART_CHANGES"): MAX_PART_CHANGES,
     (watches, "MAX_CHANGES"): MAX_CHANGES,
+    (past, "MAX_STEP_VERSIONS"): 4,
+    (past_reads, "MAX_SEARCHED"): 5,
+    (groups, "MAX_SEGMENTS"): 2,
     (ordered, "MAX_BLOCK_KEYS"): 3,
     (snapshot_transfer, "MAX_CHUNK_BYTES"): 500,
+    (snapshots, "FORGET_S"): 0.3,
     (snapshots, "KEPT_INTERVALS"): 1,
     (expiry, "SILENCE_S"): SILENCE_S,
     (waiters, "GRACE_S"): 0.5,
@@ -82,11 +87,16 @@ SMALL_TURNS = {
 }
 """Limits of runs with ``SimSettings.small_turns``."""
 
+SMALL_PAST = {(quota, "MAX_PAST_BYTES"): 5000, (past, "MIN_STEP_VERSIONS"): 1}
+"""Limits of runs with ``SimSettings.small_past``."""
+
 LARGE_CHUNKS = {(snapshot_transfer, "MAX_CHUNK_BYTES"): 50_000}
 """The limit of runs with ``SimSettings.large_values``. In smaller chunks, a snapshot would take longer than a run."""
 
 FORMATS = ((membership, "FORMAT"), (participation, "FORMAT"))
 """Where nodes look up the newest format that they support."""
+
+SCRIPTED = TENANT_CLIENTS | HISTORIANS
 
 
 @define
@@ -175,8 +185,8 @@ class Run:
             self.watchers.append(begin_watching(self.world, request))
         elif request.kind == "restore":
             self.restores.append(RestoreClient(clients, request, via))
-        elif request.kind in TENANT_CLIENTS:
-            self.tenants.append(TENANT_CLIENTS[request.kind](clients, request, via))
+        elif request.kind in SCRIPTED:
+            self.tenants.append(SCRIPTED[request.kind](clients, request, via))
         elif self.plan.settings.all_operations and request.kind not in READS:
             self.mix.ask(request, via)
         elif request.kind == "put":
@@ -278,6 +288,9 @@ class Run:
         world.until(lambda: not model.timed(), EXPIRY_S, "all keys with a TTL expire")
         world.until(lambda: not model.waiters, EXPIRY_S, "waiters that have gone are removed")
         world.until(lambda: not model.restore_id, EXPIRY_S, "an unfinished restore is abandoned")
+        world.until(
+            lambda: world.leader is not None and not world.leader.node.store.past.has_work, EXPIRY_S, "the past is tidy"
+        )
 
     def _end_watches(self) -> None:
         """Wait until all watchers are up to date, and check them."""
@@ -431,6 +444,8 @@ def run_plan(plan: Plan, *, keeps_timeline: bool = False) -> Result:
     limits = SMALL_LIMITS | dict.fromkeys(FORMATS, plan.settings.format)
     if plan.settings.small_turns:
         limits |= SMALL_TURNS
+    if plan.settings.small_past:
+        limits |= SMALL_PAST
     if plan.settings.large_values:
         limits |= LARGE_CHUNKS
     former_limits = {limit: getattr(*limit) for limit in limits}

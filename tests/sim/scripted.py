@@ -52,4 +52,5 @@ class ScriptedClient:
 
     def _failed(self, failure: Failure) -> None:
         assert isinstance(failure.value, Exception)
-        self._clients.world.violation = Violation.by_simulator(failure.value)
+        error = failure.value
+        self._clients.world.violation = error if isinstance(error, Violation) else Violation.by_simulator(error)

@@ -17,6 +17,7 @@ from minicloud.kv.records import Change
 from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import HistoryCompacted, NodeError
 from tests.sim.clients import read_barrier
+from tests.sim.past_model import covers
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -303,8 +304,15 @@ def check_streams(streams: Iterable[Stream], model: Model) -> None:
             is_restored = any(
                 end.revision < restored_at <= model.revisions[applied_index] for restored_at in model.restores
             )
+            forgettings = model.past.states[applied_index].forgettings
+            is_forgotten = any(
+                (change.revision, change.number) > end and _concerns(change, keys) and change.record is not None
+                for each in forgettings
+                for change in chain.from_iterable(model.changes[: model.index_of(each.revision) + 1])
+                if covers(each, change.key)
+            )
             is_after_snapshot = Position(model.revisions[snapshot_index]) <= end
-            if not is_restored and is_after_snapshot and missed <= MAX_CHANGES - MAX_PART_CHANGES:
+            if not is_restored and not is_forgotten and is_after_snapshot and missed <= MAX_CHANGES - MAX_PART_CHANGES:
                 detail = f"{keys} has everything up to {end}, the snapshot is at {snapshot_index}, and {missed} changes come after it"
                 raise Violation("watchers start over only if necessary", detail)
 

@@ -1,5 +1,6 @@
 """Scripted nodes, for errors that a real cluster does not produce on demand."""
 
+import time
 from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred, fail, succeed
@@ -57,6 +58,7 @@ class StandInNode:
 
     cluster_format = FORMAT
     is_behind = False
+    wall_s = staticmethod(time.time)
 
     def __init__(self, cluster, member):
         self.cluster = cluster
@@ -112,10 +114,10 @@ class StandInNode:
         except NodeError as error:
             return fail(error)
 
-    def propose(self, command, timeout_s):
+    def propose(self, command, timeout_s, signature=None):
         return self._scripted(("propose", command, timeout_s), lambda: self.cluster.apply(command))
 
-    def submit(self, command, timeout_s, on_outcome):
+    def submit(self, command, timeout_s, on_outcome, signature=None):
         self.propose(command, timeout_s).addErrback(lambda failure: failure.value).addCallback(on_outcome)
 
     def begin_read(self, timeout_s, on_readable):

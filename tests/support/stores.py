@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from minicloud.kv.commands import Command, Stamped
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
+from minicloud.raft.entries import Entry
 
 
 def state_of(store: Store) -> object:
@@ -24,4 +28,18 @@ def state_of(store: Store) -> object:
         (*store.outcomes,),
         (*others,),
         keys_of_leases,
+        past_of(store),
     )
+
+
+def past_of(store: Store) -> object:
+    """Return the whole past of a store, with the order in which it will be dropped."""
+    frozen, trails = store.past.freeze(), store.past.trails
+    groups = [(name, each.bytes_used, *each.queue.items(KeyRange())) for name, each in trails.groups.by_name.items()]
+    kept = [(key, replace(trail, group=trail.group.name)) for key, trail in trails.by_key.items(KeyRange())]
+    return frozen and frozen.head, trails.bytes_used, *groups, *kept
+
+
+def command_of(entry: Entry) -> Command | None:
+    """Return the command of an entry, as it was proposed."""
+    return entry.data.command if isinstance(entry.data, Stamped) else entry.data

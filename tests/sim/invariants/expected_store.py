@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import TYPE_CHECKING
 
 from minicloud.kv.commands import Expire
 from minicloud.kv.ranges import KeyRange
 from minicloud.raft.entries import Entry
 from minicloud.raft.role import Role
-from minicloud.wire.handshake import CHECKPOINT_FORMAT
+from minicloud.wire.handshake import CHECKPOINT_FORMAT, PAST_FORMAT
 from tests.sim.model import Model, others_of
+from tests.sim.past_model import check_past
 from tests.sim.violation import Violation
+from tests.support.stores import command_of
 
 if TYPE_CHECKING:
     from tests.sim.invariants.state_machine_safety import StateMachineSafety
@@ -36,6 +39,7 @@ class ExpectedStore:
     def __init__(self, world: World, state_machine: StateMachineSafety) -> None:
         self.model = Model()
         self._world = world
+        self._questions = Random(0)
         self._entries = state_machine.applied
         self._began: dict[int, tuple[float, float]] = {}
         """When the TTL of a key began, by ttl_revision. Also how far the clocks had leaped by then. Both in seconds."""
@@ -49,9 +53,9 @@ class ExpectedStore:
     def after(self, process: Process) -> None:
         model, store = self.model, process.node.store
         while (entry := self._entries.get(model.applied_index + 1)) is not None:
-            if isinstance(entry.data, Expire):
-                self._check_time(process, entry.data)
-            model.apply(entry.data)
+            if isinstance(command_of(entry), Expire):
+                self._check_time(process, command_of(entry))
+            model.apply(entry.data, is_founding=entry.index == 1 and entry.configuration.format >= PAST_FORMAT)
             self._began[model.revisions[-1]] = self._now
             self._check_delay(process, entry)
         if store.applied_index == process.seen.get("compared", 0):
@@ -68,6 +72,7 @@ class ExpectedStore:
         if (others := others_of(store)) != model.others[store.applied_index]:
             detail = f"{process.name} has {others}, not {model.others[store.applied_index]}"
             raise Violation("stores match the model", detail)
+        check_past(store, model, self._questions)
 
     @property
     def _now(self) -> tuple[float, float]:

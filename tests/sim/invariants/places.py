@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from minicloud.kv.commands import Acquire
+from minicloud.kv.commands import Acquire, Leave, Stamped
+from minicloud.kv.versions import Signature
 from tests.sim.violation import Violation
+from tests.support.stores import command_of
 
 if TYPE_CHECKING:
     from tests.sim.clients import Call
@@ -20,10 +22,24 @@ class Places:
             return  # The leader may propose it again, or not at all. An Acquired names its entry.
         log, last_index = process.raft.log, process.node.store.applied_index
         entries = log.between(log.first_index, last_index) if log.first_index <= last_index else ()
-        found = [entry.index for entry in entries if entry.data is call.command]
+        found = [entry.index for entry in entries if command_of(entry) is call.command]
         if not found:
             raise Violation("acknowledged writes are applied", f"{process.name}: {outcome} of {call.command}")
         call.place = found[-1]
+        stamped = next(
+            (
+                entry.data
+                for entry in reversed(entries)
+                if entry.index <= call.place and isinstance(entry.data, Stamped)
+            ),
+            None,
+        )
+        if (
+            stamped is not None
+            and not isinstance(call.command, Leave)
+            and Signature(stamped.by, stamped.note) != call.signature
+        ):
+            raise Violation("the past is true", f"{process.name}: {call} is logged under {stamped}")
 
     def reading(self, process: Process, call: Call, record: Any) -> None:
         call.place = process.node.store.applied_index

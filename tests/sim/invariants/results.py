@@ -9,6 +9,7 @@ from minicloud.kv.outcomes import DeleteDone, PreconditionNotMet, PutDone
 from tests.sim.clients import written_by
 from tests.sim.invariants.state_machine_safety import StateMachineSafety
 from tests.sim.violation import Violation
+from tests.support.stores import command_of
 
 if TYPE_CHECKING:
     from tests.sim.clients import Call
@@ -36,9 +37,9 @@ class Results:
             )
         entry = self._state_machine.applied.get(outcome.revision)
         # The result is sent in the step that applies the entry, so the entry may only be known if another node has applied it before.
-        if entry is not None and entry.data != call.command:
+        if entry is not None and command_of(entry) != call.command:
             self._world.violated(
-                "acknowledged writes are applied", f"{process.name}: {outcome}, but the entry has {entry.data!r}"
+                "acknowledged writes are applied", f"{process.name}: {outcome}, but the entry has {command_of(entry)!r}"
             )
 
     def reading(self, process: Process, call: Call, record: Any) -> None:
@@ -53,5 +54,5 @@ class Results:
         entry = self._state_machine.applied.get(record.revision)
         command = writer.command
         is_so = isinstance(command, Put) and command.key == call.key and command.value == record.value
-        if not is_so or (entry is not None and entry.data != command):
+        if not is_so or (entry is not None and command_of(entry) != command):
             raise Violation("reads return written values", f"{process.name}: {call.key} has {record}")

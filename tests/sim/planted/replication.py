@@ -16,6 +16,7 @@ from minicloud.raft.progress import Mode, Progress
 from minicloud.raft.settings import RaftSettings
 from minicloud.raft.state import State
 from tests.sim.planted.patcher import Patcher, bug, send_before_disk
+from tests.support.stores import command_of
 
 
 def _in_small_messages(patcher: Patcher) -> None:
@@ -185,7 +186,7 @@ def acknowledges_before_commit(patcher: Patcher) -> None:
 
     def append(driver, batches):
         original(driver, batches)
-        for entry in [entry for batch in batches for entry in batch.entries if isinstance(entry.data, Put)]:
+        for entry in [entry for batch in batches for entry in batch.entries if isinstance(command_of(entry), Put)]:
             driver.proposals.applied([entry], [PutDone(entry.index, created=False)])
 
     patcher.set(Driver, "_append", append)

@@ -147,12 +147,12 @@ def outcome_of_another_entry(patcher: Patcher) -> None:
 def unknown_outcomes_are_proposed_again(patcher: Patcher) -> None:
     original = Node.propose
 
-    def propose(node, command, timeout_s):
+    def propose(node, command, timeout_s, *signature):
         def again(failure):
             failure.trap(ProposalUnresolved)
-            return original(node, command, timeout_s)
+            return original(node, command, timeout_s, *signature)
 
-        return original(node, command, timeout_s).addErrback(again)
+        return original(node, command, timeout_s, *signature).addErrback(again)
 
     patcher.set(Node, "propose", propose)
 
@@ -161,9 +161,9 @@ def unknown_outcomes_are_proposed_again(patcher: Patcher) -> None:
 def proposed_again_after_an_election(patcher: Patcher) -> None:
     original, original_finish = Proposals.propose, Driver._follow_up
 
-    def propose(self, command, timeout_s, on_outcome):
+    def propose(self, command, timeout_s, on_outcome, signature):
         asked = Deferred().addCallback(on_outcome)
-        original(self, command, timeout_s, asked.callback)
+        original(self, command, timeout_s, asked.callback, signature)
         vars(self).setdefault("waiting", []).append((asked, command, self._raft.current_term))
 
     def finish(driver, ready):

@@ -29,6 +29,7 @@ from tests.sim.stage import (
     write,
 )
 from tests.sim.world import World
+from tests.support.stores import command_of
 from tests.support.world import RealWorld
 
 
@@ -247,7 +248,7 @@ def commands_for(world, key):
     """Return all commands in the leader's log for a key."""
     log = leader_of(world).raft.log
     entries = log.between(log.first_index, log.last_index)
-    commands = [entry.data for entry in entries if entry.kind is EntryKind.COMMAND]
+    commands = [command_of(entry) for entry in entries if entry.kind is EntryKind.COMMAND]
     return [command for command in commands if command.key == key]
 
 

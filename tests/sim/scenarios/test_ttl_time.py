@@ -22,6 +22,7 @@ from tests.sim.stage import (
     settle,
     world_of,
 )
+from tests.support.stores import command_of
 
 HOUR_S = 3600
 
@@ -165,5 +166,5 @@ def test_no_checkpoint_is_written_until_every_member_is_upgraded(monkeypatch):
     assert not exists(world)
     assert len(leader.node._expiry.time._samples) <= 4
     log = leader.raft.log
-    expires = [entry.data for entry in log.between(1, log.last_index) if isinstance(entry.data, Expire)]
+    expires = [command_of(entry) for entry in log.between(1, log.last_index) if isinstance(command_of(entry), Expire)]
     assert [command.checkpoint for command in expires] == [None]

@@ -3,7 +3,7 @@
 import pytest
 from attrs import evolve
 
-from minicloud.kv.commands import Acquire, Delete, DeletePrefix, Keyed, Put
+from minicloud.kv.commands import Acquire, Delete, DeletePrefix, Keyed, Put, SetRule
 from minicloud.node import snapshots
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
 from minicloud.node.settings import DISK_SHARE, MemoryBudget
@@ -104,6 +104,7 @@ def test_a_leader_whose_disk_is_short_lets_another_voter_lead():
 def test_space_comes_back_on_quiet_nodes_after_a_mass_delete(monkeypatch):
     monkeypatch.setattr(snapshots, "MIN_SHRINKAGE_BYTES", 10_000)
     world = small_disks(3, disk_bytes=0)
+    run(world, SetRule("blobs/", 0, 0))  # or the past would keep the values
     assert fill(world, keys=20) is None
     run(world, Put("kept", b"1"))
     run(world, DeletePrefix("blobs/"))

@@ -5,7 +5,7 @@ from attrs import evolve
 from twisted.internet.task import Clock
 
 from minicloud.kv import views
-from minicloud.kv.commands import DeletePrefix, Put
+from minicloud.kv.commands import DeletePrefix, Put, RemoveRule
 from minicloud.node import slices, snapshots
 from minicloud.node.driver import MAX_DRAIN_S
 from minicloud.node.slices import MAX_STEPS, PAUSE_S, SLICE_S, SlicedWork
@@ -55,7 +55,7 @@ def test_a_larger_store_has_fewer_snapshots(small_log):
     assert 200 / snapshots.LOG_SHARE / 2 < large < 200 / snapshots.LOG_SHARE * 2
 
 
-@pytest.mark.parametrize(("before", "after", "expected"), [(0, 10_000, 2), (10_000, 0, 150)])
+@pytest.mark.parametrize(("before", "after", "expected"), [(0, 10_000, 2), (10_000, 0, 100)])
 def test_snapshots_follow_the_real_sizes_when_the_values_change(small_log, before, after, expected):
     world = world_of(1, snapshot_entries=None, snapshot_trailing_entries=5000)
     node = elect(world).node
@@ -86,6 +86,7 @@ def test_a_snapshot_keeps_pace_with_a_fast_growing_log(small_log, monkeypatch):
     monkeypatch.setattr(views, "MAX_SLICE_BYTES", 1)
     world = world_of(1, snapshot_entries=None, snapshot_trailing_entries=0)
     log = elect(world).raft.log
+    leader_of(world).node.propose(RemoveRule(""), 1.0)  # The bound below is for a store that does not grow.
     for number in range(100):
         write(world, f"k{number % 10}", size_bytes=5000)
         assert log.byte_size < 30 * 5000

@@ -1,0 +1,98 @@
+"""The leader's part in the past of the keys: it logs what the store cannot know, and lets old versions be dropped.
+
+The store reads neither a clock nor a setting. So the leader puts the time, the author, the monotonic time that has passed, and the
+limit on the past into the log, see ``commands.Stamped``. Time without a leader is not counted, which can only keep a version longer.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+
+from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.kv.commands import Command, LoggedCommand, Stamped, Tidy
+from minicloud.kv.outcomes import Outcome
+from minicloud.kv.store import Store
+from minicloud.kv.versions import Signature
+from minicloud.node.errors import NodeError
+from minicloud.raft.core import Raft
+
+COUNT_S = 1.0
+"""Shortest time between two entries that log the elapsed time."""
+
+MAX_TIDY_S = 600.0
+"""Longest time between two Tidy commands while any version ages."""
+
+TIDIES_PER_AGE = 64
+"""With a short ``Rule.age_ms``, a Tidy is due this often within that age, but at most every COUNT_S."""
+
+RETRY_S = 1.0
+"""Delay before retrying a failed Tidy."""
+
+
+class Stamps:
+    """Stamps the commands that this node proposes."""
+
+    def __init__(
+        self, raft: Raft, limit_bytes: Callable[[], int], now: Callable[[], float], wall_s: Callable[[], float]
+    ) -> None:
+        self._raft = raft
+        self._limit_bytes = limit_bytes
+        self._now = now
+        self._wall_s = wall_s
+        self._term = 0
+        """The term in which this node has last led."""
+        self._counted_s = 0.0
+        """Up to when the time is in the log."""
+        self._has_logged_limit = False
+        self._tidied_s = 0.0
+        self._looks_s = 0.0
+        """When to look again whether time has made a Tidy due."""
+        self._not_before_s = 0.0
+        """Earliest time for the next Tidy. Infinite while one is pending."""
+
+    def stamp(self, commands: Sequence[Command], signatures: Sequence[Signature]) -> list[LoggedCommand]:
+        """Wrap the first command of a batch, and each with another signature than the one before it."""
+        now, last = self._now(), signatures[0]
+        self._notice_term(now)
+        time_ms = max(1, int(self._wall_s() * 1000))
+        elapsed_ms = int((now - self._counted_s) * 1000) if now >= self._counted_s + COUNT_S else 0
+        limit_bytes = self._limit_bytes() if elapsed_ms or not self._has_logged_limit else 0
+        self._counted_s, self._has_logged_limit = self._counted_s + elapsed_ms / 1000, True
+        logged: list[LoggedCommand] = list(commands)
+        logged[0] = Stamped(commands[0], time_ms, last.by, last.note, elapsed_ms, limit_bytes)
+        if signatures.count(last) < len(signatures):
+            for position, signature in enumerate(signatures):
+                if signature != last:
+                    last = signature
+                    logged[position] = Stamped(commands[position], time_ms, last.by, last.note)
+        return logged
+
+    def _notice_term(self, now: float) -> None:
+        if self._term != self._raft.current_term:
+            self._term, self._has_logged_limit = self._raft.current_term, False
+            self._counted_s = self._tidied_s = now
+
+    def tick(
+        self, store: Store, submit: Callable[[Command, float, Callable[[Outcome | NodeError], None]], None]
+    ) -> None:
+        """Propose a Tidy if one is due. Called at each tick."""
+        if self._raft.lead is None:
+            return
+        now = self._now()
+        self._notice_term(now)
+        if now >= self._not_before_s and (store.past.has_work or self._is_time(store, now)):
+            self._tidied_s, self._not_before_s = now, math.inf
+            submit(Tidy(), DEFAULT_TIMEOUT_S, self._done)
+
+    def _is_time(self, store: Store, now: float) -> bool:
+        if now < self._looks_s or not store.past.bytes_used:
+            return False
+        self._looks_s = now + COUNT_S
+        if store.past.bytes_used > self._limit_bytes():
+            return now >= self._counted_s + COUNT_S  # a smaller node has become a voter
+        age_ms = store.past.shortest_age_ms
+        return age_ms is not None and now - self._tidied_s >= min(MAX_TIDY_S, age_ms / 1000 / TIDIES_PER_AGE)
+
+    def _done(self, outcome: Outcome | NodeError) -> None:
+        self._not_before_s = self._now() + RETRY_S if isinstance(outcome, NodeError) else 0.0

@@ -1,0 +1,85 @@
+"""Clients that use the past: they undo changes as ``minicloud.web`` does, set rules, and forget."""
+
+from __future__ import annotations
+
+from minicloud.kv import past_reads
+from minicloud.kv.commands import Edit, Forget, Guard, Keyed, RemoveRule, Rewrite, SetRule, Tidy
+from minicloud.kv.outcomes import PastDone, RewriteDone
+from minicloud.kv.records import extras_of, is_permanent
+from minicloud.kv.store import Store
+from tests.sim.past_model import is_kept, listing_at
+from tests.sim.scripted import ScriptedClient
+from tests.sim.violation import Violation
+
+AGES_MS = (500, 2000, 10**9, 10**9)
+
+PAUSES_S = (0.0, 0.0, 0.05, 0.3)
+"""Time between planning an undo and sending it."""
+
+
+def plan_undo(store: Store, prefix: str, revision: int) -> Rewrite:
+    """Return the command that takes the permanent keys with a prefix back to a revision. Raises NotKept."""
+    found = listing_at(store, prefix, revision)
+    edits = [
+        Edit(key, now.revision if now else 0, then and then.value, then.flags if then else 0)
+        for key, (then, now) in found.items()
+        if (now is None or is_permanent(now)) and (then and then.revision) != (now and now.revision)
+    ]
+    return Rewrite(tuple(edits), Guard(prefix, store.revision, sum(is_permanent(now) for _, now in found.values())))
+
+
+class Undoer(ScriptedClient):
+    """Takes a prefix back by a few revisions, as some node knows them."""
+
+    async def _run(self) -> None:
+        random, world = self._random, self._clients.world
+        process = world.machines[self._via].process
+        if process is None or process.is_foreign:
+            return
+        store, prefix = process.node.store, self._request.key[: random.choice((0, 2, 2))]
+        revision = max(0, store.revision - random.randint(1, 12))
+        try:
+            command = plan_undo(store, prefix, revision)
+        except past_reads.NotKept:
+            return
+        await self._pause(random.choice(PAUSES_S))
+        is_keyed = random.random() < 0.3
+        outcome = await self._propose(Keyed(f"undo {self._request.amount}", b"", command) if is_keyed else command)
+        if isinstance(outcome, RewriteDone):
+            model = world.invariants.expected_store.model
+            then, now = (model.states[model.index_of(each)] for each in (revision, outcome.revision))
+            # An undo leaves a key alone that expired when it was planned. That key may be gone by now.
+            keys = {
+                *(edit.key for edit in command.edits),
+                *(key for key in now if key.startswith(prefix) and is_kept(now[key])),
+            }
+            for key in sorted(keys):
+                old, new = (
+                    (each.value, extras_of(each).flags) if is_kept(each) else None
+                    for each in (then.get(key), now.get(key))
+                )
+                if old != new:
+                    raise Violation("an undo restores the keys", f"{key} is {new}, but was {old} at {revision}")
+
+
+class RuleSetter(ScriptedClient):
+    """Sets or removes a rule."""
+
+    async def _run(self) -> None:
+        random, key = self._random, self._request.key
+        prefix = random.choice(("", "", "", "k", key, f"{key}/"))
+        rule = SetRule(prefix, random.choice((0, 1, 3, 10, 10)), random.choice(AGES_MS))
+        await self._propose(RemoveRule(prefix) if random.random() < 0.15 else rule)
+
+
+class Forgetter(ScriptedClient):
+    """Forgets a key or a prefix, and may wait for the end."""
+
+    async def _run(self) -> None:
+        key = self._request.key
+        outcome = await self._propose(self._random.choice((Forget(key), Forget(key, True), Forget("k", True))))
+        while isinstance(outcome, PastDone) and outcome.more and self._random.random() < 0.5:
+            outcome = await self._propose(Tidy())
+
+
+HISTORIANS = {"undo": Undoer, "rule": RuleSetter, "forget": Forgetter}
