@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+from uuid import NAMESPACE_OID, uuid5
+
 from minicloud import __version__
 from minicloud.consul.api import ConsulApi, route
 from minicloud.consul.documents import answer
-from minicloud.consul.parsing import DATACENTER, ReadQuery, parse_read
+from minicloud.consul.parsing import DATACENTER, SECOND_NS, ReadQuery, parse_read
 from minicloud.consul.sessions import MIN_TTL_NS
 from minicloud.http.messages import Response
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import any_token
 from minicloud.web.routing import Access
+
+CONSUL_VERSION = "1.7.3"
+"""The version of Consul that tests compare these routes with. Tools choose their requests by it."""
+
+_ALIVE = 1
 
 
 @route("GET", "/v1/status/leader", Access.OPEN, is_vital=True, begin=parse_read)
@@ -30,8 +37,22 @@ def peers(api: ConsulApi, request: KvRequest[ReadQuery]) -> Response:
 
 @route("GET", "/v1/agent/self", Access.READER, begin=parse_read, rights=any_token)
 def agent(api: ConsulApi, request: KvRequest[ReadQuery]) -> Response:
-    """Describe this node. ``consul lock`` and ``consul watch`` need its name, and Patroni the shortest TTL."""
-    name = api.node.node_id
+    """Describe this node. ``consul lock`` and ``consul watch`` need its name, Patroni the shortest TTL, and Nomad the version."""
+    node, status = api.node, api.node.status()
+    name, leader, own = node.node_id, node.leader, status.configuration.get(node.node_id)
+    host, _, port = (api.site.settings.advertise_addr if own is None else own.raft_addr).rpartition(":")
     config = {"Datacenter": DATACENTER, "NodeName": name, "Server": True, "SessionTTLMin": MIN_TTL_NS}
-    document = {"Config": config, "Member": {"Name": name}, "Meta": {"minicloud-version": __version__}}
+    config |= {"NodeID": str(uuid5(NAMESPACE_OID, f"{node.cluster_id}/{name}")), "PrimaryDatacenter": DATACENTER}
+    config |= {"Version": CONSUL_VERSION, "Revision": f"minicloud-{__version__}"}
+    tags = {"dc": DATACENTER, "role": "consul", "segment": ""}
+    is_leader = leader is not None and leader.node_id == name
+    statistics = {"server": "true", "leader": str(is_leader).lower(), "known_datacenters": "1"}
+    document = {
+        "Config": config,
+        "DebugConfig": {"SessionTTLMin": f"{MIN_TTL_NS // SECOND_NS}s", "ConnectEnabled": False, "GRPCPort": -1},
+        "Coord": None,
+        "Member": {"Name": name, "Addr": host.strip("[]"), "Port": int(port), "Status": _ALIVE, "Tags": tags},
+        "Stats": {"consul": statistics | {"leader_addr": "" if leader is None else leader.raft_addr}},
+        "Meta": {"minicloud-version": __version__},
+    }
     return answer(document, request.options.pretty)

@@ -30,6 +30,11 @@ _NOT_SERVED = (
     "minicloud serves only Consul's KV and lock API: /v1/kv/, /v1/session/, /v1/txn, /v1/status/leader, /v1/status/peers and "
     "/v1/agent/self. It has no catalog, health checks, DNS, events or ACL routes."
 )
+_CONSULS_OWN = re.compile(
+    rb"/v1/(acl|agent|catalog|config|connect|coordinate|discovery-chain|event|exported-services|health|imported-services|internal"
+    rb"|namespaces?|operator|partitions?|peerings?|query|snapshot)(/|\?|$)"
+)
+"""The routes that Consul has and we do not. They get a 501, because clients take a 404 for "nothing there", and raise nothing."""
 _NO_TOKEN = (
     "Permission denied: this needs a token of this cluster. Set CONSUL_HTTP_TOKEN, or send the header X-Consul-Token."
 )
@@ -70,7 +75,7 @@ class ConsulApi:
         """Return a problem as plain text. Clients look for Consul's words in some of them."""
         status, text, lines = problem.status, problem.detail, problem.header_lines
         if problem.code == Code.UNKNOWN_PATH:
-            text = self._not_served(request)
+            status, text = 501 if _CONSULS_OWN.match(request.target) else 404, self._not_served(request)
         elif problem.code == Code.BAD_CONDITION:
             text = "Consul's API has no conditional headers: use ?cas= to write only if a key is unchanged."
         elif problem.code in (Code.NO_LEADER, Code.NOT_LEADER):

@@ -38,9 +38,15 @@ def read_or_wait(site: Site, request: KvRequest[ReadQuery], keys: WatchedKeys | 
     if not index:
         return read(node, request, options, lambda _: respond(0))
 
-    def wait(_: bytes) -> Result:
-        changed = Deferred.fromCoroutine(site.polls.changed(keys, index, wait_s, options))
-        return changed.addCallback(lambda has_changed: respond(0 if has_changed else index))
+    async def wait() -> Response:
+        has_changed = await site.polls.changed(keys, index, wait_s, options)
+        if has_changed and (keys is None or keys.is_prefix):
+            # One change wakes all who wait for it, and each list takes a millisecond.
+            turn: Deferred[None] = Deferred()
+            site.server.turns.do_costly(lambda: None if turn.called else turn.callback(None))
+            await turn
+        response = respond(0 if has_changed else index)
+        return await response if isinstance(response, Deferred) else response
 
     site.begin_wait(request, wait_s)
-    return read(node, request, options.reaching(node.store.revision, index), wait)
+    return read(node, request, options.reaching(node.store.revision, index), lambda _: Deferred.fromCoroutine(wait()))

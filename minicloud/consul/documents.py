@@ -9,7 +9,7 @@ import msgspec
 from minicloud.http.messages import JSON_TYPE, NO_STORE, Response
 from minicloud.kv.records import ExtraRecord, Record
 from minicloud.node.node import Node
-from minicloud.web.session_ids import SESSION_ID, session_id
+from minicloud.web.session_ids import is_session_id, session_id
 
 encode = msgspec.json.Encoder().encode
 
@@ -40,11 +40,7 @@ def session_problem(session: str) -> str | None:
     """Return why a text cannot be the id of a session, or None."""
     if not session:
         return "missing session"
-    return (
-        None
-        if SESSION_ID.fullmatch(session)
-        else "failed session lookup: the id of a session is a UUID of 36 characters"
-    )
+    return None if is_session_id(session) else "failed session lookup: the id of a session is a UUID of 36 characters"
 
 
 # Responses

@@ -7,11 +7,9 @@ from functools import partial
 from itertools import islice
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import deferLater
 
 from minicloud.consul.documents import Empty, encode, entry, json_text, read_lines
 from minicloud.consul.parsing import ReadQuery
-from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.messages import LazyResponse, Response, StreamedResponse
 from minicloud.http.output import Stream
 from minicloud.kv.ranges import KeyRange
@@ -23,22 +21,19 @@ from minicloud.web.request import KvRequest
 from minicloud.web.routes.listing import entries, rolled_up_into
 from minicloud.web.site import Site
 
-RETRY_S = 0.05
-"""How often a long list checks whether one of the MAX_EXPORTS has ended. One change wakes all who wait for its prefix."""
-
 
 def listing(site: Site, request: KvRequest[ReadQuery], quiet_index: int) -> Response | Deferred[Response]:
     """Return the keys whose prefix is ``request.key``. See ``blocking.Respond`` for ``quiet_index``."""
     node, query, keys = site.node, request.options, KeyRange(request.key)
     store = node.store
     lines = read_lines(node, quiet_index or store.revision, query.stale)
-    if query.keys:
+    if query.keys and (query.separator or store.count(keys) <= MAX_PAGE_ITEMS):
         names = [name for name, _ in islice(entries(store, keys, query.separator), MAX_PAGE_ITEMS + 1)]
         if not names and request.key:
             return Empty(404, header_lines=lines)
         if len(names) <= MAX_PAGE_ITEMS:
             return LazyResponse(200, header_lines=lines, build=lambda: json_text(names, query.pretty))
-    elif store.count(keys) <= MAX_PAGE_ITEMS:
+    elif not query.keys and store.count(keys) <= MAX_PAGE_ITEMS:
         found = list(store.items(keys))
         if not found:
             return Empty(404, header_lines=lines)
@@ -58,11 +53,9 @@ def long_list(
     begin: Callable[[Stream], object],
     again: Callable[[], Response | Deferred[Response]],
 ) -> Response | Deferred[Response]:
-    """Return a stream that ``begin`` writes. If too many lists are being sent, call ``again`` later."""
-    query = request.options
-    is_late = site.now() >= request.started_at + (query.wait_s if query.index else 0) + DEFAULT_TIMEOUT_S
-    if len(site.exports) >= site.exports.limit and not is_late:
-        return deferLater(site.reactor, RETRY_S, lambda: None).addCallback(lambda _: again())
+    """Return a stream that ``begin`` writes. If too many lists are being sent, wait for a place, and then call ``again``."""
+    if not site.exports.is_open_to(request):
+        return site.exports.wait(request).addCallback(lambda _: again())
     site.exports.take(request)
     request.wait_s = 0.0  # a stopping node lets the list finish
     return StreamedResponse(200, header_lines=header_lines, begin=begin)
@@ -84,6 +77,6 @@ def _entries(node: Node, batches: Batches) -> Iterator[Sequence[object]]:
 def _names(prefix: str, separator: str, batches: Batches) -> Iterator[Sequence[object]]:
     last = ""
     for batch in batches:
-        names = dict.fromkeys(rolled_up_into(key, prefix, separator) or key for key in batch)
+        names = dict.fromkeys(rolled_up_into(key, prefix, separator) or key for key in batch) if separator else batch
         yield [name for name in names if name != last]
         last = next(reversed(names), last)

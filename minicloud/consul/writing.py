@@ -73,7 +73,8 @@ def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], resul
 
     def retry() -> Result:
         # Check the time only now: this process may have been paused meanwhile.
-        return result if site.server.is_stopping or site.now() > request.started_at + HOLD_S else again()
+        is_over = request.is_abandoned or site.server.is_stopping or site.now() > request.started_at + HOLD_S
+        return result if is_over else again()
 
     site.reactor.callLater(RETRY_S, request.resume, retry)
     return UNCANCELLABLE

@@ -116,6 +116,8 @@ class Connection(Protocol):
         self._reader.add(data)
         if self.phase is not _RESPONDING:
             self._server.turns.run(self.serve)
+        else:
+            self._weigh()
         if (
             self._reader.unread_bytes > limits.MAX_UNREAD_BYTES
             and self.phase not in IGNORING
@@ -149,6 +151,20 @@ class Connection(Protocol):
             cast(Any, self.transport).resumeProducing()
         if self.is_half_closed and not is_postponed:
             self._close_if_done()
+        if reader.unread_bytes:
+            self._weigh()
+
+    def _weigh(self) -> None:
+        """Count a request that waits or streams as heavy, if much has arrived behind it."""
+        if (
+            self._reader.unread_bytes > limits.LIGHT_BYTES
+            and self._reader.is_complete
+            and (request := self.lasting_request)
+        ):
+            try:
+                self._server.heavy.take(request)
+            except Problem as problem:
+                self.interrupt(problem)
 
     def _read_piece(self) -> bool:
         """Read one head or one piece of a body, and return whether there may be more to read. Raises Problem."""
@@ -172,13 +188,15 @@ class Connection(Protocol):
         request = self._request = application.request_type(reader.method, reader.target, headers, reader.is_http_1_0)
         request.request_id = server.request_id(headers)
         request.started_at = server.now()
-        request.resume = self._run
+        request.resume, request.network = self._run, self.network
         self._keeps_alive = reader.keeps_alive and not self.is_reserved
         self._check_request(request)
 
     def _check_request(self, request: Request) -> None:
         reader, server = self._reader, self._server
         try:
+            if reader.is_heavy:
+                server.heavy.take(request)
             self._early_response = server.application.begin(request)
             if self.is_reserved:
                 self._check_reserved(request)
@@ -215,7 +233,7 @@ class Connection(Protocol):
             self._keeps_alive = self._reader.keeps_alive
         elif not request.is_vital:
             raise Code.OVERLOADED(
-                "This node is at its connection limit. It serves only health checks, metrics, renewals and members."
+                "This node is at its connection limit. It serves only health checks, metrics, renewals, members and administration."
             )
 
     # Bodies
@@ -329,7 +347,7 @@ class Connection(Protocol):
         if self._is_lost:
             self._count(CLIENT_GONE)
             return
-        if not reader.is_complete or self._server.is_stopping:
+        if not reader.is_complete or self._server.is_stopping or request.is_last:
             self._keeps_alive = False
         response.identity_lines = response.identity_lines or self._server.application.identity_lines()
         if isinstance(response, StreamedResponse) and request.method != b"HEAD":
@@ -434,6 +452,8 @@ class Connection(Protocol):
             self.reject(
                 Code.BAD_REQUEST("The client has closed its side of the connection. Keep it open while you wait.")
             )
+        elif self._only_reads:
+            self._server.note_half_closed(self)
 
     def _disconnect(self) -> None:
         """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
@@ -453,7 +473,9 @@ class Connection(Protocol):
         request = self._request
         if request is not None:
             self._server.release_body(request)
-            request.end()
+            request.is_abandoned = True
+            if self._pending is None:  # otherwise, the application still holds the request
+                request.end()
         self.output.discard()
         if self.stream is not None:
             self.stream.lost()
@@ -506,10 +528,17 @@ class Connection(Protocol):
         """
         if self._is_shed:
             return False
-        is_active = self.served > 0 and self.since + limits.ACTIVE_S > self._server.now()
+        now = self._server.now()
+        has_waited = self._only_reads and self._request is not None and self._request.started_at + limits.WAITED_S < now
+        is_active = self.served > 0 and self.since + limits.ACTIVE_S > now and not has_waited
         is_at_work = self.phase in (_RESPONDING, Phase.STREAMING) and not self._only_reads
         is_waiting = self.phase is _IDLE and self._reader.unread_bytes > 0
         return self.output.is_blocked or not (is_active or is_waiting or is_at_work)
+
+    @property
+    def client(self) -> bytes | str:
+        """See ``Request.client``."""
+        return self.network if self._request is None else self._request.client
 
     @property
     def lasting_request(self) -> Request | None:

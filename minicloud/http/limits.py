@@ -28,6 +28,13 @@ SMALL_BODY_BYTES = 4096
 LARGE_BODIES_SHARE = 15 / 16
 """Share of MAX_ALL_BODIES_BYTES that larger bodies may fill."""
 
+LIGHT_BYTES, LIGHT_HEADERS = 4096, 32
+"""A request is *heavy* if its head has more bytes or more headers, or if it lasts while more bytes wait behind it. The memory of light
+requests is bounded by the number of connections."""
+
+HEAVY_BYTES = 128 * 1024
+"""What a heavy request may cost. Together, they may use as much memory as all bodies."""
+
 MAX_REQUEST_ID_BYTES = 128
 """Longest ``X-Request-ID`` that is echoed."""
 
@@ -114,6 +121,17 @@ DEFAULT_CONNECTIONS = 900
 SHARE_OF_ONE_ADDRESS = 0.75
 """Share of the connection limit that one IP address may use. Beyond it, one of that address's idle connections is closed."""
 
+LASTING_SHARE = 7 / 8
+"""Share of an address's connections that streams and waits for locks may use together. They are not closed to make room, and behind a
+proxy, all clients have one address."""
+
+KEPT_FOR_OTHERS = 0.1
+"""Share of the places for lasting requests that an owner gets only while it has less than this share. See ``Places``."""
+
+MAX_HALF_CLOSED = 256
+"""Limit on the reads that wait although their clients have closed their side. Most such clients are gone, but it takes seconds to find
+out. Beyond the limit, the oldest gets a 503."""
+
 ACCEPTED_PER_TURN = 16
 """Connections accepted in one reactor turn. Accepting a flood of a thousand at once would delay heartbeats and run out of
 file descriptors."""
@@ -132,6 +150,9 @@ connection limit. The other reserved connections stay free for health checks."""
 ACTIVE_S = 5.0
 """How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.
 This is longer than IDLE_CONNECTION_S, so our own clients close their idle connections before the server does."""
+
+WAITED_S = 1.0
+"""A read that has waited this long does not count as active, in seconds. Otherwise long polls could keep all other clients out."""
 
 MAX_HANDSHAKES = 200
 """Limit on concurrent TLS handshakes, which need 50 kB each. Beyond it, the oldest is aborted: its client has probably stalled."""

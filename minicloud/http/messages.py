@@ -80,6 +80,12 @@ class Request:
     its body, the error response includes these fields."""
     on_end: tuple[Callable[[Request], object], ...] = ()
     """Called when the response or the stream has ended, or the client is gone. See ``Places``."""
+    network: str = ""
+    """The client's address, as the limit on connections counts it."""
+    is_last: bool = False
+    """Set this to close the connection after the response."""
+    is_abandoned: bool = False
+    """Whether the client is gone."""
     request_id: bytes = b""
     """Echoed in the response. The server generates one if the client sent none."""
     started_at: float = 0.0
@@ -91,6 +97,11 @@ class Request:
     def only_reads(self) -> bool:
         """Whether the request changes nothing (RFC 9110, section 9.2.1), so it can be cancelled."""
         return self.method in SAFE_METHODS
+
+    @property
+    def client(self) -> bytes | str:
+        """Who claims to send the request. This is not checked, so it tells clients apart only as long as they mean no harm."""
+        return self.headers.get(b"authorization") or self.network
 
     @property
     def needs_client(self) -> bool:

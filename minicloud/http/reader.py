@@ -10,7 +10,7 @@ import re
 
 from httptools import HttpParserError, HttpParserInvalidMethodError, HttpParserUpgrade, HttpRequestParser
 
-from minicloud.http.limits import FEED_BYTES, MAX_HEAD_BYTES, MAX_HEADER_LINES
+from minicloud.http.limits import FEED_BYTES, LIGHT_BYTES, LIGHT_HEADERS, MAX_HEAD_BYTES, MAX_HEADER_LINES
 from minicloud.http.problems import Code, Problem
 
 _HEAD_END = b"\r\n\r\n"
@@ -53,6 +53,8 @@ class Reader:
         """Whether the whole request has been read."""
         self.unread_bytes = 0
         """Bytes received but not read yet."""
+        self.is_heavy = False
+        """Whether the head is large, see ``limits.LIGHT_BYTES``."""
         self._data = b""
         self._at = 0
         self._body: list[bytes] = []
@@ -77,7 +79,9 @@ class Reader:
         if end < _HEAD_END_BYTES:
             self._check_unfinished(data[at:])
             return False
-        self._at, self.unread_bytes = end, len(data) - end
+        self._at, self.unread_bytes, self.is_heavy = end, len(data) - end, end - at > LIGHT_BYTES
+        if end > LIGHT_BYTES and not self.unread_bytes:
+            self._data, self._at = b"", 0  # a request that waits must not keep its head twice
         common = _COMMON_LINE.match(data, at, end)
         if common is None:
             return self._read_new_head(data[at:end])
@@ -89,7 +93,7 @@ class Reader:
             self.is_http_1_0, self.is_complete = False, not self.missing_bytes
             return True
         self._read_new_head(data[at:end])
-        if self.missing_bytes is not None and len(lines) <= _MAX_CACHED_BYTES:
+        if self.missing_bytes is not None and len(lines) <= _MAX_CACHED_BYTES and not self.is_heavy:
             if len(_header_cache) >= _MAX_CACHED_HEADERS:
                 _header_cache.clear()
             _header_cache[lines] = self.headers, self.keeps_alive, self.missing_bytes
@@ -111,7 +115,7 @@ class Reader:
         self._parse(head, line.end(1))
         options = self.headers.get(b"connection")
         self.keeps_alive = not self.is_http_1_0 and (options is None or not _says_close(options))
-        self.missing_bytes = 0
+        self.missing_bytes, self.is_heavy = 0, self.is_heavy or len(self.headers) > LIGHT_HEADERS
         if not self.is_complete or b"content-length" in self.headers:
             self._find_length()
         return True
@@ -181,7 +185,9 @@ class Reader:
             self.is_complete = not self.missing_bytes
             return piece
         end = _end_of_chunks(data, at)
-        self._at, self.unread_bytes = end, len(data) - end
+        self._at, self.unread_bytes, self.is_heavy = end, len(data) - end, end - at > LIGHT_BYTES
+        if end > LIGHT_BYTES and not self.unread_bytes:
+            self._data, self._at = b"", 0  # a request that waits must not keep its head twice
         self.headers = {}  # trailers are ignored
         try:
             self._parser.feed_data(memoryview(data)[at:end])

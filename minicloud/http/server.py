@@ -5,9 +5,11 @@ from __future__ import annotations
 import itertools
 import re
 import time
+from collections import Counter
 from collections.abc import Callable
 from email.utils import formatdate
 from ipaddress import IPv6Address
+from operator import attrgetter
 from typing import Any, Protocol
 
 from attrs import define
@@ -22,6 +24,7 @@ from minicloud.http.connection import Connection
 from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Headers, Request, Response, Result, request_timeout
 from minicloud.http.output import Output
+from minicloud.http.places import Places
 from minicloud.http.problems import Code, Problem
 from minicloud.http.turns import TurnBudget
 
@@ -101,6 +104,10 @@ class Server(protocol.Factory):
         self.body_bytes = 0
         """Size of all request bodies in memory."""
         self.max_body_bytes, self.max_unsent_bytes = sizes.body_bytes, sizes.unsent_bytes
+        heavy = "requests with large headers, or with more requests behind them, are in progress."
+        self.heavy = Places(max(1, sizes.body_bytes // limits.HEAVY_BYTES), heavy, attrgetter("client"))
+        self._half_closed: dict[Connection, None] = {}
+        """Connections that were half-closed while a read waited, oldest first."""
         self.count, self.report_requests = counts.count, counts.report
         self._id_prefix = request_id_prefix.encode("ascii")
         self._ids = itertools.count(1)
@@ -160,7 +167,8 @@ class Server(protocol.Factory):
         return connection
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close the idlest connection in a sample, if any may be closed. Connections that never got a response go first.
+        """Close the idlest connection in a sample, if any may be closed. Those of the client that has most of them go first, and of
+        these, connections that never got a response.
 
         The newest connections are never closed (see ``limits.NEWEST_CONNECTIONS``).
 
@@ -175,7 +183,8 @@ class Server(protocol.Factory):
         if not idle:
             self._warn()
             return True
-        idlest = min(idle, key=lambda connection: (connection.served > 0, connection.since))
+        crowds = Counter(connection.client for connection in idle)
+        idlest = min(idle, key=lambda connection: (-crowds[connection.client], connection.served > 0, connection.since))
         self.counters.shed += 1
         idlest.shed()
         return idlest.is_reserved
@@ -204,6 +213,16 @@ class Server(protocol.Factory):
             oldest.abort()
         return limits.Phase.HANDSHAKE
 
+    def note_half_closed(self, connection: Connection) -> None:
+        """Record a read whose client may be gone, and end the oldest if there are too many."""
+        self._half_closed[connection] = None
+        if len(self._half_closed) > limits.MAX_HALF_CLOSED:
+            oldest = next(iter(self._half_closed))
+            del self._half_closed[oldest]
+            if oldest.phase is limits.Phase.RESPONDING and oldest.lasting_request is not None:
+                self.counters.shed += 1
+                oldest.shed()
+
     def count_unsent(self, waiting_bytes: int) -> None:
         """Add to ``unsent_bytes``. Above the limit, disconnect the client that has been stalled longest."""
         self.unsent_bytes += waiting_bytes
@@ -221,6 +240,7 @@ class Server(protocol.Factory):
     def forget(self, connection: Connection) -> None:
         """Forget a closed connection."""
         self.handshakes.pop(connection, None)
+        self._half_closed.pop(connection, None)
         if connection not in self.connections:
             return
         del self.connections[connection]
@@ -352,8 +372,9 @@ def _network(host: str) -> str:
     """Return the key for the per-address connection limit. For IPv6 it is the /64 prefix, because one client usually has a whole /64."""
     if ":" not in host:
         return host
-    address = IPv6Address(host)
-    return str(address.ipv4_mapped or address.exploded[:19])
+    address = IPv6Address(host.partition("%")[0])
+    # All machines of a link share the prefix of their link-local addresses.
+    return host if address.is_link_local else str(address.ipv4_mapped or address.exploded[:19])
 
 
 def _end_endless_stream(connection: Connection) -> None:

@@ -6,7 +6,7 @@ import hmac
 import ipaddress
 import re
 import secrets
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from hashlib import sha256
 
 from minicloud.http.messages import Headers, Request
@@ -14,6 +14,7 @@ from minicloud.http.problems import Code
 from minicloud.kv.tokens import MAX_TOKENS, Token
 from minicloud.node.node import Node
 from minicloud.web.problems import Unconfirmed
+from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access
 from minicloud.web.settings import WebSettings
 
@@ -29,7 +30,7 @@ _MAX_KNOWN_HOSTS = 64
 _MAX_SHOWN_CHARACTERS = 100
 """How much of a rejected host the error message shows."""
 
-_HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\[\]:/@\s]+)(?::([0-9]{1,5}))?")
+_HOST = re.compile(r"(\[[0-9A-Fa-f:.]+(?:%[\w.~%-]+)?\]|[^\[\]:/@\s]+)(?::([0-9]{1,5}))?")
 
 _HOST_NAME = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")
 
@@ -135,6 +136,13 @@ class AccessControl:
     def is_administrator(self, headers: Headers) -> bool:
         """Return whether a request that has passed ``check_access`` has one of the current values of ``auth_token``."""
         return self._has_token(headers[b"authorization"].partition(b" ")[2].strip(b" "))
+
+    def owner_of(self, request: KvRequest) -> Hashable:
+        """Return the application whose request this is, see ``Places``. None for the administrator, and if there are no tokens."""
+        if request.token is not None:
+            return request.token.create_revision
+        is_administrator = b"authorization" in request.headers and self.is_administrator(request.headers)
+        return None if is_administrator or not self.guarded else request.client
 
     def check_access(self, access: Access, headers: Headers, is_confirmed: bool = False) -> Token | None:
         """Reject a request without a valid token if the route needs one (RFC 6750, section 2.1).

@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 from minicloud.http.bodies import ArrivingBody
 from minicloud.http.limits import TIMEOUTS_S, Phase
 from minicloud.http.messages import JSON_TYPE, NO_STORE, Response, json_response
+from minicloud.http.places import Places
 from minicloud.http.problems import Code
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent, Sender
 from minicloud.node.errors import NotLeader, where_to_retry
@@ -49,7 +50,10 @@ section 5.2.4), and browsers turn a backslash into a slash."""
 
 
 class Forwarder:
-    """Redirects or forwards requests to the leader. ``on_relayed`` gets the method, route and status of each relayed response."""
+    """Redirects or forwards requests to the leader. ``on_relayed`` gets the method, route and status of each relayed response.
+
+    A request that waits for a lock also takes one of the places ``lasting``.
+    """
 
     _log = Logger()
 
@@ -60,15 +64,17 @@ class Forwarder:
         settings: WebSettings,
         access: AccessControl,
         on_relayed: Callable[[bytes, str, int], None],
+        lasting: Places | None = None,
     ) -> None:
         self._on_relayed = on_relayed
         self._node = node
         self._sender = sender
         self._settings = settings
         self._access = access
-        self._in_flight = 0
-        self._waiting = 0
-        """How many of the requests in flight wait for a lock."""
+        limit, waiting = settings.max_forwards, "requests wait for locks through this node already; ask the leader."
+        usual = limit - int(limit * VITAL_FORWARDS_SHARE)
+        self._in_flight = Places(usual, "requests are already being forwarded to the leader.", access.owner_of)
+        self._waiting = Places(limit * WAITING_FORWARDS_SHARE, waiting, access.owner_of, lasting)
         self._logged: tuple[Member, str] | None = None
         """The last logged failure, as (leader, reason)."""
 
@@ -141,11 +147,11 @@ class Forwarder:
     def _forward(self, request: KvRequest[Any], leader: Member, is_stream: bool = False) -> Deferred[Response]:
         # If this process was paused, the client may have retried elsewhere. Forwarding now could apply the write twice.
         self._node.check_age(has_begun=True)
-        self._check_room(request)
         if b"authorization" in request.headers:
             self._check_member(leader)
-        self._in_flight += 1
-        self._waiting += request.needs_client
+        if request.needs_client:
+            self._waiting.take(request)
+        self._in_flight.take(request, request.is_vital and len(self._in_flight) < self._settings.max_forwards)
         total_s = request.options.timeout_s + request.wait_s * _SLOWEST_LEADER + FORWARD_MARGIN_S
         if not is_stream:
             return Deferred.fromCoroutine(self._relay(request, leader, request.body or None, total_s, inf))
@@ -154,14 +160,6 @@ class Forwarder:
         # If the client pauses its upload, the connection to the leader is idle. So add the longest allowed pause.
         silence_s = TIMEOUTS_S[Phase.BODY] + total_s
         return Deferred.fromCoroutine(self._relay(request, leader, body, inf, silence_s))
-
-    def _check_room(self, request: KvRequest) -> None:
-        """Raise Problem if too many requests are being forwarded."""
-        limit = self._settings.max_forwards
-        if self._in_flight >= limit - (0 if request.is_vital else int(limit * VITAL_FORWARDS_SHARE)):
-            raise Code.OVERLOADED(f"{self._in_flight} requests are already being forwarded to the leader.")
-        if request.needs_client and self._waiting >= limit * WAITING_FORWARDS_SHARE:
-            raise Code.OVERLOADED(f"{self._waiting} requests wait for locks through this node already; ask the leader.")
 
     def _pass_on(self, body: ArrivingBody, piece: bytes) -> None:
         """Send the next piece of a body to the leader. Raises Problem if this process was paused: the client may have retried elsewhere."""
@@ -198,8 +196,7 @@ class Forwarder:
             self._log_failure(leader, str(error))
             raise Code.OUTCOME_UNKNOWN("The request was sent to the leader, and its response did not arrive.") from None
         finally:
-            self._in_flight -= 1
-            self._waiting -= request.needs_client
+            self._in_flight.release(request)
         self._on_relayed(request.method, request.route, received.status)
         return self._response(received)
 

@@ -34,6 +34,9 @@ A page holds a thousand values of 1 KiB, or one 1 MiB value in base64."""
 MAX_EXPORTS = 8
 """Limit on concurrent exports. Each export keeps its unsent values in memory, even if their keys have changed since it began."""
 
+EXPORT_PATIENCE_S = 10.0
+"""How long Consul's long lists wait in their queue while no export ends: the usual timeout of a request."""
+
 # Watches
 
 MAX_WATCHER_SHARE = 0.5

@@ -94,8 +94,8 @@ class Declaration:
     otherwise: tuple[Answer, ...] = ()
     """The other responses. Omit those that other fields imply, such as ``Code.UNAUTHORIZED``."""
     is_vital: bool = False
-    """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics, joins
-    and renewals."""
+    """Whether the route is still served when the server is at its connection limit. True for health checks, status, metrics, renewals,
+    and all that only the administrator may do."""
     begin: Callable[[Any, KvRequest[Any]], Response | None] | None = None
     """A hook that runs before the request's body is read. It may set limits for the request, or respond early."""
     klein: Klein = app
@@ -108,6 +108,11 @@ class Declaration:
     parameter."""
     header_names: frozenset[bytes] = field(init=False)
     """The names of ``headers``, in lower case."""
+
+    def __attrs_post_init__(self) -> None:
+        # The administrator must be able to stop an application that has taken all connections.
+        if self.access is Access.WRITER and self.rights is only_administrator:
+            object.__setattr__(self, "is_vital", True)
 
     @header_names.default
     def _header_names(self) -> frozenset[bytes]:

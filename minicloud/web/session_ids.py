@@ -15,6 +15,11 @@ SESSION_ID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _LEASE_BITS = 64
 
 
+def is_session_id(text: str) -> bool:
+    """Return whether Consul takes a text for a UUID: 36 characters, which are pairs of digits and up to 4 hyphens, anywhere."""
+    return len(text) == 36 and text.count("-") in (0, 2, 4) and re.fullmatch(r"[0-9a-fA-F-]*", text) is not None
+
+
 def session_id(node: Node, lease: int) -> str:
     """Return the id of a lease as a UUID; empty for 0."""
     return str(UUID(int=_mark(node.cluster_id) << _LEASE_BITS | lease)) if lease else ""
@@ -22,8 +27,8 @@ def session_id(node: Node, lease: int) -> str:
 
 def lease_id(node: Node, session: str) -> int:
     """Return the lease of a session. For any other text, also another cluster's session, return a lease that never exists."""
-    mark, lease = divmod(UUID(session).int, 1 << _LEASE_BITS) if SESSION_ID.fullmatch(session) else (0, 0)
-    return lease if mark == _mark(node.cluster_id) and 0 < lease < MAX_INT else MAX_INT
+    mark, lease = divmod(int(session.replace("-", ""), 16), 1 << _LEASE_BITS) if is_session_id(session) else (0, 0)
+    return lease if session.count("-") == 4 and mark == _mark(node.cluster_id) and 0 < lease < MAX_INT else MAX_INT
 
 
 @lru_cache(16)

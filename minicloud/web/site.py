@@ -14,8 +14,9 @@ from werkzeug.exceptions import HTTPException, MethodNotAllowed, NotFound
 
 from minicloud import __version__
 from minicloud.http.counts import RequestCounts
+from minicloud.http.limits import LASTING_SHARE, SHARE_OF_ONE_ADDRESS
 from minicloud.http.messages import Postponed, Response, Result
-from minicloud.http.places import Places
+from minicloud.http.places import Places, QueuedPlaces
 from minicloud.http.problems import Code, Problem
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
@@ -30,7 +31,15 @@ from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.headers import CHECKED_HEADERS, check_headers
 from minicloud.web.leader_tolerance import LeaderTolerance
-from minicloud.web.limits import CATCH_UP_TIMEOUT_S, MAX_EXPORTS, MAX_IMPORTS, MAX_WAITER_SHARE, MAX_WATCHER_SHARE
+from minicloud.web.limits import (
+    CATCH_UP_TIMEOUT_S,
+    EXPORT_PATIENCE_S,
+    MAX_EXPORTS,
+    MAX_IMPORTS,
+    MAX_STREAMS,
+    MAX_WAITER_SHARE,
+    MAX_WATCHER_SHARE,
+)
 from minicloud.web.long_polls import LongPolls, confirmed
 from minicloud.web.openapi import Description
 from minicloud.web.options import parse_options
@@ -88,14 +97,22 @@ class Site:
         counts = RequestCounts(both(instruments.on_requests, rates.requests_finished))
         self.server = Server(self, reactor, settings.limits, counts, instruments.request_id_prefix, wall_clock)
         self.access_control = AccessControl(settings, node)
-        self.forwarder = Forwarder(node, sender, settings, self.access_control, rates.forwarded)
         self.leader_tolerance = LeaderTolerance(sender, settings.scheme, reactor.seconds)
         self.events = Events(node, self.raft_status, rates, sender, settings.scheme, reactor, wall_clock, counts.report)
-        elsewhere, connections = "on this node; try again, or ask another node.", settings.limits.connections
-        self.exports = Places(MAX_EXPORTS, f"clients are reading many keys {elsewhere}")
-        self.imports = Places(MAX_IMPORTS, f"imports are in progress {elsewhere}")
-        self.watch_streams = Places(connections * MAX_WATCHER_SHARE, f"clients watch keys {elsewhere}")
-        self.lock_waits = Places(connections * MAX_WAITER_SHARE, "requests wait for locks already.")
+        owner, connections = self.access_control.owner_of, settings.limits.connections
+        here, share = (
+            "on this node; try again, or ask another node.",
+            connections * SHARE_OF_ONE_ADDRESS * LASTING_SHARE,
+        )
+        lasting = Places(share, f"streams and waits from your address are open {here}", owner, per_address=True)
+        self.exports = QueuedPlaces(MAX_EXPORTS, f"clients read many keys {here}", owner, reactor, EXPORT_PATIENCE_S)
+        self.imports = Places(MAX_IMPORTS, f"imports are in progress {here}", owner)
+        self.watch_streams = Places(connections * MAX_WATCHER_SHARE, f"clients watch keys {here}", owner, lasting)
+        self.lock_waits = Places(connections * MAX_WAITER_SHARE, f"requests wait for locks {here}", owner, lasting)
+        self.event_streams = Places(
+            MAX_STREAMS, "event streams are open; close a page, or use format=json.", owner, lasting
+        )
+        self.forwarder = Forwarder(node, sender, settings, self.access_control, rates.forwarded, lasting)
         self.polls = LongPolls(node, reactor)
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
         """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""

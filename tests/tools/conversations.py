@@ -623,8 +623,31 @@ def status_and_agent(t: Transcript) -> None:
     t.note("the leader is a host and a port", re.fullmatch(r"127\.0\.0\.1:\d+", leader.json()) is not None)
     t.note("the leader is one of the peers", leader.json() in peers.json())
     t.note("the data centre", agent.json()["Config"]["Datacenter"])
+    t.note("the parts of agent/self", sorted(agent.json()))
+    t.note("the version", agent.json()["Config"]["Version"])
+    t.note("the agent names the leader", agent.json()["Stats"]["consul"]["leader_addr"] == leader.json())
     with t.differing("`/v1/agent/self`"):
-        t.note("the parts of agent/self", sorted(agent.json()))
+        t.note("the statistics", sorted(agent.json()["Stats"]))
+
+
+@conversation
+def odd_ids_of_sessions(t: Transcript) -> None:
+    shifted = "----" + t.session().replace("-", "")
+    with t.unrecorded():
+        found = t.get(f"session/info/{shifted}").json()
+    t.note("hyphens may stand anywhere", len(found))
+    for session in (
+        "1" * 36,
+        "-" * 2 + "a" * 34,
+        "-" * 4 + "A" * 32,
+        "-" + "1" * 35,
+        "-" * 6 + "1" * 30,
+        "g" * 36,
+        "1" * 32,
+    ):
+        t.get(f"session/info/{session}")
+        for path in ("session/renew/", "session/destroy/", "kv/lock?acquire=", "kv/lock?release="):
+            t.put(path + session)
 
 
 @conversation

@@ -31,7 +31,6 @@ from minicloud.web.events.rates import Newest, Rates, T
 from minicloud.web.limits import (
     CHECK_INTERVAL_S,
     CLUSTER_INTERVAL_S,
-    MAX_STREAMS,
     SAMPLE_INTERVAL_S,
 )
 from minicloud.web.options import QueryOptions, integer, one_of, option
@@ -106,9 +105,7 @@ class Events:
     # Responses
 
     def stream(self) -> Response:
-        """Return a stream of events. Raises Problem (503)."""
-        if len(self._watchers) >= MAX_STREAMS:
-            raise Code.OVERLOADED(f"{MAX_STREAMS} event streams are open; close a page, or use format=json.")
+        """Return a stream of events."""
         return event_stream(self._begin)
 
     def document(self, options: EventsOptions, is_for_member: bool) -> dict[str, Any]:

@@ -121,7 +121,9 @@ def test_without_a_leader_a_write_waits_and_then_gets_the_status_that_clients_re
 def test_the_status_and_the_agent(consul):
     assert document(consul.get("status/leader")) == consul.world.member().raft_addr
     assert len(document(consul.get("status/peers"))) == 3
-    assert document(consul.get("agent/self"))["Config"]["NodeName"] == consul.world.id_of("follower")
+    agent = document(consul.get("agent/self"))
+    assert (agent["Config"]["NodeName"], agent["Config"]["Version"]) == (consul.world.id_of("follower"), "1.7.3")
+    assert agent["Stats"]["consul"]["leader_addr"] == consul.world.member().raft_addr
 
 
 def test_metrics_have_no_text_of_the_client(consul):

@@ -76,6 +76,8 @@ def test_a_long_list_is_streamed_at_one_revision_and_waits_for_its_turn(consul, 
     monkeypatch.setattr(consul.world.servers[consul.world.id_of("follower")].application.exports, "limit", 0)
     connection = consul.blocked("kv/p/?recurse")
     monkeypatch.undo()
+    assert has_response(consul.send("GET", "kv/p/?keys")) is False, "it would pass the one that waits"
+    consul.world.begin("GET", "/raft/backup", node="follower")  # any export that ends lets the queue move
     consul.world.wait_for(lambda: has_response(connection), "the head")
     consul.delete("kv/p/?recurse")
     assert [each["Key"] for each in document(consul.streamed(connection))] == keys
@@ -109,7 +111,9 @@ def test_a_prefix_is_deleted_whole_however_many_keys_it_has(consul, monkeypatch)
         ("GET", "kv/a?index=-1", 400, "Invalid index"),
         ("GET", "kv/a?wait=5", 400, "Invalid wait time"),
         ("POST", "kv/a", 405, "supports DELETE, GET, HEAD, PUT"),
-        ("PUT", "agent/service/register", 404, "no catalog"),
+        ("PUT", "agent/service/register", 501, "no catalog"),
+        ("GET", "health/service/shop?passing", 501, "no catalog"),
+        ("GET", "healthy", 404, "no catalog"),
     ],
 )
 def test_bad_input_changes_nothing(consul, method, path, status, text):

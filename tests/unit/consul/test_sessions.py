@@ -91,3 +91,10 @@ def test_many_sessions_are_streamed(consul, monkeypatch):
 def test_a_bad_session_is_not_created(consul, body, status, text):
     code, said = error(consul.ask("PUT", "session/create", body))
     assert (code, said.startswith(text), len(consul.world.node().store.leases)) == (status, True, 0), said
+
+
+@pytest.mark.parametrize("session", ["1" * 36, "--" + "a" * 34, "----" + "A" * 32])
+def test_any_id_that_consul_takes_is_only_an_unknown_session(consul, session):
+    assert document(consul.get(f"session/info/{session}")) == []
+    assert error(consul.ask("PUT", f"session/renew/{session}"))[0] == 404
+    assert consul.put(f"session/destroy/{session}") is True

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 import pytest_twisted
-from attrs import define, field
 from twisted.internet import reactor, ssl
 from twisted.internet.protocol import Factory, Protocol
 from twisted.python.failure import Failure
@@ -16,6 +15,7 @@ from minicloud.raft.configuration import Member
 from minicloud.web.access import AccessControl
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.options import ClusterOptions
+from minicloud.web.request import KvRequest
 from minicloud.web.settings import WebSettings
 from tests.support.certificates import Authority
 
@@ -28,21 +28,6 @@ class Leader(Protocol):
     def dataReceived(self, data: bytes) -> None:
         Leader.received += data
         self.transport.loseConnection()
-
-
-@define
-class Write:
-    method: bytes = b"PUT"
-    headers: dict[bytes, list[bytes]] = field(factory=dict)
-    request_id: bytes = b"1"
-    route: str = "/kv/{key}"
-    key: str = "a"
-    query: bytes = b""
-    body: bytes = b"x"
-    is_vital: bool = False
-    needs_client: bool = False
-    wait_s: float = 0.0
-    options: ClusterOptions = field(factory=ClusterOptions)
 
 
 class Follower:
@@ -74,9 +59,11 @@ def test_an_untrusted_leader_receives_nothing(tmp_path: Path, authority: str, ho
     sender = Sender(reactor, authority=b"".join(authorities[name].file.read_bytes() for name in authority.split()))
     settings = WebSettings("127.0.0.1:1", tls=True, max_forwards=1)
     forwarder = Forwarder(Follower(), sender, settings, AccessControl(settings, None), lambda *_: None)
+    write = KvRequest(b"PUT", b"/kv/a", {}, False, route="/kv/{key}", key="a", request_id=b"1")
+    write.options = ClusterOptions()
     try:
         with pytest.raises(Problem) as caught:
-            yield forwarder.try_leader(Failure(NotLeader(leader)), Write())
+            yield forwarder.try_leader(Failure(NotLeader(leader)), write)
     finally:
         yield sender.close()
         yield listening.stopListening()

@@ -81,6 +81,7 @@ def test_the_token_is_checked_before_the_body_is_read(guarded, node):
         "192.0.2.7:80",
         "[::1]:9001",
         "[2001:db8::1]",
+        "[fe80::1%25eth0]:9001",
         "localhost",
         "LOCALHOST:9001",
         "localhost.:9001",
