@@ -10,6 +10,20 @@ from typing import Any
 
 import msgspec
 
+CROWDED_SHARE = 0.8
+"""From this share on, nearly all places of a kind are in use. The alert MinicloudPlacesNearlyTaken uses the same number."""
+
+
+class PlacesDocument(msgspec.Struct, frozen=True):
+    """The places for leases, or in the queues of locks."""
+
+    used: int
+    limit: int
+    """For leases, no more than fit into the store."""
+    owner: str | None = None
+    """Who holds the most, if nearly all are in use. None also for the administrator."""
+    owner_used: int | None = None
+
 
 class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """Body of GET /raft/status."""
@@ -55,6 +69,8 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """The limit on ``store_bytes``: the smallest of the voters that this node has heard from; None if none reports one."""
     memory_limit_bytes: int | None = None
     """How much memory this node may use."""
+    places: dict[str, PlacesDocument] = {}
+    """For ``leases`` and ``lock_waiters``."""
     cluster_id: str = ""
     other_clusters: dict[str, str] = {}
     """A warning about each other cluster that this node has met and does not give way to, by its id."""

@@ -47,6 +47,7 @@ GUIDES = {
     "broken_link": "docs/operations.md#when-a-link-is-broken",
     "other_token": "docs/operations.md#change-the-token-or-the-secret",
     "cannot_forward": "docs/operations.md#troubleshooting",
+    "crowded": "docs/operations.md#when-leases-or-waiters-pile-up",
     "store_full": "docs/operations.md#when-the-store-is-full",
     "lagging": "docs/operations.md#when-a-node-lags",
     "refused_file": "docs/security.md#secrets-in-files",
@@ -141,6 +142,7 @@ def judge(nodes: Sequence[Observed]) -> Verdict:
         *_quorum(members, leader, up),
         *_links(members, leader, up),
         *_space(members, leader),
+        *_crowding(members, leader),
         *_lag(members, leader, up),
         *_files(members),
         *_certificates(members),
@@ -397,6 +399,23 @@ def _space(members: Sequence[Observed], leader: Observed | None) -> Iterator[Ver
             text = f"The store uses {size(used)} of {size(limit)}. Writes that do not fit are rejected."
             yield Verdict("store_full", "warn", "Store nearly full", text, "Delete keys, or raise max_store_bytes.")
             return
+
+
+def _crowding(members: Sequence[Observed], leader: Observed | None) -> Iterator[Verdict]:
+    places = next(filter(None, (node.entries("places") for node in (leader, *members) if node is not None)), {})
+    for kind, what in (("leases", "leases"), ("lock_waiters", "waiters for locks")):
+        found = places.get(kind)
+        if not isinstance(found, dict) or not (held := _number(found.get("owner_used"))):
+            continue
+        used, limit, owner = _number(found.get("used")) or 0, _number(found.get("limit")) or 0, found.get("owner")
+        who = f"The token {owner}" if owner else "Clients without an application's token"
+        text = (
+            f"There are {used:,} {what}, and there is room for {limit:,}. {who} {'has' if owner else 'have'} {held:,}."
+        )
+        step = "Stop the application if it leaks them."
+        if owner and kind == "leases":
+            step += f" Then end them: cloudctl lease revoke --owner {owner}"
+        yield Verdict("crowded", "warn", f"Too many {what}", text, step)
 
 
 def _disk_text(node: Observed) -> str:

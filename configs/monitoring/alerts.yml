@@ -69,6 +69,18 @@ groups:
             keys, or raise max_store_bytes on every node. If it is auto, add memory or disk: the smallest voter
             decides, and memory_limit_bytes in /raft/status shows what each node has.
 
+      - alert: MinicloudPlacesNearlyTaken
+        expr: max by (job, kind, owner) (kv_places_used_ratio{job="minicloud"}) >= 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The {{ $labels.kind }} have reached {{ $value | humanizePercentage }} of their limit.
+          description: >-
+            Most belong to {{ or $labels.owner "the administrator's token" }}. From 90 % on, an application's token
+            that holds so many gets no more. If the application leaks leases, stop it, and end them with cloudctl
+            lease revoke --owner NAME.
+
   - name: minicloud-node
     rules:
       - alert: MinicloudNodeDown

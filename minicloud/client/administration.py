@@ -64,15 +64,22 @@ class AdminMethods(KeyMethods):
         return await collect_files(self._router, self._transport, self._timeout_s)
 
     async def create_token(
-        self, name: str, *, read_only: bool = False, prefixes: str | Iterable[str] = (), ttl: Duration | None = None
+        self,
+        name: str,
+        *,
+        read_only: bool = False,
+        prefixes: str | Iterable[str] = (),
+        ttl: Duration | None = None,
+        replaces: str | None = None,
     ) -> TokenInfo:
         """Create a token for an application. Only this result has its ``secret``. Needs the administrator's token.
 
         ``prefixes``: the token reaches only keys that begin with one of them; by default, all keys. Raises Conflict if the name is taken.
+        ``replaces``: a token whose leases the new one may use, and whose rights it gets by default. Revoke that one when it is out of use.
         """
         listed = [prefixes] if isinstance(prefixes, str) else [*prefixes]
         fields = {"name": name, "read_only": read_only, "prefixes": listed, "ttl": duration_text("ttl", ttl)}
-        body = json.dumps(fields).encode("ascii")
+        body = json.dumps(fields if replaces is None else {**fields, "replaces": replaces}).encode("ascii")
         request = ClientRequest("POST", "/tokens", JSON_HEADERS, body, writes=True, waits=True, needs="0.3")
         try:
             return responses.new_token(await self._send(request))

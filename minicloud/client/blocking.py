@@ -158,6 +158,7 @@ class Client:
     create_lease = _blocking(Methods.create_lease)
     renew_lease = _blocking(Methods.renew_lease)
     revoke_lease = _blocking(Methods.revoke_lease)
+    revoke_leases = _blocking(Methods.revoke_leases)
     lease_info = _blocking(Methods.lease_info)
     leases = _iterating(Methods.leases)
     export = _iterating(Methods.export)

@@ -365,12 +365,21 @@ class KeyMethods:
         request = ClientRequest("GET", f"/leases/{lease_id(lease)}", waits=True, needs="0.3")
         return responses.lease_info(await self._send(request))
 
-    async def leases(self) -> AsyncGenerator[LeaseInfo, None]:
-        """Iterate over all leases, oldest first, without their keys. Pages are fetched as you iterate."""
+    async def revoke_leases(self, owner: str) -> int:
+        """End all leases of a token, also of a revoked one, and return their number. Needs the administrator's token."""
+        if not owner:
+            raise ValueError("the owner must not be empty")
+        target = "/leases" + query({"owner": owner})
+        request = ClientRequest("DELETE", target, writes=True, waits=True, is_idempotent=True, needs="0.4")
+        return responses.revoked_leases(await self._send(request))
+
+    async def leases(self, *, owner: str | None = None) -> AsyncGenerator[LeaseInfo, None]:
+        """Iterate over all leases or one token's, oldest first, without their keys. Pages are fetched as you iterate."""
         cursor = "0"
         while cursor:
-            target = "/leases" + query({"limit": str(MAX_PAGE_ITEMS), "cursor": cursor})
-            page, cursor = responses.leases(await self._send(ClientRequest("GET", target, waits=True, needs="0.3")))
+            target = "/leases" + query({"limit": str(MAX_PAGE_ITEMS), "cursor": cursor, "owner": owner})
+            request = ClientRequest("GET", target, waits=True, needs="0.4" if owner else "0.3")
+            page, cursor = responses.leases(await self._send(request))
             for lease in page:
                 yield lease
 

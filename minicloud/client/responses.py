@@ -113,6 +113,11 @@ def leases(response: NodeResponse) -> tuple[list[LeaseInfo], str]:
     return [_lease(response, each) for each in listed], _text(document.get("next_cursor"))
 
 
+def revoked_leases(response: NodeResponse) -> int:
+    """Return the number in a response to ``DELETE /leases``, or raise its error."""
+    return _number(response, json_object(response), "revoked")
+
+
 def _lease(response: NodeResponse, document: Mapping[str, Any]) -> LeaseInfo:
     keys = document.get("keys")
     return LeaseInfo(
@@ -122,6 +127,7 @@ def _lease(response: NodeResponse, document: Mapping[str, Any]) -> LeaseInfo:
         expires_in_s=parse_seconds(_text(document.get("expires_in"))),
         key_count=_number(response, document, "key_count"),
         keys=tuple(map(_text, keys)) if isinstance(keys, list) else None,
+        owner=_text(document.get("owner")) or None,
         document=document,
     )
 

@@ -75,6 +75,8 @@ class LeaseInfo:
     """None in a listing."""
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
+    owner: str | None = None
+    """The name of the token that has created it, followed by ``:`` and a number if that is revoked. None for the administrator."""
 
 
 @frozen

@@ -40,7 +40,7 @@ from minicloud.node.node import Node
 from minicloud.web.forwarding import FORWARDED_FROM
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
-from minicloud.web.rights import any_token, check_owner, owns, writes
+from minicloud.web.rights import any_token, check_owner, new_lease, owns, writes
 from minicloud.web.routing import Access
 from minicloud.web.session_ids import lease_id, session_id
 from minicloud.wire.limits import MAX_INT, MAX_NAME_CHARACTERS
@@ -136,7 +136,8 @@ def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
         checks=(_NODE_CHECK,) if new.checks or new.nodechecks or not names_checks else (),
     )
     name = new.name[:MAX_NAME_CHARACTERS]  # not refused: "consul lock" puts its whole command line here
-    return write(api, request, GrantLease(_whole_ms(TTL_FACTOR * _ttl_ns(new.ttl)), name, session=session), _created)
+    command = GrantLease(_whole_ms(TTL_FACTOR * _ttl_ns(new.ttl)), name, session=session)
+    return write(api, request, new_lease(api.node.cluster_format, request.token, command), _created)
 
 
 def _whole_ms(duration: int) -> int:

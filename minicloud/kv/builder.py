@@ -55,6 +55,7 @@ class StoreBuilder:
                 if lease and self._leases.get(lease) is None:
                     raise ValueError(f"a key has the unknown lease {lease}")
                 self._leases.move(key, 0, lease)
+                self._queues.note_holder(key, extras_of(record))
         self._last_revision = max(self._last_revision, *map(_revision_of, records.values()), 0)
 
     def add_others(self, others: Iterable[Other]) -> None:
@@ -133,6 +134,7 @@ class StoreBuilder:
             contents.records,
             self._outcomes,
             ttl_changes=contents.keys_with_ttl,
+            ttl_count=len(contents.keys_with_ttl) - len(self._timers),
             staged=self._staged,
             clock=self.clock,
             leases=self._leases,

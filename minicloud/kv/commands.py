@@ -257,12 +257,16 @@ class GrantLease(_Command, frozen=True, tag="grant_lease"):
     """0 if it never expires."""
     name: str = ""
     owner: int = 0
-    """``Token.create_revision`` of the token that asks; 0 for the administrator."""
+    """``Token.owner_id`` of the token that asks; 0 for the administrator."""
     session: Session | None = None
+    owner_name: str = ""
+    """The name of that token. It tells whose lease this is after the token was revoked."""
+    is_fenced: bool = False
+    """Whether the locks that it takes get ``Extras.held_since``. True for all leases from format 6 on."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
-        return 2 * OPERATION_OVERHEAD_BYTES + len(self.name) + len(self.session or ())
+        return 2 * OPERATION_OVERHEAD_BYTES + len(self.name) + len(self.session or ()) + len(self.owner_name)
 
 
 class RenewLease(_Command, frozen=True, tag="renew_lease"):
@@ -302,6 +306,8 @@ class Acquire(_Command, frozen=True, tag="acquire"):
     mode: Literal["try", "queue", "resume"] = "try"
     """``try`` never joins the queue, and ``queue`` joins it if the lock cannot be taken now. ``resume`` does nothing unless the
     ticket is in the queue or holds the lock: a waiter that has left must not come back through a request that was delayed."""
+    owner: int = 0
+    """Like ``GrantLease.owner``, for the place in the queue."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -379,6 +385,7 @@ class CreateToken(_Command, frozen=True, tag="create_token"):
     read_only: bool = False
     prefixes: tuple[str, ...] = ()
     ttl_ms: int = 0
+    heir_of: int = 0
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""

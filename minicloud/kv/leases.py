@@ -5,21 +5,25 @@ A key names its lease in its extras. This module keeps the leases, and an index 
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator, Sequence
+from itertools import islice
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_DELETED_KEYS, GrantLease, Session
 from minicloud.kv.outcomes import NoLease, TooMany
-from minicloud.kv.records import Hold
+from minicloud.kv.records import Extras, Hold
 
 MAX_LEASES = 100_000
 """Limit on the leases. A snapshot begins with a copy of them, which takes about 2 ms."""
 
 MAX_LEASE_KEYS = MAX_DELETED_KEYS
 """Limit on the keys of one lease, because one log entry deletes them all."""
+
+PART_BYTES = 300
+"""Memory that each of these needs besides its texts, in bytes: a lease, its timer, its Session, and a Delay."""
 
 
 class Lease(Struct, frozen=True, gc=False, tag="lease", omit_defaults=True, forbid_unknown_fields=True):
@@ -35,6 +39,8 @@ class Lease(Struct, frozen=True, gc=False, tag="lease", omit_defaults=True, forb
     session: Session | None = None
     has_ended: bool = False
     """An ended session stays until ``Session.delay_ms`` has passed. That is its ttl then."""
+    owner_name: str = ""
+    is_fenced: bool = False
 
 
 class Delay(Struct, frozen=True, gc=False, tag="delay", forbid_unknown_fields=True):
@@ -42,6 +48,17 @@ class Delay(Struct, frozen=True, gc=False, tag="delay", forbid_unknown_fields=Tr
 
     key: str
     lease: int
+
+
+def lease_bytes(lease: Lease | GrantLease) -> int:
+    """Return how much of the store's limit a lease takes."""
+    session = lease.session
+    texts = [lease.name, lease.owner_name] + ([] if session is None else [session.ttl, session.node, *session.checks])
+    return PART_BYTES * (1 + bool(lease.ttl_ms) + (session is not None)) + sum(map(_text_bytes, texts))
+
+
+def _text_bytes(text: str) -> int:
+    return len(text) if text.isascii() else 4 * len(text)  # Python gives each character the room of the widest
 
 
 class Leases:
@@ -57,6 +74,14 @@ class Leases:
         self._delays: dict[str, Delay] = {}
         self.changed_at = 0
         """The last revision at which this object saw a lease begin or end. Snapshots do not have it."""
+        self.size_bytes = 0
+        """How much of the store's limit the leases take, with the ended ones and their delays."""
+        self.sizes: Counter[int] = Counter()
+        """The same for each owner that has any."""
+        self.counts: Counter[int] = Counter()
+        """The number of live leases of each owner that has any."""
+        self.names: dict[int, str] = {}
+        """The newest ``owner_name`` of those owners."""
 
     def __len__(self) -> int:
         """Return the number of leases."""
@@ -70,11 +95,11 @@ class Leases:
         """Return a lease, or None if it has ended or never existed."""
         return self._live.get(lease_id)
 
-    def after(self, lease_id: int, limit: int, owner: int | None = None) -> list[Lease]:
-        """Return the first ``limit`` leases with a higher id. With ``owner``, return only its leases."""
-        ids = list(self._live) if owner is None else [each.id for each in self if each.owner == owner]
-        begin = bisect_right(ids, lease_id)
-        return [self._live[each] for each in ids[begin : begin + limit]]
+    def after(self, lease_id: int, limit: int, owners: Container[int] | None = None) -> list[Lease]:
+        """Return the first ``limit`` leases with a higher id. With ``owners``, return only theirs."""
+        return list(
+            islice((each for each in self if each.id > lease_id and (owners is None or each.owner in owners)), limit)
+        )
 
     def timed(self, lease_id: int) -> Lease | None:
         """Like :meth:`get`, but also return an ended lease whose delay is running."""
@@ -102,6 +127,10 @@ class Leases:
         session = self._live[lease_id].session
         return "" if session is None else "release" if session.releases else "delete"
 
+    def fences(self, extras: Extras) -> bool:
+        """Return whether a key with these extras gets ``held_since``."""
+        return extras.is_acquired and self._live[extras.lease].is_fenced
+
     def is_delayed(self, key: str) -> bool:
         """Return whether a key has a Delay."""
         return key in self._delays
@@ -126,7 +155,9 @@ class Leases:
         if len(self._live) >= MAX_LEASES:
             return TooMany("leases", MAX_LEASES)
         lease = Lease(revision, command.ttl_ms, revision, command.name, command.owner, command.session)
-        self._live[revision], self.changed_at = lease, revision
+        lease = replace(lease, owner_name=command.owner_name, is_fenced=command.is_fenced)
+        self.load(lease)
+        self.changed_at = revision
         return lease
 
     def renew(self, revision: int, lease_id: int) -> Lease | NoLease:
@@ -147,18 +178,29 @@ class Leases:
 
     def end(self, revision: int, lease_id: int, keys: Sequence[str]) -> None:
         """End a lease that had those keys until now, or end the delay of one that has ended before."""
-        if lease_id in self._live:
-            self.changed_at = revision
-        lease = self._live.pop(lease_id, None)
-        if lease is None:
-            del self._ended[lease_id]
+        lease = self._live.pop(lease_id, None) or self._ended.pop(lease_id)
+        self._count(lease.owner, -lease_bytes(lease), -(not lease.has_ended))
+        if lease.has_ended:
             for key in self._delayed_keys.pop(lease_id):
+                self._count(lease.owner, -PART_BYTES - _text_bytes(key))
                 if self._delays.get(key) == Delay(key, lease_id):
                     del self._delays[key]
-        elif keys and lease.session is not None and lease.session.delay_ms:
+            return
+        self.changed_at = revision
+        if keys and lease.session is not None and lease.session.delay_ms:
             self.load(replace(lease, ttl_ms=lease.session.delay_ms, ttl_revision=revision, has_ended=True))
             for key in keys:
                 self.load_delay(Delay(key, lease_id))
+
+    def _count(self, owner: int, size_bytes: int, leases: int = 0) -> None:
+        self.size_bytes += size_bytes
+        self.sizes[owner] += size_bytes
+        self.counts[owner] += leases
+        if not self.sizes[owner]:
+            del self.sizes[owner]
+        if not self.counts[owner]:
+            del self.counts[owner]
+            self.names.pop(owner, None)
 
     # Snapshots
 
@@ -174,6 +216,9 @@ class Leases:
             self._ended[lease.id], self._delayed_keys[lease.id] = lease, []
         else:
             self._live[lease.id] = lease
+            if lease.owner_name:
+                self.names[lease.owner] = lease.owner_name
+        self._count(lease.owner, lease_bytes(lease), not lease.has_ended)
 
     def load_delay(self, delay: Delay) -> None:
         """Add a delay. Raises ValueError unless its lease was added as ended."""
@@ -181,3 +226,4 @@ class Leases:
             raise ValueError(f"a delay belongs to the unknown lease {delay.lease}")
         self._delayed_keys[delay.lease].append(delay.key)
         self._delays[delay.key] = delay
+        self._count(self._ended[delay.lease].owner, PART_BYTES + _text_bytes(delay.key))

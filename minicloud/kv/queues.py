@@ -9,22 +9,27 @@ A plain conditional Put ignores the queue. Clients of version 0.2 lock that way,
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Collection, Iterable
 from itertools import chain
 
 from msgspec import Struct
 
+from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import TooMany
+from minicloud.kv.records import Extras
 
 MAX_WAITERS = 10_000
 """Limit on the waiters for all locks together. Each has a connection, and the leader looks at all of them a few times a second."""
 
 
-class Waiter(Struct, frozen=True, gc=False, tag="waiter", forbid_unknown_fields=True):
+class Waiter(Struct, frozen=True, gc=False, tag="waiter", omit_defaults=True, forbid_unknown_fields=True):
     """A place in the queue of a lock."""
 
     key: str
     ticket: str
+    owner: int = 0
+    """See ``Acquire.owner``."""
 
 
 class Queues:
@@ -33,6 +38,10 @@ class Queues:
     def __init__(self) -> None:
         self._by_key: dict[str, dict[str, Waiter]] = {}
         self._count = 0
+        self.counts: Counter[int] = Counter()
+        """The number of waiters of each owner that has any."""
+        self.held: OrderedRecords[bool] = OrderedRecords()
+        """The keys that a ticket or a session holds, for listing them."""
 
     def __len__(self) -> int:
         """Return the number of waiters."""
@@ -46,6 +55,17 @@ class Queues:
     def tickets(self, key: str) -> Iterable[str]:
         """Return the queue of a key, in order."""
         return self._by_key.get(key, {}).keys()
+
+    def waiters(self, key: str) -> Collection[Waiter]:
+        """Like :meth:`tickets`, with their owners."""
+        return self._by_key.get(key, {}).values()
+
+    def note_holder(self, key: str, extras: Extras) -> None:
+        """Keep ``held`` up to date with the new extras of a key."""
+        if extras.ticket or extras.is_acquired:
+            self.held.put(key, True)
+        elif self.held.get(key):
+            self.held.remove(key)
 
     def first(self, key: str) -> str | None:
         """Return the first ticket in the queue of a key, or None."""
@@ -62,12 +82,16 @@ class Queues:
                 return TooMany("waiters", MAX_WAITERS)
             self._by_key.setdefault(waiter.key, {})[waiter.ticket] = waiter
             self._count += 1
+            self.counts[waiter.owner] += 1
         return None
 
     def remove(self, key: str, ticket: str) -> None:
         """Remove a waiter if it is there."""
         if self.has(key, ticket):
-            del self._by_key[key][ticket]
+            owner = self._by_key[key].pop(ticket).owner
+            self.counts[owner] -= 1
+            if not self.counts[owner]:
+                del self.counts[owner]
             self._count -= 1
             if not self._by_key[key]:
                 del self._by_key[key]

@@ -67,6 +67,14 @@ class Extras(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     """A number that Consul's clients keep with the key."""
     lock_index: int = 0
     """Consul's count of the sessions that have acquired the key."""
+    held_since: int = 0
+    """The revision at which a session last acquired the key; 0 if none has. Such a key outlasts its holders, so its ``create_revision``
+    cannot tell them apart. This stays until the key is deleted, and is the number for a Fence."""
+
+    @property
+    def is_acquired(self) -> bool:
+        """Whether a lease holds the key in Consul's way."""
+        return bool(self.lease and (self.hold or self.lock_index))
 
     @property
     def is_lock(self) -> bool:
@@ -91,6 +99,14 @@ def extras_of(record: Record | None) -> Extras:
 def is_permanent(record: Record | None) -> bool:
     """Return whether a key exists, and has neither a ttl nor a lease. Locks have one of the two."""
     return record is not None and not record.ttl_ms and not (type(record) is ExtraRecord and record.extras.lease)
+
+
+def fence_of(record: Record | None) -> int | None:
+    """Return the number that a Fence on a key must have, or None if none is valid."""
+    extras = extras_of(record)
+    if extras.held_since:
+        return extras.held_since if extras.lease else None
+    return None if record is None else record.create_revision
 
 
 def with_extras(record: Record, extras: Extras) -> Record:

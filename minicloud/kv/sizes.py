@@ -15,24 +15,30 @@ from minicloud.kv.store import Store
 KEY_OVERHEAD_BYTES = 300
 """Memory that a key needs besides its text and its value, in bytes: its record, its revisions and its place in a dict."""
 
+TIMER_BYTES = 300
+"""Memory that each node needs for the timer of a key with a ttl, in bytes."""
+
 KeyWrite = Put | Delete | Add | PutMany | Transaction | Rewrite | Acquire | Steps
 """The writes that name all keys that they read or change. Only a Step may delete more."""
 
 
 def store_bytes(store: Store) -> int:
-    """Return the size of a store as ``max_store_bytes`` counts it: keys and values, plus KEY_OVERHEAD_BYTES for each key and lease."""
-    return store.bytes_used + KEY_OVERHEAD_BYTES * (len(store) + len(store.leases))
+    """Return the size of a store as ``max_store_bytes`` counts it: keys and values with their overhead, timers, and leases."""
+    return store.bytes_used + KEY_OVERHEAD_BYTES * len(store) + TIMER_BYTES * store.ttl_count + store.leases.size_bytes
 
 
 def staged_bytes(store: Store) -> int:
     """Return the size of the keys of a restore in progress, counted like :func:`store_bytes`."""
     staged = store.staged
-    return 0 if staged is None else staged.bytes_used + KEY_OVERHEAD_BYTES * staged.records.count
+    if staged is None:
+        return 0
+    return staged.bytes_used + KEY_OVERHEAD_BYTES * staged.records.count + TIMER_BYTES * len(staged.keys_with_ttl)
 
 
 def stage_bytes(command: Stage) -> int:
     """Return how much a Stage adds to :func:`staged_bytes`."""
-    return sum([len(key.encode("utf-8")) + len(value) + KEY_OVERHEAD_BYTES for key, value, _ttl_ms in command.puts])
+    sizes = [len(key.encode("utf-8")) + len(value) + TIMER_BYTES * bool(ttl_ms) for key, value, ttl_ms in command.puts]
+    return sum(sizes) + KEY_OVERHEAD_BYTES * len(sizes)
 
 
 @frozen

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 
 from attrs import define, field
+from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_DELETED_KEYS, Step, Steps
 from minicloud.kv.leases import Leases
@@ -70,7 +71,7 @@ class StepTaker:
         verb, key = step.verb, step.key
         if verb in ("set", "cas", "lock", "unlock"):
             extras = self._extras_after(step, extras_of(old))
-            if old is None or old.ttl_ms or old.value != step.value or extras_of(old) != extras:
+            if old is None or old.ttl_ms or old.value != step.value or replace(extras_of(old), held_since=0) != extras:
                 old = self._write(key, old, step.value, extras)
             self._results.append((number, key, old))
             return None

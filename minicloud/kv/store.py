@@ -87,6 +87,7 @@ from minicloud.kv.records import (
     Extras,
     Record,
     extras_of,
+    fence_of,
     is_permanent,
     with_extras,
 )
@@ -132,6 +133,8 @@ class Store:
     """The earlier versions of the keys."""
     forgets: list[tuple[int, Forget]] = field(factory=list, init=False)
     """Forgets that the node has yet to carry out in its watch buffer, with their revisions. Recorded only together with ``changes``."""
+    ttl_count: int = 0
+    """Number of keys that have a ttl."""
     restored_at: int = field(default=0, init=False)
     """Revision of the newest Restore that this object applied, or 0. The node detects a Restore by it, because a Restore adds
     nothing to ``changes``."""
@@ -322,6 +325,10 @@ class Store:
         created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
         stamp = self.past.time_ms, self.past.author
         record = Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0, *stamp)
+        had = extras_of(old)
+        if had.held_since or self.leases.fences(extras):
+            is_new_holder = extras.lease not in (0, had.lease) or not had.held_since
+            extras = replace(extras, held_since=revision if is_new_holder else had.held_since)
         if extras != NO_EXTRAS:
             record = with_extras(record, extras)
         self._replace("put", key, old, record)
@@ -331,7 +338,7 @@ class Store:
         """Return FenceLost if the client no longer holds the lock, otherwise None."""
         lock = self.get(fence.key)
         create_revision = None if lock is None else lock.create_revision
-        return None if create_revision == fence.create_revision else FenceLost(fence.key, create_revision)
+        return None if fence_of(lock) == fence.create_revision else FenceLost(fence.key, create_revision)
 
     def _add(self, revision: int, command: Add, old: Record | None) -> AddDone | NotANumber:
         total = total_of(command, old)
@@ -359,12 +366,14 @@ class Store:
         self.bytes_used += _byte_size(key, new) - _byte_size(key, old)
         if type(old) is ExtraRecord or type(new) is ExtraRecord:
             self.leases.move(key, extras_of(old).lease, extras_of(new).lease)
+            self.queues.note_holder(key, extras_of(new))
         self._report(kind, key, old, new)
 
     def _report(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
         """Record a change for watchers and for the past. If the key has or had a ttl, also add the key to ``ttl_changes``."""
         if (old is not None and old.ttl_ms) or (new is not None and new.ttl_ms):
             self.ttl_changes.append(key)
+            self.ttl_count += bool(new and new.ttl_ms) - bool(old and old.ttl_ms)
         if self.changes is not None:
             number, previous_revision = self._next_number, None if old is None else old.revision
             self.changes.append(Change(self.revision, number, key, kind, new, previous_revision))
@@ -541,7 +550,7 @@ class Store:
             self.queues.remove(key, ticket)
             record = self._set(key, old, command.value, command.ttl_ms, Extras(ticket=ticket))
             return Acquired(revision, record.create_revision)
-        refusal = self.queues.add(Waiter(key, ticket)) if command.mode == "queue" else None
+        refusal = self.queues.add(Waiter(key, ticket, command.owner)) if command.mode == "queue" else None
         return refusal or self.not_acquired(key, ticket)
 
     def _leave(self, revision: int, command: Leave) -> DeleteDone:
@@ -579,6 +588,7 @@ class Store:
             return RestoreLost()
         self.discarded.append(self._records.free_in_steps())
         self._records, self.bytes_used, self.ttl_changes = staged.records, staged.bytes_used, staged.keys_with_ttl
+        self.ttl_count = len(self.ttl_changes)
         # The holders of leases and locks must notice that they have lost them. Tokens belong to the cluster, not to its keys.
         self.leases, self.queues = Leases(), Queues()
         self.ttl_changes += [token_timer(token.name) for token in self.tokens if token.ttl_ms]

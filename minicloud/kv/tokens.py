@@ -26,6 +26,13 @@ class Token(Struct, frozen=True, gc=False, tag="token", omit_defaults=True, forb
     """The token reaches only keys that begin with one of these. Empty for all keys."""
     ttl_ms: int = 0
     """0 if it never expires."""
+    heir_of: int = 0
+    """The ``owner_id`` of the token that this one replaces; 0 if it replaces none."""
+
+    @property
+    def owner_id(self) -> int:
+        """Names the application: its leases, its waiters and its ``Idempotency-Key`` outcomes."""
+        return self.heir_of or self.create_revision
 
     @property
     def ttl_revision(self) -> int:
@@ -70,7 +77,8 @@ class Tokens:
             return TokenDone(revision, changed=False)
         if len(self) >= MAX_TOKENS:
             return TooMany("tokens", MAX_TOKENS)
-        self.load(Token(command.name, command.digest, revision, command.read_only, command.prefixes, command.ttl_ms))
+        rights = command.read_only, command.prefixes
+        self.load(Token(command.name, command.digest, revision, *rights, command.ttl_ms, command.heir_of))
         return TokenDone(revision, changed=True)
 
     def load(self, token: Token) -> None:

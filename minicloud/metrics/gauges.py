@@ -54,6 +54,12 @@ class NodeGauges(Collector):
         yield _gauge("kv_watchers", "Clients that wait for changes of keys on this node.", self.node.watchers)
         yield _gauge("kv_leases", "Leases in this node's store.", len(self.node.store.leases))
         yield _gauge("kv_lock_waiters", "Clients in the queues of all locks.", len(self.node.store.queues))
+        places = GaugeMetricFamily(
+            "kv_places_used_ratio", "Share of the places that is in use.", labels=["kind", "owner"]
+        )
+        for kind, found in status.places.items():
+            places.add_metric([kind, found.owner or ""], found.used / found.limit)
+        yield places
         members = self.node.members()
         tolerance = failure_tolerance(members)
         if tolerance is not None:

@@ -21,7 +21,7 @@ MAX_RESERVE_BYTES = 32 * 1024 * 1024
 """Enough for 300,000 deletes of single keys."""
 
 ITEM_BYTES = 128
-"""Size of a key, a lease or an outcome in a snapshot, without its texts and values."""
+"""Size of a key or an outcome in a snapshot, without its texts and values."""
 
 FRESH_S = 1.0
 """How long a measurement is used, unless the log has grown by an eighth of the reserve."""
@@ -29,13 +29,13 @@ FRESH_S = 1.0
 
 def snapshot_bytes_of(store: Store) -> int:
     """Return about how large a snapshot of the store would be."""
-    count = len(store) + len(store.outcomes) + len(store.leases)
+    count = len(store) + len(store.outcomes)
     size = store.bytes_used + store.outcomes.result_bytes
     size += store.past.bytes_used - TRAIL_OVERHEAD_BYTES * store.past.trails.by_key.count
     if store.staged is not None:
         count += store.staged.records.count
         size += store.staged.bytes_used
-    return base64_bytes(size) + count * ITEM_BYTES
+    return base64_bytes(size) + count * ITEM_BYTES + store.leases.size_bytes
 
 
 class DiskRoom:

@@ -105,6 +105,13 @@ class DiskBusy(NodeError):
     kind, words = Code.OVERLOADED, "The leader's disk has no room until a snapshot is written; nothing was proposed."
 
 
+class ShareTaken(NodeError):
+    """The token holds so many places that the rest are kept for others, see :mod:`minicloud.node.shares`; nothing was proposed."""
+
+    kind = Code.TOO_MANY
+    words = "This token has {:,} {}, and the last tenth is kept for others. Give up those that it no longer needs."
+
+
 class UpgradeNeeded(NodeError):
     """A member runs an older version, which does not understand the command; nothing was proposed."""
 

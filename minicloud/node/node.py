@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.kv.commands import Acquire, Command, Keyed, Leave
+from minicloud.kv.commands import Acquire, Command, Keyed, Leave, Put
 from minicloud.kv.leases import Lease
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.records import Record, extras_of
@@ -31,6 +31,7 @@ from minicloud.node.membership import Membership
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
 from minicloud.node.settings import TICK_S, NodeSettings
+from minicloud.node.shares import Shares
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members_of, status_of
 from minicloud.node.waiters import Waiters
 from minicloud.node.watches import Watch
@@ -132,6 +133,7 @@ class Node:
         self._has_caught_up = False
         self._membership = Membership(self.node_id, self._driver, self._reactor)
         self._expiry = Expiry(self._driver.raft, self._driver.contact, self.propose, self._reactor.seconds)
+        self._shares = Shares(lambda: self.store, lambda: self._driver.quota.limit()[0])
         self._waiters = Waiters(self._driver, self.submit, self._reactor)
         self._unfinished_restore = UnfinishedRestore(self._driver.raft, self.propose, self._reactor.seconds)
 
@@ -314,6 +316,9 @@ class Node:
                 rejection = too_old()
             elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):
                 rejection = OutcomesFull()
+        if rejection is None and type(command) is not Put and driver.raft.lead is not None:
+            admitted = self._shares.admit(command, on_outcome)
+            rejection, on_outcome = (admitted, on_outcome) if isinstance(admitted, NodeError) else (None, admitted)
         if rejection is None:
             driver.proposals.propose(command, timeout_s, on_outcome, signature)
             driver.wake()

@@ -29,6 +29,7 @@ from minicloud.kv.commands import (
     GrantLease,
     Keyed,
     Leave,
+    LoggedCommand,
     PastCommand,
     Put,
     RenewLease,
@@ -37,14 +38,25 @@ from minicloud.kv.commands import (
     RevokeToken,
     Rewrite,
     Stage,
+    Stamped,
     Steps,
     Transaction,
 )
+from minicloud.kv.leases import lease_bytes
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.past import MAX_PAST_BYTES
 from minicloud.kv.records import extras_of
 from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
-from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
+from minicloud.kv.sizes import (
+    KEY_OVERHEAD_BYTES,
+    TIMER_BYTES,
+    Effect,
+    KeyWrite,
+    Trial,
+    stage_bytes,
+    staged_bytes,
+    store_bytes,
+)
 from minicloud.kv.store import Store
 from minicloud.node.disk_room import DiskRoom
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, ResultsFull, StoreFull
@@ -52,7 +64,7 @@ from minicloud.node.settings import PAST_SHARE, SMALLEST_SCALE, MemoryBudget, bu
 from minicloud.raft.core import Raft
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 
-GROWTH_PER_LOG_BYTE = KEY_OVERHEAD_BYTES // OPERATION_OVERHEAD_BYTES + 2
+GROWTH_PER_LOG_BYTE = (KEY_OVERHEAD_BYTES + TIMER_BYTES) // OPERATION_OVERHEAD_BYTES + 2
 """No entry adds more to the store than this multiple of its size in the log. The worst case is a transaction that creates counters."""
 
 DISK_PER_LOG_BYTE = 4
@@ -62,7 +74,7 @@ RESERVE_SHARE = 32
 """Locks may exceed the limit by 1/RESERVE_SHARE of it. The job that cleans up a full store may need a lock."""
 
 MIN_RESERVE_BYTES = 16 * 1024
-"""Smallest reserve: enough for about 40 locks."""
+"""Smallest reserve: enough for about 25 locks."""
 
 MAX_LOCK_BYTES = 4096
 """How much of the reserve one write may take. A lock's value only names its holder."""
@@ -212,7 +224,7 @@ class Quota:
 
     def _lock_limit(self, size: int, limit: int) -> int:
         """Return the size up to which locks may fill the store. A store that is already larger gets a reserve on top of its size."""
-        reserve = _reserve(limit)
+        reserve = reserve_bytes(limit)
         if size <= limit + reserve:
             self._oversize = (0, 0)
             return limit + reserve
@@ -293,7 +305,7 @@ class _Room:
         elif isinstance(write, Stage):
             error = self._stage(write)
         elif isinstance(write, GrantLease):
-            error = self._grant()
+            error = self._grant(lease_bytes(write))
         elif not isinstance(write, RenewLease):
             self._is_outdated = True
         if error is None:
@@ -319,18 +331,18 @@ class _Room:
             self._is_outdated = True
         return None
 
-    def _grant(self) -> NodeError | None:
+    def _grant(self, size_bytes: int) -> NodeError | None:
         """A lease may use the reserve, because Consul's locks need one."""
-        if self._limit and self._size + KEY_OVERHEAD_BYTES > self._lock_limit:
+        if self._limit and self._size + size_bytes > self._lock_limit:
             return StoreFull(self._size, self._limit, self._voter)
-        self._size += KEY_OVERHEAD_BYTES
+        self._size += size_bytes
         self._is_outdated = True
         return None
 
     def _stage(self, command: Stage) -> NodeError | None:
         """A backup replaces the store, so only its own size counts. A backup of a full store includes the locks in the reserve."""
         staged = (self._staged if command.begin else 0) + stage_bytes(command)
-        if self._limit and staged > self._limit + _reserve(self._limit):
+        if self._limit and staged > self._limit + reserve_bytes(self._limit):
             return StoreFull(self._size, self._limit, self._voter, is_restore=True)
         self._staged = staged
         return None
@@ -340,7 +352,8 @@ def _inner(command: Command) -> Command:
     return command.command if isinstance(command, Keyed) else command
 
 
-def _reserve(limit: int) -> int:
+def reserve_bytes(limit: int) -> int:
+    """Return how far locks and leases may exceed the limit of a store."""
     return max(MIN_RESERVE_BYTES, limit // RESERVE_SHARE)
 
 
@@ -384,9 +397,9 @@ def _is_conditional_lease(write: Command | Get) -> bool:
     return write.precondition != ALWAYS or (write.fence is not None and write.fence.key == write.key)
 
 
-def locks_of(command: Command) -> list[str]:
+def locks_of(command: LoggedCommand) -> list[str]:
     """Return the keys that a command seems to take or renew as locks."""
-    write = _inner(command)
+    write = _inner(command.command if isinstance(command, Stamped) else command)
     if isinstance(write, Acquire) or (isinstance(write, Put) and _is_conditional_lease(write)):
         return [write.key]
     if isinstance(write, Transaction) and (

@@ -10,6 +10,7 @@ from minicloud.kv.sizes import store_bytes
 from minicloud.node.conditions import NodeCondition, Severity
 from minicloud.node.driver import Driver
 from minicloud.node.settings import TICK_MS
+from minicloud.node.shares import places_of
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.progress import Mode
 from minicloud.raft.role import Role
@@ -158,6 +159,7 @@ def status_of(driver: Driver, node_id: str) -> NodeStatus:
         leader_problem=driver.conditions.problem(NodeCondition.LEADER_UNREACHABLE),
         store_bytes=store_bytes(driver.store),
         max_store_bytes=driver.quota.limit()[0] or None,
+        places=places_of(driver.store, driver.quota.limit()[0]),
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,
         refused_ids=driver.refused_ids,
         failed_links=driver.failed_links,

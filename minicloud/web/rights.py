@@ -33,6 +33,7 @@ from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
 from minicloud.web.problems import Unconfirmed, rejected, token_gone
 from minicloud.web.request import KvRequest
+from minicloud.wire.handshake import PAST_FORMAT
 from minicloud.wire.limits import MAX_INT
 
 _Command = TypeVar("_Command", bound=Command)
@@ -120,13 +121,20 @@ def any_token(token: Token, request: KvRequest[Any]) -> None:
 
 def owns(token: Token | None, lease: Lease) -> bool:
     """Return whether a lease was granted to this token. None stands for the administrator, who may use all leases."""
-    return token is None or lease.owner == token.create_revision
+    return token is None or lease.owner == token.owner_id
 
 
 def check_owner(token: Token | None, lease: Lease) -> None:
     """Check the right to see or use a lease."""
     if token is not None and not owns(token, lease):
         raise forbidden(token, "lease", f"use the lease {lease.id}", "it was granted to another token")
+
+
+def new_lease(cluster_format: int, token: Token | None, command: GrantLease) -> GrantLease:
+    """Return the command with what only an upgraded cluster understands."""
+    if cluster_format < PAST_FORMAT:
+        return command
+    return replace(command, owner_name="" if token is None else token.name, is_fenced=True)
 
 
 # Commands
@@ -149,7 +157,7 @@ def authorize(store: Store, request: KvRequest[Any], command: _Command) -> _Comm
     ):
         return command  # nearly always
     _check(store, request, token, command)
-    return replace(command, owner=token.create_revision) if type(command) is GrantLease else command
+    return replace(command, owner=token.owner_id) if type(command) is GrantLease else command
 
 
 def _check(store: Store, request: KvRequest[Any], token: Token, command: Command | Get) -> None:

@@ -120,6 +120,10 @@ def format_of(command: Command) -> int:
 def _needs_past_format(command: Command) -> bool:
     if isinstance(command, Keyed):
         return _needs_past_format(command.command)
+    if isinstance(command, GrantLease):
+        return command.is_fenced or bool(command.owner_name)
+    if isinstance(command, Acquire | CreateToken):
+        return bool(command.owner if isinstance(command, Acquire) else command.heir_of)
     return isinstance(command, Rewrite | PastCommand)
 
 
@@ -304,7 +308,7 @@ def _check_grant(command: GrantLease) -> None:
     session = command.session
     _check_numbers((command.ttl_ms, command.owner, *(() if session is None else (session.delay_ms, session.delay_ns))))
     texts = [command.name] if session is None else [command.name, session.ttl, session.node, " ".join(session.checks)]
-    if max(map(len, texts)) > MAX_NAME_CHARACTERS:
+    if max(map(len, [*texts, command.owner_name])) > MAX_NAME_CHARACTERS:
         raise WireError(f"a name has at most {MAX_NAME_CHARACTERS} characters")
 
 
@@ -316,6 +320,7 @@ def _check_acquire(command: Acquire) -> None:
     check_key(command.key)
     check_value(command.value)
     _check_id("a ticket", command.ticket)
+    _check_numbers((command.owner,))
     if not 0 < command.ttl_ms <= MAX_INT:
         raise WireError("a lock needs a ttl")
 
@@ -347,7 +352,7 @@ def check_flags(flags: Iterable[int]) -> None:
 
 def _check_create_token(command: CreateToken) -> None:
     _check_id("the name of a token", command.name)
-    _check_numbers((command.ttl_ms,))
+    _check_numbers((command.ttl_ms, command.heir_of))
     if len(command.digest) != MAX_FINGERPRINT_BYTES:
         raise WireError(f"the hash of a token has {MAX_FINGERPRINT_BYTES} bytes")
     if len(command.prefixes) > MAX_PREFIXES:

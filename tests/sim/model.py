@@ -285,7 +285,9 @@ class Model:
     def _lost(self, fence: Fence) -> FenceLost | None:
         lock = self._records.get(fence.key)
         created = None if lock is None else lock.create_revision
-        return None if created == fence.create_revision else FenceLost(fence.key, created)
+        since, holder = extras_of(lock).held_since, extras_of(lock).lease
+        holds = (holder and since == fence.create_revision) if since else created == fence.create_revision
+        return None if holds else FenceLost(fence.key, created)
 
     def _transact(self, revision: int, command: Transaction) -> Outcome:
         succeeded = all(map(self._holds, command.conditions))
@@ -333,6 +335,13 @@ class Model:
     def _put(self, revision: int, key: str, value: bytes, ttl_ms: int, extras: Extras = NO_EXTRAS) -> None:
         old = self._records.get(key)
         created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
+        had, is_acquired = extras_of(old), extras.lease and (extras.hold or extras.lock_index)
+        if had.held_since:
+            extras = replace(
+                extras, held_since=revision if extras.lease and extras.lease != had.lease else had.held_since
+            )
+        elif is_acquired and self.leases[extras.lease].is_fenced:
+            extras = replace(extras, held_since=revision)
         self._set(
             key, with_extras(Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0), extras)
         )
@@ -363,13 +372,15 @@ class Model:
                 if deletes:
                     self._set(key, None)
                 return DeleteDone(revision, deletes)
-            case CreateToken(name, digest, read_only, prefixes, ttl_ms):
-                token = Token(name, digest, revision, read_only, prefixes, ttl_ms)
+            case CreateToken(name, digest, read_only, prefixes, ttl_ms, heir_of):
+                token = Token(name, digest, revision, read_only, prefixes, ttl_ms, heir_of)
                 return TokenDone(revision, self.tokens.setdefault(name, token) is token)
             case RevokeToken(name):
                 return TokenDone(revision, self.tokens.pop(name, None) is not None)
-            case GrantLease(ttl_ms, name, owner, session):
-                self.leases[revision] = Lease(revision, ttl_ms, revision, name, owner, session)
+            case GrantLease(ttl_ms, name, owner, session, owner_name, is_fenced):
+                self.leases[revision] = Lease(
+                    revision, ttl_ms, revision, name, owner, session, False, owner_name, is_fenced
+                )
                 return LeaseDone(revision, revision, ttl_ms, 0)
         assert isinstance(command, RenewLease | RevokeLease), command
         return self._renew_or_revoke(revision, command)
@@ -473,7 +484,7 @@ class Model:
         elif step.verb == "lock":
             count = had.lock_index if had.lease == step.session else had.lock_index + 1
             extras = replace(self._attached(step.session), flags=step.flags, lock_index=count)
-        if old is None or (old.value, old.ttl_ms, had) != (step.value, 0, extras):
+        if old is None or (old.value, old.ttl_ms, replace(had, held_since=0)) != (step.value, 0, extras):
             self._put(revision, step.key, step.value, 0, extras)
 
 

@@ -27,7 +27,7 @@ from minicloud.kv.commands import (
     Transaction,
     Verb,
 )
-from minicloud.kv.outcomes import Acquired, LeaseDone, NotAcquired, Outcome
+from minicloud.kv.outcomes import Acquired, LeaseDone, NotAcquired, Outcome, StepsDone
 from tests.sim.scripted import ScriptedClient
 
 MAX_ATTEMPTS = 3
@@ -102,12 +102,25 @@ class LeaseClient(_Tenant):
 class SessionClient(LeaseClient):
     """Locks keys with a session."""
 
+    _fence: Fence | None = None
+
     def _grant(self) -> GrantLease:
         session = Session(releases=self._random.random() < 0.5, delay_ms=self._random.choice((0, 300, 1000)))
-        return GrantLease(self._request.ttl_ms, session=session)
+        if self._random.random() < 0.3:
+            return GrantLease(self._request.ttl_ms, session=session)  # as before format 6
+        return GrantLease(self._request.ttl_ms, owner=1, session=session, owner_name="app", is_fenced=True)
 
     def _use(self, lease: int) -> Command:
         return Steps((self._step("lock", lease),)) if self._random.random() < 0.6 else self._any_steps(lease)
+
+    async def _propose(self, command: Command) -> Outcome | None:
+        """After each acquisition, write under the fence of the first one. That lock may be lost by then."""
+        outcome = await super()._propose(command)
+        if isinstance(outcome, StepsDone) and outcome.results and command.steps[0].verb == "lock":
+            _step, key, record = outcome.results[0]
+            self._fence = self._fence or Fence(key, record.revision)
+            await super()._propose(Put(self._key(), self._clients.new_value(), fence=self._fence))
+        return outcome
 
 
 class StepsClient(_Tenant):

@@ -60,6 +60,15 @@ def test_a_learner_that_is_down_costs_no_tolerance_but_is_not_healthy() -> None:
     assert (verdict.code, verdict.survives) == ("degraded", "Survives 1 failure")
 
 
+@pytest.mark.parametrize("kind", ["leases", "lock_waiters"])
+def test_the_verdict_names_the_token_that_holds_most_places(kind: str) -> None:
+    roomy = {"used": 79, "limit": 100, "owner": None, "owner_used": None}
+    assert codes(node("n1", places={kind: roomy})) == ["healthy"]
+    verdict = judge([node("n1", places={kind: {"used": 80, "limit": 100, "owner": "leaky", "owner_used": 75}})])
+    assert verdict.code == "crowded" and "The token leaky has 75" in verdict.text
+    assert ("lease revoke --owner leaky" in verdict.next_step) == (kind == "leases")
+
+
 def test_causes_come_before_effects_and_outages_before_warnings() -> None:
     first = node(
         "n1",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 
 import msgspec
@@ -10,20 +11,31 @@ from attrs import frozen
 from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, Response, Result, json_line, json_response
 from minicloud.http.problems import Code
-from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease
+from minicloud.kv.commands import Expire, GrantLease, RenewLease, RevokeLease
 from minicloud.kv.leases import Lease
 from minicloud.kv.outcomes import LeaseDone, NoLease, Outcome
+from minicloud.kv.owners import Owners
 from minicloud.kv.tokens import Token
 from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
-from minicloud.web.options import LEASE, REVISION, TTL, LeaderOptions, OptionKind, ReadOptions, integer, option
+from minicloud.web.options import (
+    LEASE,
+    REVISION,
+    TTL,
+    LeaderOptions,
+    OptionKind,
+    ReadOptions,
+    integer,
+    matching,
+    option,
+)
 from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest, has_body
-from minicloud.web.rights import any_token, check_owner, reaches, writes
+from minicloud.web.rights import any_token, check_owner, new_lease, reaches, writes
 from minicloud.web.routes.items import lease_number
 from minicloud.web.routes.reads import lazy_json, read
-from minicloud.web.routes.writes import IDEMPOTENCY_KEY, begin_write, propose
+from minicloud.web.routes.writes import IDEMPOTENCY_KEY, begin_write, on_leader, propose
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_NAME_CHARACTERS
@@ -51,6 +63,8 @@ class LeaseDocument(msgspec.Struct):
     ttl: str | None
     expires_in: str | None
     key_count: int
+    owner: str | None
+    """The token that has created it, see :mod:`minicloud.kv.owners`. None for the administrator."""
     keys: list[str] | msgspec.UnsetType = msgspec.UNSET
     """Not in a listing."""
 
@@ -61,6 +75,13 @@ class LeasesDocument(msgspec.Struct):
     leases: list[LeaseDocument]
     revision: int
     next_cursor: str | None
+
+
+class RevokedLeasesDocument(msgspec.Struct):
+    """Body of the response to DELETE /leases."""
+
+    revoked: int
+    revision: int
 
 
 def lease_of(site: Site, request: KvRequest) -> int:
@@ -81,6 +102,10 @@ _NAME = OptionKind(
     f"up to {MAX_NAME_CHARACTERS} printable characters",
     lambda text: text if len(text) <= MAX_NAME_CHARACTERS and text.isprintable() else None,
     {"type": "string", "maxLength": MAX_NAME_CHARACTERS},
+)
+_OWNER_PATTERN = "[A-Za-z0-9._-]{1,64}(:[0-9]{1,19})?"
+_OWNER = OptionKind(
+    "the name of a token", lambda text: text if re.fullmatch(_OWNER_PATTERN, text) else None, matching(_OWNER_PATTERN)
 )
 
 
@@ -113,7 +138,8 @@ def _begin_change(site: Site, request: KvRequest[LeaderOptions]) -> Response | N
 )
 def create_lease(site: Site, request: KvRequest[CreateLeaseOptions]) -> Result:
     """Create a lease."""
-    return propose(site, request, GrantLease(request.options.ttl_ms, request.options.name), _changed)
+    command = GrantLease(request.options.ttl_ms, request.options.name)
+    return propose(site, request, new_lease(site.node.cluster_format, request.token, command), _changed)
 
 
 @route(
@@ -148,6 +174,32 @@ def revoke_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     return propose(site, request, RevokeLease(lease_of(site, request)), _changed)
 
 
+@frozen
+class RevokeLeasesOptions(LeaderOptions):
+    """The options of DELETE /leases."""
+
+    owner: str = option(_OWNER, "The `owner` of the leases, as a listing shows it.")
+
+
+@route(
+    "DELETE", "/leases", Access.WRITER, options=RevokeLeasesOptions, returns=RevokedLeasesDocument, begin=_begin_change
+)
+@on_leader
+async def revoke_leases(site: Site, request: KvRequest[RevokeLeasesOptions]) -> Response:
+    """End all leases that a token has now, as if they had expired."""
+    node, options, revoked = site.node, request.options, 0
+    node.check_age()
+    await node.propose(Expire(), options.timeout_s)  # After it, this node's store has all earlier leases.
+    owners, newest = Owners(node.store).of_leases(options.owner), node.store.revision
+    # A lease that is renewed meanwhile outlasts its Expire, and is found again.
+    while found := [each for each in node.store.leases.after(0, MAX_PAGE_ITEMS, owners) if each.id <= newest]:
+        ending = node.store.leases.first_to_end((each.id, each.ttl_revision) for each in found)
+        await node.propose(Expire(leases=ending), options.timeout_s)
+        revoked += sum(node.store.leases.get(lease_id) is None for lease_id, _ttl_revision in ending)
+    site.log_change(request, f"revoked {revoked} leases of the token {options.owner!r}")
+    return json_response(RevokedLeasesDocument(revoked, node.store.revision))
+
+
 def _changed(site: Site, command: object, outcome: Outcome) -> Response:
     if not isinstance(outcome, LeaseDone):
         raise rejected(outcome)
@@ -164,6 +216,7 @@ class ListLeasesOptions(ReadOptions):
 
     limit: int = option(integer(1, MAX_PAGE_ITEMS), "Leases per page.", DEFAULT_PAGE_ITEMS)
     cursor: int = option(REVISION, "The `next_cursor` of the previous page.", 0)
+    owner: str = option(_OWNER, "Only the leases of this token.", "")
 
 
 @route("GET", "/leases", Access.READER, options=ListLeasesOptions, returns=LeasesDocument, rights=any_token)
@@ -174,8 +227,12 @@ def list_leases(site: Site, request: KvRequest[ListLeasesOptions]) -> Result:
 
 
 def _page(node: Node, token: Token | None, options: ListLeasesOptions) -> bytes:
-    found = node.store.leases.after(options.cursor, options.limit + 1, None if token is None else token.create_revision)
-    shown = [_document(node, lease) for lease in found[: options.limit]]
+    names = Owners(node.store)
+    owners = names.of_leases(options.owner) if options.owner else None
+    if token is not None:
+        owners = {token.owner_id} if owners is None else owners & {token.owner_id}
+    found = node.store.leases.after(options.cursor, options.limit + 1, owners)
+    shown = [_document(node, names, lease) for lease in found[: options.limit]]
     next_cursor = str(shown[-1].id) if len(found) > len(shown) else None
     return json_line(LeasesDocument(shown, node.store.revision, next_cursor))
 
@@ -199,14 +256,16 @@ def _show(node: Node, token: Token | None, lease_id: int, header_lines: bytes) -
     if lease is None:
         raise rejected(NoLease(lease_id))
     check_owner(token, lease)
-    shown = _document(node, lease)
+    shown = _document(node, Owners(node.store), lease)
     # The administrator may have attached keys that the token does not reach.
     shown.keys = [key for key in node.store.leases.keys_of(lease_id) if reaches(token, key)]
     return json_response(shown, header_lines=NO_STORE + header_lines)
 
 
-def _document(node: Node, lease: Lease) -> LeaseDocument:
+def _document(node: Node, owners: Owners, lease: Lease) -> LeaseDocument:
     left_s = node.ends_in(lease)
     expires_in = None if left_s is None else format_ttl(left_s)
     key_count = node.store.leases.count_keys(lease.id)
-    return LeaseDocument(lease.id, lease.name, _ttl_text(lease.ttl_ms), expires_in, key_count)
+    return LeaseDocument(
+        lease.id, lease.name, _ttl_text(lease.ttl_ms), expires_in, key_count, owners.name_of(lease.owner)
+    )

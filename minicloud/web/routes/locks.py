@@ -27,6 +27,7 @@ from minicloud.web.routes.writes import DeleteDocument, begin_write, on_leader
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 from minicloud.wire.fields import is_id
+from minicloud.wire.handshake import PAST_FORMAT
 
 _TICKET = OptionKind(
     "1 to 64 letters, digits, dots, underscores and hyphens",
@@ -135,7 +136,8 @@ async def _take_turn(site: Site, request: KvRequest[AcquireOptions], wait_s: flo
         else:
             site.lock_waits.take(request, may_exceed=node.store.has_turn(key, ticket))
     mode = options.mode if options.ticket or wait_s else "try"
-    command = authorize(node.store, request, Acquire(key, request.body, options.ttl_ms, ticket, mode))
+    owner = 0 if request.token is None or node.cluster_format < PAST_FORMAT else request.token.owner_id
+    command = authorize(node.store, request, Acquire(key, request.body, options.ttl_ms, ticket, mode, owner))
     outcome = None
     try:
         outcome = await node.acquire(command, wait_s, options.timeout_s)

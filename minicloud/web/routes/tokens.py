@@ -7,11 +7,12 @@ from typing import Annotated, ClassVar
 
 import msgspec
 from attrs import frozen
+from msgspec.structs import replace
 
 from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, Response, Result, json_response
 from minicloud.http.problems import Code, Problem
-from minicloud.kv.commands import CreateToken, RevokeToken
+from minicloud.kv.commands import CreateToken, Expire, RevokeToken
 from minicloud.kv.keys import prefix_problem
 from minicloud.kv.outcomes import TokenDone
 from minicloud.kv.tokens import Token
@@ -50,6 +51,8 @@ class TokenBody(msgspec.Struct, forbid_unknown_fields=True):
         tuple[Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)], ...], msgspec.Meta(max_length=MAX_PREFIXES)
     ] = ()
     ttl: Ttl = msgspec.field(default_factory=msgspec.Raw)
+    replaces: str | None = None
+    """A token whose leases and waiters the new one shares. It is read-only if that one is, and by default has its prefixes."""
 
 
 class TokenDocument(msgspec.Struct):
@@ -97,7 +100,7 @@ def _begin(site: Site, request: KvRequest) -> None:
     options=TokenOptions,
     body=TokenBody,
     returns=NewTokenDocument,
-    otherwise=(Code.TOKEN_EXISTS, Code.TOO_MANY),
+    otherwise=(Code.TOKEN_NOT_FOUND, Code.TOKEN_EXISTS, Code.TOO_MANY),
     begin=_begin,
 )
 @on_leader
@@ -114,6 +117,14 @@ async def create_token(site: Site, request: KvRequest[TokenOptions]) -> Response
             raise Code.BAD_BODY(f"prefixes: {problem}")
     prefixes, lasts_ms = tuple(dict.fromkeys(body.prefixes)), ttl_ms(text_of("ttl", body.ttl))
     command = CreateToken(body.name, digest_of(secret.encode("ascii")), body.read_only, prefixes, lasts_ms)
+    if body.replaces is not None:
+        await site.node.propose(
+            Expire(), request.options.timeout_s
+        )  # After it, this node's store has all earlier tokens.
+        if (old := site.node.store.tokens.get(body.replaces)) is None:
+            raise _not_found()
+        prefixes = prefixes or old.prefixes
+        command = replace(command, read_only=body.read_only or old.read_only, prefixes=prefixes, heir_of=old.owner_id)
     # If this process was just paused, the request may be old and could bring back a name that was revoked since.
     site.node.check_age()
     outcome = await site.node.propose(command, request.options.timeout_s)
@@ -125,6 +136,7 @@ async def create_token(site: Site, request: KvRequest[TokenOptions]) -> Response
     expires_in = format_ttl(command.ttl_ms / 1000) if command.ttl_ms else None
     keys = " and ".join(map(repr, command.prefixes)) or "all keys"
     rights = f"{'read-only' if command.read_only else 'read and write'}, {keys}, ttl {expires_in or 'none'}"
+    rights += f", replaces {body.replaces!r}" if body.replaces else ""
     site.log_change(request, f"created the token {command.name!r} ({rights})")
     return json_response(
         NewTokenDocument(command.name, command.read_only, list(prefixes), outcome.revision, expires_in, secret)

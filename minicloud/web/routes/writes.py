@@ -148,7 +148,7 @@ def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -
     # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
     # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
-    owner = "" if request.token is None else f"{request.token.create_revision}\t"
+    owner = "" if request.token is None else f"{request.token.owner_id}\t"
     fingerprint = blake2b(_encode_command(command), digest_size=_FINGERPRINT_BYTES).digest()
     return Keyed(owner + idempotency_key.decode("ascii") + suffix, fingerprint, command)
 

@@ -155,6 +155,19 @@ tests:
           - {labels: 'ALERTS{alertname="MinicloudStoreNearlyFull", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
       - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}
 
+  - name: an application leaks leases, and they are revoked
+    interval: 1m
+    input_series:
+      - {series: 'kv_places_used_ratio{job="minicloud", instance="node1:9001", kind="leases"}', values: '0.79x4 stale _x3 0x4'}
+      - {series: 'kv_places_used_ratio{job="minicloud", instance="node1:9001", kind="leases", owner="leaky"}', values: '_x5 0.8x3 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudPlacesNearlyTaken", alertstate="firing", severity="warning", job="minicloud", kind="leases", owner="leaky"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}
+
   - name: with large values, the log is judged by its size
     interval: 15s
     input_series:

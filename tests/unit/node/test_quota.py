@@ -22,7 +22,7 @@ from minicloud.kv.commands import (
     Transaction,
 )
 from minicloud.kv.outcomes import PreconditionNotMet
-from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, staged_bytes, store_bytes
+from minicloud.kv.sizes import KEY_OVERHEAD_BYTES, TIMER_BYTES, staged_bytes, store_bytes
 from minicloud.node import quota
 from minicloud.node.errors import NodeError, OutcomesFull, Overloaded, ResultsFull, StoreFull
 from minicloud.node.settings import MemoryBudget
@@ -162,7 +162,7 @@ def test_writes_resume_after_a_delete_or_an_expiry():
 
 def test_locks_end_at_the_reserve_and_can_still_be_renewed(full):
     granted = accepted(full, *[lock(f"lock{number:02}") for number in range(99)])
-    assert sum(granted) == quota.MIN_RESERVE_BYTES // (KEY_OVERHEAD_BYTES + 12)
+    assert sum(granted) == quota.MIN_RESERVE_BYTES // (KEY_OVERHEAD_BYTES + TIMER_BYTES + 12)
     held = Fence("lock", leader_of(full).node.store.get("lock").create_revision)
     assert accepted(full, Put("lock", b"holder", ttl_ms=600_000, fence=held), lock("another")) == [True, False]
 
@@ -241,7 +241,7 @@ def test_the_smallest_voter_decides_and_a_voter_without_a_limit_is_ignored():
     add(world, "n4", voter=False)
     settle(world)
     fill(world)
-    assert run(world, Put("a", b""))[0].voter == "n3"
+    assert "the limit of node n3" in run(world, Put("a", b""))[0].detail
     assert {process.node.status().max_store_bytes for process in world.up} == {LIMIT}
     world.kill("n3")
     assert accepted(world, Put("a", b"")) == [False]
@@ -266,7 +266,7 @@ def test_a_larger_store_opens_and_has_a_reserve_for_locks():
 def test_a_backup_must_fit_by_itself(full):
     part = LIMIT + quota.MIN_RESERVE_BYTES - KEY_OVERHEAD_BYTES - 1
     assert accepted(full, Stage("r", 0, (("a", b"v" * part, 0),)), Stage("r", 1, (("b", b"", 0),))) == [True, False]
-    assert run(full, Stage("r", 1, (("b", b"", 0),)))[0].is_restore
+    assert "The backup needs more" in run(full, Stage("r", 1, (("b", b"", 0),)))[0].detail
     assert accepted(full, Stage("s", 0, (("a", b"v" * 19_000, 0),))) == [True]
     staged = staged_bytes(leader_of(full).node.store)
     assert accepted(full, Restore("s", 1), put_of("b", 1000)) == [True, False]

@@ -51,6 +51,7 @@ READS = {
         ("/kv?stale&keys_only", NDJSON),
     ],
     "GET /leases": [("/leases", {}), ("/leases?stale", {})],
+    "GET /locks": [("/locks", {}), ("/locks?stale", {})],
     "GET /leases/{lease}": [("/leases/{lease}", {})],
     "GET /watch": [
         ("/watch", {}),
@@ -84,6 +85,7 @@ WRITES = {
         ("/txn", JSON, b'{"then":[{"put":{"key":"new","value":"x"}},{"delete":{"key":"hidden"}}]}'),
     ],
     "POST /leases": [("/leases?ttl=5s", {}, b"")],
+    "DELETE /leases": [("/leases?owner=app", {}, b"")],
     "PUT /leases/{lease}": [("/leases/{lease}", {}, b"")],
     "DELETE /leases/{lease}": [("/leases/{lease}", {}, b"")],
     "POST /locks/{key}": [("/locks/new?ttl=5s", {}, b"x"), ("/locks/new?ttl=5s&ticket=a&wait=0", {}, b"x")],

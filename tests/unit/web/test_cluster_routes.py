@@ -85,6 +85,7 @@ def test_raft_status_of_the_leader(world):
         "store_bytes",
         "max_store_bytes",
         "memory_limit_bytes",
+        "places",
         "cluster_id",
         "other_clusters",
         "refused_ids",

@@ -111,6 +111,8 @@ CASES = {
     ],
     "POST /leases": [Case("new", "/leases?ttl=1h")],
     "GET /leases": [Case("filtered", "/leases"), Case("filtered", "/leases?limit=1&stale")],
+    "DELETE /leases": [Case("admin", "/leases?owner=app")],
+    "GET /locks": [Case("read", "/locks?prefix=@"), Case("all", "/locks"), Case("all", "/locks?prefix=app")],
     "GET /leases/{lease}": [Case("own", "/leases/<lease>")],
     "PUT /leases/{lease}": [Case("own", "/leases/<lease>")],
     "DELETE /leases/{lease}": [Case("own", "/leases/<lease>")],

@@ -1,0 +1,108 @@
+"""``GET /locks``: who holds each lock, and who waits for it. It shows no ticket, because a ticket can release its lock."""
+
+from __future__ import annotations
+
+from functools import partial
+from heapq import nsmallest
+from itertools import islice
+
+import msgspec
+from attrs import frozen
+
+from minicloud.durations import format_ttl
+from minicloud.http.messages import NO_STORE, Response, Result, json_response
+from minicloud.kv.owners import Owners
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import extras_of, fence_of
+from minicloud.kv.tokens import Token
+from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.node.node import Node
+from minicloud.web.limits import DEFAULT_PAGE_ITEMS
+from minicloud.web.options import PART_OF_KEY, ReadOptions, integer, option
+from minicloud.web.request import KvRequest
+from minicloud.web.rights import check_read
+from minicloud.web.routes.reads import read
+from minicloud.web.routing import Access, route
+from minicloud.web.site import Site
+
+MAX_HOLDER_BYTES = 256
+"""How much of a lock's value is shown. It usually names a machine and a process."""
+
+MAX_SHOWN_WAITERS = 20
+"""How many waiters of each lock are shown, so that a page stays small."""
+
+
+class WaiterDocument(msgspec.Struct):
+    """A place in the queue of a lock."""
+
+    owner: str | None
+
+
+class ListedLockDocument(msgspec.Struct):
+    """A lock that is held, or that has waiters."""
+
+    key: str
+    waiter_count: int
+    waiters: list[WaiterDocument]
+    """The first ones, in order."""
+    holder: str | None = None
+    """The beginning of the key's value, as UTF-8. None if the lock is free."""
+    fence: str | None = None
+    expires_in: str | None = None
+    lease: int | None = None
+    """The session that holds it."""
+    owner: str | None = None
+    """The owner of that session."""
+
+
+class LocksDocument(msgspec.Struct):
+    """A page of locks, in the order of their keys."""
+
+    locks: list[ListedLockDocument]
+    revision: int
+    next_cursor: str | None
+
+
+@frozen
+class ListLocksOptions(ReadOptions):
+    """The options of GET /locks."""
+
+    prefix: str = option(PART_OF_KEY, "Only locks whose keys begin with this.", "")
+    limit: int = option(integer(1, MAX_PAGE_ITEMS), "Locks per page.", DEFAULT_PAGE_ITEMS)
+    cursor: str = option(PART_OF_KEY, "The `next_cursor` of the previous page.", "")
+
+
+def _reads_prefix(token: Token, request: KvRequest[ListLocksOptions]) -> None:
+    check_read(token, request.options.prefix, is_prefix=True)
+
+
+@route("GET", "/locks", Access.READER, options=ListLocksOptions, returns=LocksDocument, rights=_reads_prefix)
+def list_locks(site: Site, request: KvRequest[ListLocksOptions]) -> Result:
+    """List the locks that were taken through /locks or with a session, and their waiters."""
+    return read(site.node, request, request.options, partial(_page, site.node, request.options))
+
+
+def _page(node: Node, options: ListLocksOptions, header_lines: bytes) -> Response:
+    queues, wanted = node.store.queues, options.limit + 1
+    held = [key for key, _ in islice(queues.held.items(KeyRange(options.prefix, after=options.cursor)), wanted)]
+    awaited = [key for key in queues.locks if key.startswith(options.prefix) and key > options.cursor]
+    keys, owners = nsmallest(wanted, {*held, *awaited}), Owners(node.store)
+    shown = [_document(node, owners, key) for key in keys[: options.limit]]
+    document = LocksDocument(shown, node.store.revision, shown[-1].key if len(keys) == wanted else None)
+    return json_response(document, header_lines=NO_STORE + header_lines)
+
+
+def _document(node: Node, owners: Owners, key: str) -> ListedLockDocument:
+    store = node.store
+    waiters, record = store.queues.waiters(key), store.get(key)
+    first = [WaiterDocument(owners.name_of(each.owner)) for each in islice(waiters, MAX_SHOWN_WAITERS)]
+    shown = ListedLockDocument(key, len(waiters), first)
+    if record is not None:
+        shown.holder = record.value[:MAX_HOLDER_BYTES].decode("utf-8", "replace")
+        shown.fence = None if (number := fence_of(record)) is None else f"{key}:{number}"
+        left_s, lease = node.expires_in(key, record), store.leases.get(extras_of(record).lease)
+        if lease is not None:
+            left_s = node.ends_in(lease) if left_s is None else left_s
+            shown.lease, shown.owner = lease.id, owners.name_of(lease.owner)
+        shown.expires_in = None if left_s is None else format_ttl(left_s)
+    return shown
