@@ -25,7 +25,7 @@ class NodeGauges(Collector):
         """Return the gauges with their current values."""
         status = self.node.status()
         yield _gauge("raft_is_leader", "1 if this node leads.", status.is_leader)
-        yield _gauge("raft_has_leader", "1 if this node knows a leader.", status.leader is not None)
+        yield _gauge("raft_has_leader", "1 if this node knows a leader.", status.leader_id is not None)
         yield _gauge("raft_term", "The current term.", status.term)
         yield _gauge("raft_commit_index", "Highest log index known to be committed.", status.commit_index)
         yield _gauge("raft_applied_index", "Highest log index applied to this node's store.", status.applied_index)

@@ -42,7 +42,8 @@ class Node:
         return NodeStatus(
             node_id="node1",
             state=self.state,
-            leader=NODE1 if self.state == "Leader" else None,
+            is_leader=self.state == "Leader",
+            leader_id="node1" if self.state == "Leader" else None,
             term=3,
             commit_index=10,
             applied_index=9,
@@ -57,7 +58,6 @@ class Node:
             instance_id="i",
             configuration=Configuration((NODE1, NODE2, NODE3)),
             configuration_index=1,
-            committed_configuration=Configuration((NODE1, NODE2, NODE3)),
         )
 
     def members(self) -> list[MemberStatus]:
