@@ -7,9 +7,6 @@ The timers count only the time in which the cluster has a leader, see :mod:`mini
 
 Timers run in two *lanes*: one for locks, leases and tokens, and one for all other keys. Each lane has its own share of every tick and of
 every Expire, so no import delays the end of a lock.
-
-``UnfinishedRestore`` drops the keys that a stalled restore has uploaded so far. A restore stalls when its client disconnects or
-the leader changes.
 """
 
 from __future__ import annotations
@@ -23,11 +20,10 @@ from typing import TypeAlias
 
 from msgspec import Struct
 from twisted.internet.defer import Deferred
-from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import Abandon, Command, Expire
+from minicloud.kv.commands import Command, Expire
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import ExpireDone, Outcome
@@ -66,13 +62,6 @@ Timed: TypeAlias = Record | Lease | Token
 
 _VITAL, _BULK = _LANES = "v", "b"
 _PLACE_DIGITS = 20
-
-
-SILENCE_S = 60.0
-"""How long a restore may go without new keys. It is then abandoned, to free memory on every node."""
-
-
-_log = Logger()
 
 
 class _Timer(Struct, frozen=True, gc=False):
@@ -267,36 +256,3 @@ def _take(names: list[str], count: int) -> dict[str, None]:
 def _place(lane: str, due_s: float, key: str) -> str:
     """Return a string that sorts by lane, then by time, to the millisecond, and then by key."""
     return f"{lane}{max(0, int(due_s * 1000)):0{_PLACE_DIGITS}}{key}"
-
-
-class UnfinishedRestore:
-    """Measures how long the current restore has been stalled. Only the leader abandons a restore."""
-
-    def __init__(
-        self, raft: Raft, propose: Callable[[Command, float], Deferred[Outcome]], now: Callable[[], float]
-    ) -> None:
-        self._raft = raft
-        self._propose = propose
-        self._now = now
-        self._seen: tuple[int, str, int] | None = None
-        """The term, restore id and key count at the previous tick."""
-        self._since_s = 0.0
-        """When ``_seen`` last changed."""
-
-    def tick(self, store: Store) -> None:
-        """Propose to drop the keys of a stalled restore. Called at each tick."""
-        staged = store.staged
-        if staged is None:
-            return
-        found = (self._raft.current_term, staged.restore_id, staged.records.count)
-        if found != self._seen:
-            self._seen, self._since_s = found, self._now()
-        elif self._raft.role is Role.LEADER and self._now() - self._since_s > SILENCE_S:
-            _log.warn("dropping the {count} keys of an unfinished restore", count=staged.records.count)
-            self._seen = None
-            self._propose(Abandon(staged.restore_id), DEFAULT_TIMEOUT_S).addErrback(_is_expected)
-
-
-def _is_expected(failure: Failure) -> None:
-    """Ignore a NodeError: ``tick`` proposes the Abandon again after SILENCE_S."""
-    failure.trap(NodeError)

@@ -25,11 +25,12 @@ from minicloud.node.admission import Lobby, Pauses, too_old
 from minicloud.node.conditions import Conditions
 from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, fire
-from minicloud.node.expiry import Expiry, UnfinishedRestore
+from minicloud.node.expiry import Expiry
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.membership import Membership
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
+from minicloud.node.restores import UnfinishedRestore
 from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.node.shares import Shares
 from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members_of, status_of

@@ -39,7 +39,7 @@ SWEEP_S = 0.25
 
 
 @define(eq=False)
-class _Request:
+class _Acquisition:
     """A call of :meth:`Waiters.acquire`."""
 
     command: Acquire
@@ -51,11 +51,11 @@ class _Request:
 
 
 @define(eq=False)
-class _Lock:
+class _Contenders:
     """The requests for one key, by ticket. A ticket has several if its client has left a node that does not respond."""
 
     watch: Watch
-    requests: dict[str, list[_Request]] = field(factory=dict)
+    requests: dict[str, list[_Acquisition]] = field(factory=dict)
 
 
 class Waiters:
@@ -67,7 +67,7 @@ class Waiters:
         self._driver = driver
         self._submit = submit
         self._reactor = reactor
-        self._locks: dict[str, _Lock] = {}
+        self._locks: dict[str, _Contenders] = {}
         self._absent_since_s: dict[Waiter, float] = {}
         self._leaving: set[str] = set()
         """The keys for which a Leave is under way."""
@@ -77,11 +77,11 @@ class Waiters:
         """See Node.acquire."""
         check_command(command)
         key, store = command.key, self._driver.store
-        request = _Request(command, timeout_s, self._reactor.seconds() + wait_s)
+        request = _Acquisition(command, timeout_s, self._reactor.seconds() + wait_s)
         request.done = Deferred(lambda _done: self._forget(request))
         if key not in self._locks:
             keys = WatchedKeys(key, is_prefix=False)
-            self._locks[key] = _Lock(self._driver.watches.add(keys, None, partial(self._serve, key)))
+            self._locks[key] = _Contenders(self._driver.watches.add(keys, None, partial(self._serve, key)))
         self._locks[key].requests.setdefault(command.ticket, []).append(request)
         self._absent_since_s.pop(Waiter(key, command.ticket), None)
         # A client that goes on waiting needs no log entry. But a Leave under way may be about to remove its ticket.
@@ -95,19 +95,19 @@ class Waiters:
     def _leads(self) -> bool:
         return self._driver.raft.role is Role.LEADER and self._driver.rejection() is None
 
-    def _applied(self, request: _Request, outcome: Outcome | NodeError) -> None:
+    def _applied(self, request: _Acquisition, outcome: Outcome | NodeError) -> None:
         is_queued = isinstance(outcome, NotAcquired) and outcome.is_queued
         if is_queued and not request.done.called and self._reactor.seconds() < request.until_s:
             self._wait(request)
         else:
             self._end(request, outcome)
 
-    def _wait(self, request: _Request) -> None:
+    def _wait(self, request: _Acquisition) -> None:
         left_s = max(0.0, request.until_s - self._reactor.seconds())
         request.timer = self._reactor.callLater(left_s, self._give_up, request)
         self._serve(request.command.key)
 
-    def _give_up(self, request: _Request) -> None:
+    def _give_up(self, request: _Acquisition) -> None:
         self._end(request, self._driver.store.not_acquired(request.command.key, request.command.ticket))
 
     def _serve(self, key: str) -> None:
@@ -117,23 +117,23 @@ class Waiters:
             for request in list(lock.requests.get(store.queues.first(key) or "", ())):
                 self._resume(request)
 
-    def _resume(self, request: _Request) -> None:
+    def _resume(self, request: _Acquisition) -> None:
         if request.timer is not None:
             self._stop_timer(request)
             self._submit(replace(request.command, mode="resume"), request.timeout_s, partial(self._applied, request))
 
     @staticmethod
-    def _stop_timer(request: _Request) -> None:
+    def _stop_timer(request: _Acquisition) -> None:
         if request.timer is not None and request.timer.active():
             request.timer.cancel()
         request.timer = None
 
-    def _end(self, request: _Request, result: Outcome | NodeError) -> None:
+    def _end(self, request: _Acquisition, result: Outcome | NodeError) -> None:
         if not request.done.called:
             self._forget(request)
             fire(request.done, result)
 
-    def _forget(self, request: _Request) -> None:
+    def _forget(self, request: _Acquisition) -> None:
         self._stop_timer(request)
         key, ticket = request.command.key, request.command.ticket
         lock = self._locks[key]
@@ -143,7 +143,7 @@ class Waiters:
         if not lock.requests:
             self._locks.pop(key).watch.stop()
 
-    def _waiting(self) -> list[_Request]:
+    def _waiting(self) -> list[_Acquisition]:
         requests = (each for lock in self._locks.values() for of_ticket in lock.requests.values() for each in of_ticket)
         return [request for request in requests if request.timer is not None]
 

@@ -37,14 +37,14 @@ FOR_PEERS = FOR_HTTPS | {"clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
 @frozen
-class Expiry:
+class CertificateExpiry:
     """The end of some certificates, in Unix time."""
 
     at: float
     warn_at: float
 
     @classmethod
-    def of(cls, certificates: Sequence[x509.Certificate]) -> Expiry:
+    def of(cls, certificates: Sequence[x509.Certificate]) -> CertificateExpiry:
         """Return when the first one expires, and when the first warning is due."""
         spans = [(each.not_valid_before_utc.timestamp(), each.not_valid_after_utc.timestamp()) for each in certificates]
         warnings = (end - min(CERTIFICATE_WARNING_S, (end - start) * WARNING_SHARE) for start, end in spans)
@@ -66,14 +66,14 @@ class Chain:
         return cls(x509.load_pem_x509_certificates(certificate_file.read_bytes()), authorities)
 
     @property
-    def expiry(self) -> Expiry:
+    def expiry(self) -> CertificateExpiry:
         """The end of ``certificates``."""
-        return Expiry.of(self.certificates)
+        return CertificateExpiry.of(self.certificates)
 
     @property
-    def authority_expiry(self) -> Expiry | None:
+    def authority_expiry(self) -> CertificateExpiry | None:
         """When the CA that signed the chain expires; None if it is not in ``authorities``. Other CAs do not matter to this node."""
-        return Expiry.of(issuer) if (issuer := self._issuer()) else None
+        return CertificateExpiry.of(issuer) if (issuer := self._issuer()) else None
 
     def _issuer(self) -> list[x509.Certificate]:
         """Return the newest certificate of the CA that signed the chain, or none."""

@@ -26,7 +26,7 @@ from minicloud.config.secret_files import read_secrets
 from minicloud.errors import StartError
 from minicloud.peer.proofs import secret_from_token
 from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
-from minicloud.service.certificates import FOR_HTTPS, FOR_PEERS, Chain, Expiry, names_host, names_node
+from minicloud.service.certificates import FOR_HTTPS, FOR_PEERS, CertificateExpiry, Chain, names_host, names_node
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 
 LOOK_INTERVAL_S = 0.5
@@ -93,7 +93,7 @@ class Credentials:
         self._chains: dict[str, Chain] = {}
         """The certificates in use, by the prefix of their settings under ``tls``."""
         self._warned_at_s: dict[tuple[str, float], float] = {}
-        self.expiries: dict[str, Expiry] = {}
+        self.expiries: dict[str, CertificateExpiry] = {}
         """When the certificates in use expire, by their setting under ``tls``."""
         self._looking = LoopingCall(self._look)
         self._looking.clock = clock

@@ -24,7 +24,7 @@ _KIND = "record"
 Record = TypeVar("Record", bound=Struct)
 
 
-class _Envelope(Struct):
+class _OwnedRecord(Struct):
     instance_id: str
     content: Raw
 
@@ -44,7 +44,7 @@ def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -
         return None
     payload = only_payload(data, _KIND, file)
     try:
-        envelope = msgspec.json.decode(payload, type=_Envelope)
+        envelope = msgspec.json.decode(payload, type=_OwnedRecord)
         return msgspec.json.decode(envelope.content, type=kind) if envelope.instance_id == instance_id else None
     except msgspec.DecodeError:
         raise Damaged(file, 0, "it holds another kind of record") from None
@@ -52,7 +52,7 @@ def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -
 
 def write_record(files: Files, name: str, instance_id: str, record: Struct) -> None:
     """Write a record to disk atomically. Raises DiskFull, OSError."""
-    payload = msgspec.json.encode(_Envelope(instance_id, Raw(msgspec.json.encode(record))))
+    payload = msgspec.json.encode(_OwnedRecord(instance_id, Raw(msgspec.json.encode(record))))
     replace_whole(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload))
 
 

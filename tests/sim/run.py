@@ -11,7 +11,7 @@ from twisted.logger import globalLogPublisher
 
 from minicloud.identity import participation
 from minicloud.kv import groups, ordered, past, past_reads, store, watch_buffer
-from minicloud.node import driver, expiry, membership, quota, reads, snapshot_transfer, snapshots, waiters, watches
+from minicloud.node import driver, membership, quota, reads, restores, snapshot_transfer, snapshots, waiters, watches
 from minicloud.peer.links import BAR_S
 from minicloud.raft import log, replication
 from minicloud.raft.configuration import Suffrage
@@ -69,7 +69,7 @@ SMALL_LIMITS = {
     (snapshot_transfer, "MAX_CHUNK_BYTES"): 500,
     (snapshots, "FORGET_S"): 0.3,
     (snapshots, "KEPT_INTERVALS"): 1,
-    (expiry, "SILENCE_S"): SILENCE_S,
+    (restores, "SILENCE_S"): SILENCE_S,
     (waiters, "GRACE_S"): 0.5,
     (waiters, "ABSENCE_S"): 1.5,
 }

@@ -8,7 +8,7 @@ from minicloud.kv.commands import Abandon, Put, Restore, Stage
 from minicloud.kv.outcomes import RestoreDone, RestoreLost, StageDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node import expiry
+from minicloud.node import restores
 from minicloud.node.errors import HistoryCompacted
 from tests.sim.stage import (
     ELECTION_S,
@@ -127,7 +127,7 @@ def test_watchers_on_all_nodes_must_start_over_after_a_restore():
 
 
 def test_the_keys_of_an_abandoned_restore_are_dropped(monkeypatch):
-    monkeypatch.setattr(expiry, "SILENCE_S", 1.0)
+    monkeypatch.setattr(restores, "SILENCE_S", 1.0)
     world = start()
     for part in PARTS[:3]:
         propose(world, part)
