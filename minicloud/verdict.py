@@ -35,6 +35,7 @@ GUIDES = {
     "data_lost": "docs/operations.md#when-a-data-folder-is-deleted",
     "two_clusters": "docs/operations.md#two-clusters",
     "wrong_secret": "docs/operations.md#change-the-token-or-the-secret",
+    "wrong_certificate": "docs/security.md#tls",
     "wrong_data_folder": "docs/operations.md#copied-machines",
     "not_a_member": "docs/operations.md#add-a-node",
     "disk_full": "docs/operations.md#when-a-disk-is-full",
@@ -137,6 +138,7 @@ def judge(nodes: Sequence[Observed]) -> Verdict:
     found = [
         *_clusters(nodes),
         *_secrets(nodes, leader),
+        *_tls(nodes),
         *_folders(nodes, up),
         *_problems(nodes),
         *_quorum(members, leader, up),
@@ -332,6 +334,17 @@ def _secrets(nodes: Sequence[Observed], leader: Observed | None) -> Iterator[Ver
         yield Verdict("wrong_secret", "bad", "Wrong secret", _quote(refused), step)
 
 
+def _tls(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    causes = ("tls", "wrong_certificate")
+    links = {
+        tuple(sorted((node.node_id, peer))) for node in nodes for each in causes for peer in _failed_links(node, each)
+    }
+    if links:
+        text = " ".join(f"TLS fails between {one} and {other}." for one, other in sorted(links))
+        step = "Their logs say why, after 'no link with'. Correct tls.peer_cert, peer_key or peer_ca."
+        yield Verdict("wrong_certificate", "bad", "Wrong certificate", text, step)
+
+
 def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterator[Verdict]:
     if lost := _with_problem(nodes, "data_lost"):
         step = f"Stop no node before you have run cloudctl backup --stale FILE. Then restart {_names(lost)}."
@@ -355,7 +368,16 @@ def _folders(nodes: Sequence[Observed], up: Mapping[str, bool | None]) -> Iterat
 
 def _problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     """Yield the problems that no other finding covers, including those of older and newer versions."""
-    covered = ("data_lost", "two_clusters", "copy", "displaced", "wrong_token", "disk_full", "leader_unreachable")
+    covered = (
+        "data_lost",
+        "two_clusters",
+        "copy",
+        "displaced",
+        "wrong_token",
+        "cannot_join",
+        "disk_full",
+        "leader_unreachable",
+    )
     others = [node for node in nodes if node.text("problem_code") not in covered]
     if removed := [node for node in others if node.text("state") == "Removed"]:
         text = _quote(removed) if removed[0].text("problem") else f"The cluster has removed {_names(removed)}."
@@ -363,6 +385,8 @@ def _problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     if refusing := [node for node in others if node.text("problem") and node not in removed]:
         step = f"Until that is solved, {_names(refusing)} can serve only reads with ?stale."
         yield Verdict("suspended", "bad", "Suspended", _quote(refusing), f"Do what the message says. {step}")
+    if kept_out := _with_problem(nodes, "cannot_join"):
+        yield Verdict("no_cluster", "bad", "Cannot join", _quote(kept_out), "Correct that; the node keeps trying.")
     if cut_off := _with_problem(nodes, "leader_unreachable"):
         step = "Set the leader's advertise_addr to an address that the other nodes can reach."
         yield Verdict("cannot_forward", "warn", "Cannot forward writes", _quote(cut_off), step)

@@ -144,7 +144,10 @@ class ClusterFolder:
         }
         config = _TEMPLATE.format_map({key: json.dumps(value, default=str) for key, value in values.items()})
         files = {_CONFIG: config.encode()}
-        names = {"https": [host_name(each) for each in (address.host, *aliases)], "peer": [x509.DNSName(name)]}
+        names: dict[str, list[x509.GeneralName]] = {
+            "https": [host_name(each) for each in (address.host, *aliases)],
+            "peer": [x509.DNSName(name)],
+        }
         for kind, usage in _USAGES.items():
             key = new_key()
             files[f"{kind}-key.pem"] = pem(key)

@@ -336,7 +336,9 @@ def why_it_failed(error: BaseException | None) -> HandshakeFailed:
         return CertificateRefused(f"its TLS certificate is not valid for this host name ({remedy})")
     words = _message(error)
     if "certificate verify failed" in words:
-        remedy = "to trust your own authority, set SSL_CERT_FILE for cloudctl, or tls.ca in a node's config"
+        remedy = (
+            "to trust your own authority, give cloudctl --client or SSL_CERT_FILE, or set tls.ca in a node's config"
+        )
         return CertificateRefused(f"its TLS certificate is not trusted ({remedy})")
     if " alert " in words:
         kind = CertificateRefused if "certificate" in words else HandshakeFailed

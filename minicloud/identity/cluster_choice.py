@@ -162,7 +162,7 @@ def _decide_empty(own: OwnState, reports: Sequence[MemberReport], has_announced:
     if own.bootstrap_expect:
         met = sorted({own.node_id, *(each.node_id for each in reports if not each.silence)})
         if len(met) < own.bootstrap_expect:
-            return Decision(Action.EXPECT, _too_few(own, met))
+            return Decision(Action.EXPECT, _too_few(own, met, reports))
         first = min([own.node_id, *(each.node_id for each in reports if each.bootstrap_expect)])
         if first != own.node_id:
             return Decision(Action.EXPECT, f"This node waits for node {first} to create the cluster.")
@@ -307,10 +307,14 @@ def warning(own: OwnState, other: MemberReport) -> str:
     )
 
 
-def _too_few(own: OwnState, met: Sequence[str]) -> str:
+def _too_few(own: OwnState, met: Sequence[str], reports: Sequence[MemberReport]) -> str:
+    silent = [each for each in reports if each.silence]
+    steps = [f"It cannot ask {origin_of(each.server)}: {each.silence}." for each in silent]
+    if len(met) + sum(not each.is_absent for each in silent) < own.bootstrap_expect:
+        steps.append("Start the others, and name them in join_url.")
     return (
         f"This node has no data and waits for {own.bootstrap_expect} empty nodes (bootstrap_expect), or for a cluster to join. "
-        f"It has met {len(met)}: {', '.join(met)}. Start the others, and name them in join_url."
+        f"It has met {len(met)}: {', '.join(met)}. {' '.join(steps)}"
     )
 
 

@@ -26,7 +26,7 @@ from minicloud.config import Settings
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.errors import StartError
 from minicloud.http.asking import MAX_DOCUMENT_BYTES, WrongResponse, ask
-from minicloud.http.sender import RequestFailed, Sender, found_no_server
+from minicloud.http.sender import NoResponse, RequestFailed, Sender, found_no_server
 from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide
 from minicloud.identity.presence import EXCLUDED_RECORD, TWIN_ADVICE, Exclusion, NodePresence
 from minicloud.node.conditions import NodeCondition
@@ -98,6 +98,8 @@ class MemberClient:
         self.tokens = tokens
         self.is_token_refused = False
         """Whether the last attempt to join has failed, and a member has responded to it with 401."""
+        self.obstacles: dict[str, str] = {}
+        """Why the last attempt to join has failed at each server that runs, unless that server only needs time."""
         self._sender = sender
         self._logged: dict[str, str] = {}
         """The last result that was logged for each URL."""
@@ -115,7 +117,7 @@ class MemberClient:
             detail = "" if urlsplit(base).path or error.response.status == 200 else _detail(error.response.body)
             return MemberReport(base, silence=f"{error}{detail}")
         except RequestFailed as error:
-            return MemberReport(base, silence=str(error), is_absent=found_no_server(error))
+            return MemberReport(base, silence=_why(base, error), is_absent=found_no_server(error))
         if not all(map(is_id, (status.node_id, status.cluster_id or "none", *status.members, *status.suspended_for))):
             return MemberReport(base, silence="it does not respond like a minicloud node")
         return MemberReport(
@@ -189,12 +191,21 @@ class MemberClient:
                 if response.status != 401:
                     break
         except RequestFailed as error:
-            return 0, str(error)
+            self._note_obstacle(base, "" if found_no_server(error) else _why(base, error))
+            return 0, _why(base, error)
         if response.status == 409 and _field(response.body, "id_in_use") is True:
             raise IdInUse(
                 f"This process is a copy: the member {join.node_id} runs elsewhere, with another data folder."
             )
-        return response.status, f"status {response.status}{_detail(response.body)}"
+        words, detail = f"status {response.status}", _detail(response.body)
+        is_lasting = 400 <= response.status < 500 and response.status not in (409, 429)
+        self._note_obstacle(base, words + ("" if urlsplit(base).path else detail) if is_lasting else "")  # as in _ask
+        return response.status, words + detail
+
+    def _note_obstacle(self, base: str, obstacle: str) -> None:
+        self.obstacles.pop(base, None)
+        if obstacle:
+            self.obstacles[base] = obstacle
 
     async def remind(self, join: JoinRequest) -> None:
         """Send a request that is bound to be rejected. The leader then shows that another machine has this id."""
@@ -215,6 +226,12 @@ def _field(body: bytes, name: str) -> object:
         return json.loads(body)[name]
     except (ValueError, KeyError, TypeError, RecursionError):
         return None
+
+
+def _why(base: str, error: RequestFailed) -> str:
+    """Return why a request has failed. A node that serves HTTPS hangs up on plain HTTP."""
+    may_want_https = base.startswith("http:") and isinstance(error, NoResponse) and not error.is_late
+    return str(error).rstrip(".") + ("; if it serves HTTPS, use https:// in join_url" if may_want_https else "")
 
 
 def _detail(body: bytes) -> str:
@@ -346,6 +363,12 @@ class Joining:
         self._node.conditions.set(
             NodeCondition.WRONG_TOKEN,
             problem if self._members.is_token_refused else "",
+            lambda: not self._node.cluster_id,
+        )
+        obstacles = " ".join(f"{origin_of(base)}: {why}." for base, why in self._members.obstacles.items())
+        self._node.conditions.set(
+            NodeCondition.CANNOT_JOIN,
+            f"This node cannot join. {obstacles}" if obstacles and not is_granted else "",
             lambda: not self._node.cluster_id,
         )
         if is_granted and self._stage is JoinStage.JOINING:

@@ -54,6 +54,8 @@ class Cause(enum.Enum):
     """Another process with the same data folder has answered since this one first dialled."""
     OLD_COPY = "old_copy"
     """The data folder of the side that rejects the link is a copy, and must be rebuilt."""
+    TLS = "tls"
+    """Only one side uses TLS, or one does not accept the other's certificate."""
     BAD_LINE = "bad_line"
     BARRED = "barred"
     TOO_SLOW = "too_slow"

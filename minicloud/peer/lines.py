@@ -67,6 +67,7 @@ class LineProtocol(Protocol):
         """Whether any byte has arrived since this flag was last cleared."""
         self._partial = bytearray()
         """The beginning of a line whose newline has not arrived yet."""
+        self._is_new = True
         self._ignores_input = False
         self._is_producer = False
         self._is_paused = False
@@ -94,6 +95,9 @@ class LineProtocol(Protocol):
     def dataReceived(self, data: bytes) -> None:
         """Process bytes from the transport."""
         self.has_received = True
+        if self._is_new:
+            self._is_new = False
+            self.check_beginning(data)
         *lines, rest = data.split(NEWLINE)
         if lines and self._partial:
             self._partial += lines[0]
@@ -108,6 +112,9 @@ class LineProtocol(Protocol):
             self.on_line(line)
         if rest and not self._ignores_input:
             self._keep(rest)
+
+    def check_beginning(self, data: bytes) -> None:
+        """Look at the first bytes, before they are split. Another protocol may never send a newline."""
 
     def stop_reading(self) -> None:
         """Ignore whatever arrives from now on."""

@@ -23,7 +23,7 @@ from minicloud.peer.handshake import (
 from minicloud.peer.identity import RemotePeer
 from minicloud.peer.lines import CONFIRMATION, LAST_PIECE, MARK, PIECE, LineProtocol
 from minicloud.peer.proofs import LinkProofs
-from minicloud.peer.tls import certificate_names
+from minicloud.peer.tls import ONLY_THEY_USE_TLS, RECORD_TYPES, certificate_names, why_tls_failed
 from minicloud.peer.window import Window
 from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import Message
@@ -36,6 +36,7 @@ from minicloud.wire.handshake import (
     decode_proof,
     encode_handshake,
     encode_members,
+    rejection,
 )
 from minicloud.wire.limits import MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES
 from minicloud.wire.messages import decode_message
@@ -305,7 +306,12 @@ class Link(LineProtocol):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Clean up, whichever side closed the connection."""
         super().connectionLost(reason)
-        closed = LinkClosed(f"closed in the handshake ({reason.getErrorMessage()})", self._is_closing)
+        if self.remote is None and not self._is_closing and (problem := why_tls_failed(reason.value)):
+            self._is_closing = True
+            self._owner.failed(self, Failed(Cause.TLS, problem))
+        may_want_tls = self._is_new and not ISSLTransport.providedBy(self.transport)
+        hint = "; if it uses TLS between peers, this node needs tls.peer_cert, too" if may_want_tls else ""
+        closed = LinkClosed(f"closed in the handshake ({reason.getErrorMessage()}){hint}", self._is_closing)
         self.connected = 0
         self._is_closing = True
         self._clear_deadline()
@@ -318,6 +324,11 @@ class Link(LineProtocol):
                 self.session.connectionLost(reason)
 
     # Lines
+
+    def check_beginning(self, data: bytes) -> None:
+        """Close the link if the other side speaks TLS. Our answer in plain text tells it that we do not."""
+        if data.startswith(RECORD_TYPES):
+            self.fail(Failed(Cause.TLS, ONLY_THEY_USE_TLS, rejection(Cause.TLS.value, "no TLS here")))
 
     def _take_handshake_line(self, line: bytes) -> None:
         assert self._handshake is not None

@@ -362,10 +362,9 @@ class PeerLinks:
         if dialler is not None and rejection is not None and rejection.code == Cause.WRONG_NODE.value:
             dialler.has_met_another |= link.dialled_addr == dialler.address.raft_addr
         if dialler is not None:  # anyone can dial us and claim an id, so only our own attempts count
-            is_told_secret = rejection is not None and rejection.code == Cause.WRONG_SECRET.value
-            self._events.dialling_failed(
-                link.dialled_id, (Cause.WRONG_SECRET if is_told_secret else failed.cause).value
-            )
+            told = "" if rejection is None else rejection.code
+            is_told = told in (Cause.WRONG_SECRET.value, Cause.WRONG_CERTIFICATE.value)
+            self._events.dialling_failed(link.dialled_id, told if is_told else failed.cause.value)
         if failed.remote is None:
             return
         if failed.cause is Cause.BAD_LINE:

@@ -23,6 +23,22 @@ from zope.interface import implementer
 
 _Key: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
 
+RECORD_TYPES = (b"\x15", b"\x16")
+"""The first byte of an alert, and of a handshake (RFC 8446, section 5.1)."""
+
+_SAME_ON_ALL = "Set tls.peer_cert, peer_key and peer_ca on all nodes, or on none"
+ONLY_THEY_USE_TLS = f"it uses TLS between peers, and this node does not. {_SAME_ON_ALL}"
+
+_NOT_TLS = ("wrong version number", "packet length too long", "record layer failure", "http request")
+"""What OpenSSL says of plain text."""
+
+_FLAWS = {9: "is not valid yet", 10: "has expired", 26: "lacks serverAuth or clientAuth in its extendedKeyUsage"}
+"""By OpenSSL's ``X509_V_ERR_…``."""
+
+
+class _Untrusted(SSL.Error):
+    """Why we refuse a certificate. OpenSSL's own error says only that we do. Twisted needs it in OpenSSL's form."""
+
 
 class PeerTlsError(Exception):
     """A file for TLS between peers is missing or invalid. The message is one line that names the file."""
@@ -103,6 +119,20 @@ def tls_reason(error: Exception) -> str:
     return " ".join(text.split())
 
 
+def why_tls_failed(error: BaseException | None) -> str:
+    """Return what is wrong with TLS between two nodes; empty if the connection has ended for another reason."""
+    if isinstance(error, _Untrusted):
+        return tls_reason(error)
+    if not isinstance(error, SSL.Error) or isinstance(error, SSL.SysCallError | SSL.ZeroReturnError):
+        return ""
+    reason = tls_reason(error)
+    if any(words in reason for words in _NOT_TLS):
+        return f"this node uses TLS between peers, and it does not. {_SAME_ON_ALL}"
+    if " alert " in reason:
+        return f"it refuses this node's TLS certificate ({reason}). Check tls.peer_cert here, and tls.peer_ca there"
+    return "" if "unexpected eof" in reason else f"TLS has failed ({reason})"
+
+
 def _read_key(path: str) -> _Key:
     """Read a private key. OpenSSL's own function would ask for a passphrase on the terminal and block."""
     key = serialization.load_pem_private_key(Path(path).read_bytes(), password=None)
@@ -112,4 +142,7 @@ def _read_key(path: str) -> _Key:
 
 
 def _as_openssl_says(connection: object, certificate: object, error: int, depth: int, is_good: int) -> bool:
-    return bool(is_good)
+    if is_good:
+        return True
+    flaw = _FLAWS.get(error, "is not signed by a CA in this node's tls.peer_ca")
+    raise _Untrusted([("", "", f"its TLS certificate{', or its CA,' if depth and error in _FLAWS else ''} {flaw}")])

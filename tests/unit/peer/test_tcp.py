@@ -4,6 +4,8 @@ import random
 
 import pytest
 import pytest_twisted
+from attrs import evolve
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, x25519
 from twisted.internet import reactor
@@ -252,23 +254,38 @@ async def test_with_tls_a_certificate_for_another_node_is_rejected(tmp_path):
     await stopped(one, liar)
 
 
-@pytest.mark.parametrize("kind", ["another authority", "expired", "nameless", "plain dialler", "plain peer"])
+@pytest.mark.parametrize("dialler", ["n1", "n2"])
+@pytest.mark.parametrize(
+    ("kind", "n1_says", "n2_says"),
+    [
+        ("another authority", "is not signed by a CA in this node's tls.peer_ca", "unknown ca"),
+        ("expired", "its TLS certificate has expired", "certificate expired"),
+        ("other usage", "lacks serverAuth or clientAuth", "refuses this node's TLS certificate"),
+        ("nameless", "does not name n2", "does not name n2"),
+        (
+            "plain",
+            "this node uses TLS between peers, and it does not",
+            "it uses TLS between peers",
+        ),
+    ],
+)
 @pytest_twisted.ensureDeferred
-async def test_with_tls_invalid_or_missing_certificates_get_no_link(tmp_path, kind):
+async def test_with_tls_invalid_or_missing_certificates_get_no_link_and_both_say_why(
+    tmp_path, dialler, kind, n1_says, n2_says
+):
     authority = Authority(tmp_path)
     one = await TcpNode("n1", tls=authority.peer_tls("n1")).listen()
+    for_mail = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.EMAIL_PROTECTION])
     tls = {
-        "another authority": lambda: Authority(tmp_path, "another").peer_tls("n2"),
+        "another authority": lambda: evolve(Authority(tmp_path, "another").peer_tls("n2"), ca_file=str(authority.file)),
         "expired": lambda: authority.peer_tls("n2", expired=True),
+        "other usage": lambda: PeerTls(*map(str, (*authority.issue("n2", extension=for_mail), authority.file))),
         "nameless": lambda: authority.peer_tls(),
-        "plain dialler": lambda: None,
-        "plain peer": lambda: None,
+        "plain": lambda: None,
     }[kind]()
     other = await TcpNode("n2", tls=tls).listen()
-    if kind != "plain dialler":
-        one.knows(other)
-    other.knows(one)
-    await until(lambda: one.said("no link with") or other.said("cannot reach node n1"), "a refusal")
+    one.knows(other) if dialler == "n1" else other.knows(one)
+    await until(lambda: one.said(n1_says) and other.said(n2_says), "both say why")
     assert one.driver.all == other.driver.all == []
     assert not one.links.send("n2", HEARTBEAT)
     await stopped(one, other)
@@ -280,7 +297,7 @@ async def test_with_tls_nodes_use_renewed_certificates_without_a_restart(tmp_pat
     one, other = [await TcpNode(name, tls=authority.peer_tls(name, expired=True)).listen() for name in ("n1", "n2")]
     one.knows(other)
     other.knows(one)
-    await until(lambda: one.said("cannot reach node n2"), "expired")
+    await until(lambda: one.said("has expired"), "expired")
     for node in (one, other):
         node.tls.context = authority.peer_tls(node.node_id).load()
     await until(lambda: all(node.driver.count("up") for node in (one, other)), "linked")

@@ -29,6 +29,13 @@ def test_a_node_creates_a_cluster_if_no_other_node_has_one(reports: tuple[Member
     assert choice(EMPTY, *reports) is Action.CREATE
 
 
+def test_a_node_that_waits_says_whom_it_cannot_ask_and_only_has_absent_ones_started() -> None:
+    own, untrusted = evolve(EMPTY, bootstrap_expect=2), MemberReport("https://b:1/secret", "it is not trusted")
+    assert decide(own, [untrusted]).reason.endswith("It cannot ask https://b:1: it is not trusted.")
+    assert "connection refused. Start the others" in decide(own, [ABSENT]).reason
+    assert "Start the others" in decide(own, []).reason
+
+
 def test_a_node_joins_the_cluster_that_any_other_node_reports() -> None:
     for reports in itertools.permutations((ABSENT, SILENT, BLANK, MEMBER)):
         assert choice(EMPTY, *reports) is Action.TAKE_PART

@@ -55,6 +55,21 @@ def test_a_refused_token_is_remembered_until_the_next_attempt(later: int) -> Non
     assert not startup.surroundings.members.is_token_refused
 
 
+@pytest.mark.parametrize(
+    ("failure", "shown"),
+    [(NotSent("its TLS certificate is not trusted"), "not trusted"), (NoResponse("closed"), "https://"), (421, "421")],
+)
+def test_the_status_says_why_a_node_cannot_join_until_that_is_mended(failure: object, shown: str) -> None:
+    startup = Startup(join_url=(A,))
+    startup.others.join = {A: failure}
+    problem = startup.start().node.status().problem
+    assert f"cannot join. {A}: " in problem
+    assert shown in problem
+    startup.others.join = {A: 503}
+    startup.advance(1)
+    assert startup.node.status().problem is None
+
+
 def test_the_delay_between_attempts_doubles_up_to_a_limit() -> None:
     startup = Startup(join_url=(A,))
     startup.others.join = {A: 503}
