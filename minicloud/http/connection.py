@@ -125,6 +125,8 @@ class Connection(Protocol):
         ):
             self._is_reading_paused = True
             cast(Any, self.transport).pauseProducing()
+            if self.phase is not _BODY:
+                self._server.may_be_gone(self)  # we would not see it close
 
     def serve(self) -> None:
         """Serve buffered requests until this turn's time budget is spent or the output is blocked."""
@@ -439,6 +441,7 @@ class Connection(Protocol):
         elif self.stream is not None:
             self.stream.probe()
         else:
+            self._server.may_be_gone(self)
             self._server.turns.run(self.serve)
 
     def writeConnectionLost(self) -> None:
@@ -452,8 +455,6 @@ class Connection(Protocol):
             self.reject(
                 Code.BAD_REQUEST("The client has closed its side of the connection. Keep it open while you wait.")
             )
-        elif self._only_reads:
-            self._server.note_half_closed(self)
 
     def _disconnect(self) -> None:
         """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
@@ -534,6 +535,11 @@ class Connection(Protocol):
         is_at_work = self.phase in (_RESPONDING, Phase.STREAMING) and not self._only_reads
         is_waiting = self.phase is _IDLE and self._reader.unread_bytes > 0
         return self.output.is_blocked or not (is_active or is_waiting or is_at_work)
+
+    @property
+    def only_waits(self) -> bool:
+        """Whether the client waits for a read, or for its first request to begin."""
+        return self._only_reads or (self.phase is _IDLE and not self.served)
 
     @property
     def client(self) -> bytes | str:

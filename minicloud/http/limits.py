@@ -128,9 +128,9 @@ proxy, all clients have one address."""
 KEPT_FOR_OTHERS = 0.1
 """Share of the places for lasting requests that an owner gets only while it has less than this share. See ``Places``."""
 
-MAX_HALF_CLOSED = 256
-"""Limit on the reads that wait although their clients have closed their side. Most such clients are gone, but it takes seconds to find
-out. Beyond the limit, the oldest gets a 503."""
+MAX_MAYBE_GONE = 256
+"""Limit on the waiting clients that have closed their side, or have sent so much that we would not see them close. Most of them are gone,
+but it takes seconds to find out. Beyond the limit, the oldest gets a 503."""
 
 ACCEPTED_PER_TURN = 16
 """Connections accepted in one reactor turn. Accepting a flood of a thousand at once would delay heartbeats and run out of

@@ -106,8 +106,8 @@ class Server(protocol.Factory):
         self.max_body_bytes, self.max_unsent_bytes = sizes.body_bytes, sizes.unsent_bytes
         heavy = "requests with large headers, or with more requests behind them, are in progress."
         self.heavy = Places(max(1, sizes.body_bytes // limits.HEAVY_BYTES), heavy, attrgetter("client"))
-        self._half_closed: dict[Connection, None] = {}
-        """Connections that were half-closed while a read waited, oldest first."""
+        self._maybe_gone: dict[Connection, None] = {}
+        """See ``limits.MAX_MAYBE_GONE``. The oldest comes first."""
         self.count, self.report_requests = counts.count, counts.report
         self._id_prefix = request_id_prefix.encode("ascii")
         self._ids = itertools.count(1)
@@ -213,13 +213,13 @@ class Server(protocol.Factory):
             oldest.abort()
         return limits.Phase.HANDSHAKE
 
-    def note_half_closed(self, connection: Connection) -> None:
-        """Record a read whose client may be gone, and end the oldest if there are too many."""
-        self._half_closed[connection] = None
-        if len(self._half_closed) > limits.MAX_HALF_CLOSED:
-            oldest = next(iter(self._half_closed))
-            del self._half_closed[oldest]
-            if oldest.phase is limits.Phase.RESPONDING and oldest.lasting_request is not None:
+    def may_be_gone(self, connection: Connection) -> None:
+        """Record a client that may be gone. If there are too many, end the oldest, unless that would lose a write's outcome."""
+        self._maybe_gone[connection] = None
+        if len(self._maybe_gone) > limits.MAX_MAYBE_GONE:
+            oldest = next(iter(self._maybe_gone))
+            del self._maybe_gone[oldest]
+            if oldest.only_waits:
                 self.counters.shed += 1
                 oldest.shed()
 
@@ -240,7 +240,7 @@ class Server(protocol.Factory):
     def forget(self, connection: Connection) -> None:
         """Forget a closed connection."""
         self.handshakes.pop(connection, None)
-        self._half_closed.pop(connection, None)
+        self._maybe_gone.pop(connection, None)
         if connection not in self.connections:
             return
         del self.connections[connection]

@@ -645,7 +645,9 @@ def odd_ids_of_sessions(t: Transcript) -> None:
         "g" * 36,
         "1" * 32,
     ):
-        t.get(f"session/info/{session}")
+        with t.unrecorded():
+            info = t.get(f"session/info/{session}")
+        t.note(f"the status of session/info/{session}", info.status)
         for path in ("session/renew/", "session/destroy/", "kv/lock?acquire=", "kv/lock?release="):
             t.put(path + session)
 

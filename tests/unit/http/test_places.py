@@ -4,7 +4,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from minicloud.http.limits import LIGHT_BYTES, LIGHT_HEADERS, MAX_HALF_CLOSED, WAITED_S
+from minicloud.http.limits import LIGHT_BYTES, LIGHT_HEADERS, MAX_MAYBE_GONE, MAX_UNREAD_BYTES, WAITED_S
 from minicloud.http.messages import UNCANCELLABLE, Request, Response
 from minicloud.http.places import Places, QueuedPlaces
 from minicloud.http.problems import Problem
@@ -82,11 +82,12 @@ def park(stage, headers=(), host="127.0.0.1"):
     return connection
 
 
-def test_only_so_many_reads_wait_for_clients_that_may_be_gone(stage):
-    connections = [park(stage) for _ in range(MAX_HALF_CLOSED + 2)]
+@pytest.mark.parametrize("is_seen", [True, False])
+def test_only_so_many_reads_wait_for_clients_that_may_be_gone(stage, is_seen):
+    connections = [park(stage) for _ in range(MAX_MAYBE_GONE + 2)]
     for connection in connections:
-        connection.protocol.readConnectionLost()
-    assert [connection.closing for connection in connections] == [True] * 2 + [False] * MAX_HALF_CLOSED
+        connection.protocol.readConnectionLost() if is_seen else connection.send(bytes(MAX_UNREAD_BYTES + 1))
+    assert [connection.closing for connection in connections] == [True] * 2 + [False] * MAX_MAYBE_GONE
     assert connections[0].response().problem == "overloaded"
 
 
