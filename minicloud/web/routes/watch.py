@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from functools import partial
+from itertools import pairwise
 
 from attrs import frozen
 from msgspec import to_builtins
@@ -39,6 +40,9 @@ from minicloud.wire.limits import MAX_INT
 ID_PATTERN = r"([0-9]{1,19})(?:\.([1-9][0-9]{0,8}))?"
 _ID = re.compile(ID_PATTERN)
 
+_LISTED = {"previous_revision": None, "ends_revision": False}
+"""The current keys count as one revision, which ``synced`` ends."""
+
 
 def event_id(position: Position) -> bytes:
     """Return the event id for a position.
@@ -56,23 +60,35 @@ def position_of(text: str) -> Position | None:
     return Position(int(match[1]), int(match[2])) if match[2] else Position(int(match[1]))
 
 
-def encode_changes(site: Site, changes: Sequence[Change]) -> bytes:
-    """Return an event for each change."""
-    if changes is not site.encoded_changes[0]:
-        site.encoded_changes = changes, b"".join([_event(site.node, change) for change in changes])
-    return site.encoded_changes[1]
+def encode_changes(site: Site, changes: Sequence[Change], is_cut: bool) -> bytes:
+    """Return an event for each change. ``is_cut``: whether the watch has more changes of the last revision."""
+    if changes and changes is not site.encoded_changes[0]:
+        ends = [*(change.revision != following.revision for change, following in pairwise(changes)), not is_cut]
+        site.encoded_changes = changes, b"".join(map(partial(_event, site.node), changes, ends))
+    return site.encoded_changes[1] if changes else b""
 
 
-def _event(node: Node, change: Change) -> bytes:
+def _is_cut(node: Node, keys: WatchedKeys, last: Change) -> bool:
+    """Return whether a change of the keys follows ``last`` in the same revision."""
+    position: Position | None = Position(last.revision, last.number)
+    while position is not None and position.revision == last.revision and not position.ends_revision:
+        changes, position = node.watch_buffer.after(position, keys)
+        if changes:
+            return changes[0].revision == last.revision
+    return False
+
+
+def _event(node: Node, change: Change, ends_revision: bool) -> bytes:
     key, record = change.key, change.record
     shown = {"key": key, "revision": change.revision} if record is None else to_builtins(item(node, key, record))
     shown["previous_revision"] = change.previous_revision
+    shown["ends_revision"] = ends_revision
     return encode_event(change.kind.encode("ascii"), shown, event_id(Position(change.revision, change.number)))
 
 
 def encode_current(node: Node, records: dict[str, Record]) -> bytes:
     """Return an event for each key's current state. The events have no ids, because a client cannot resume from them."""
-    shown = [to_builtins(item(node, key, record)) | {"previous_revision": None} for key, record in records.items()]
+    shown = [to_builtins(item(node, key, record)) | _LISTED for key, record in records.items()]
     return b"".join([encode_event(b"put", each) for each in shown])
 
 
@@ -205,7 +221,8 @@ class _ChangeSender:
         except NodeError as error:
             self._disconnect(error)
             return
-        stream.write(encode_changes(self._site, changes))
+        is_cut = bool(changes) and watch.has_more and _is_cut(self._site.node, watch.keys, changes[-1])
+        stream.write(encode_changes(self._site, changes, is_cut))
         if watch.has_more:
             self._is_scheduled = True
             stream.turns.do_next_turn(self._take_turn)
@@ -248,7 +265,7 @@ def _send_current(site: Site, request: KvRequest[WatchOptions], stream: Stream) 
 
     def follow() -> None:
         site.exports.release(request)
-        stream.write(encode_event(b"synced", {"revision": revision}, b"%d" % revision))
+        stream.write(encode_event(b"synced", {"revision": revision, "ends_revision": True}, b"%d" % revision))
         _ChangeSender(site, keys, Position(revision), stream)
 
     if keys.is_prefix:

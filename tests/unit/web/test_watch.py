@@ -47,9 +47,22 @@ def test_an_event_shows_the_key_with_its_previous_revision(world, node):
         "version": 1,
         "expires_in": None,
         "previous_revision": None,
+        "ends_revision": True,
     }
     assert (events[1][2]["value_base64"], events[1][2]["previous_revision"]) == ("/w==", first)
-    assert events[2][2] == {"key": "k", "revision": second + 1, "previous_revision": second}
+    assert events[2][2] == {"key": "k", "revision": second + 1, "previous_revision": second, "ends_revision": True}
+
+
+@pytest.mark.parametrize("part_changes", [1, 2, 3, 1000])
+def test_the_last_watched_change_of_a_revision_is_marked(world, node, monkeypatch, part_changes):
+    monkeypatch.setattr(buffer_module, "MAX_PART_CHANGES", part_changes)
+    start = world.put("x")
+    live = Watcher(world, "?prefix=a", node=node)
+    keys = ("a1", "x1", "x2", "x3", "a2", "a3", "x4", "x5")
+    world.apply(PutMany(tuple((key, b"", 0) for key in keys)), Put("a4", b""), DeletePrefix("a"))
+    for watcher in (live, Watcher(world, f"?prefix=a&from={start}", node=node)):
+        ends = [data["ends_revision"] for _, _, data in watcher.until(8)]
+        assert ends == [False, False, True, True, False, False, False, True]
 
 
 def test_a_key_that_expires_has_an_event(world, node):
@@ -189,7 +202,8 @@ def test_the_current_keys_come_first_then_synced_then_changes(world, node, count
     events = watcher.until(count + 2)
     assert [data["key"] for _, _, data in events[:count]] == keys
     assert {(name, event_id) for name, event_id, _ in events[:count]} <= {("put", None)}
-    assert events[count] == ("synced", f"{revision}", {"revision": revision})
+    assert events[count] == ("synced", f"{revision}", {"revision": revision, "ends_revision": True})
+    assert not any(data["ends_revision"] for _, _, data in events[:count])
     assert [(name, data["key"]) for name, _, data in events[count + 1 :]] == [("put", "k/new")]
 
 
