@@ -1,0 +1,59 @@
+"""The fixtures for users' tests, in a test run of their own."""
+
+import os
+import socket
+import subprocess
+import sys
+
+import pytest
+
+TESTS = """
+import pathlib, pytest
+from minicloud import Client
+
+@pytest.mark.parametrize("number", range(4))
+def test_client(minicloud, minicloud_url, number):
+    assert (minicloud.count(), list(minicloud.leases())) == (0, [])
+    minicloud.put("k", "v", lease=minicloud.create_lease(3600))
+    minicloud.lock("held", ttl=3600, timeout_s=0).__enter__()
+    assert Client(minicloud_url)["k"] == b"v"
+    pathlib.Path("port-" + minicloud_url.rpartition(":")[2]).touch()
+
+@pytest.mark.parametrize("number", range(2))
+def test_address(minicloud_url, number):
+    Client(minicloud_url).put("k", "v", if_absent=True)
+"""
+
+UNRELATED = """
+import sys
+
+def test_nothing_is_loaded():
+    assert sorted(name for name in sys.modules if name.startswith("minicloud")) == ["minicloud", "minicloud.pytest_plugin"]
+"""
+
+
+def run_tests(folder, source, *arguments, **variables):
+    (folder / "test_mine.py").write_text(source)
+    (folder / "pytest.ini").touch()
+    own = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    command = [sys.executable, "-m", "pytest", "-p", "no:schemathesis", "-p", "no:twisted", *arguments]
+    done = subprocess.run(command, cwd=folder, env=own | variables, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("workers", [0, 2])
+def test_each_test_gets_an_empty_store_on_a_node_that_leaves_nothing_behind(tmp_path, workers):
+    temporary = tmp_path / "temporary"
+    temporary.mkdir()
+    users_own = {"AUTH_TOKEN": "t" * 32, "MINICLOUD_AUTH_READS": "true", "TMPDIR": str(temporary)}
+    run_tests(tmp_path, TESTS, f"-n{workers}", f"--basetemp={tmp_path / 'base'}", **users_own)
+    ports = [int(file.name.removeprefix("port-")) for file in tmp_path.glob("port-*")]
+    assert len(ports) == max(workers, 1)
+    for port in ports:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", port)).close()
+    assert list(temporary.iterdir()) == []
+
+
+def test_other_test_runs_import_no_client_and_no_node(tmp_path):
+    run_tests(tmp_path, UNRELATED)
