@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 from minicloud import __version__
-from tests.bench import failover, growth, locks, rates, streams
+from tests.bench import clients, failover, growth, locks, rates, streams
 from tests.bench.load import Missing
 from tests.bench.run import Run
 
@@ -23,6 +23,7 @@ PARTS = {
     "other-requests": rates.measure_other_requests,
     "consul-routes": rates.measure_consul_routes,
     "tokens": rates.measure_tokens,
+    "clients": clients.measure_clients,
     "locks": locks.measure_locks,
     "watches": streams.measure_watches,
     "transfers": streams.measure_transfers,
@@ -62,7 +63,7 @@ def parse() -> argparse.Namespace:
     for name, kind, default, meaning in (
         ("seconds", positive, "2", "length of each run"),
         ("rounds", positive, "5", "runs for each figure"),
-        ("clients", counts, "1,64,256", "requests at a time, in the part requests"),
+        ("clients", counts, "1,64,256", "requests at a time, in the parts requests and clients"),
         ("waiters", counts, "1,10,100", "threads that wait for the lock"),
         ("failovers", positive, "20", "how often to kill the leader"),
         ("keys", positive, "1000000", "size of a full store"),

@@ -1,0 +1,85 @@
+"""How many requests one Python process makes with ``AsyncClient`` and with etcd's client for asyncio, and what they cost it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from importlib.util import find_spec
+from statistics import median_low
+
+from attrs import frozen
+
+from minicloud import AsyncClient
+from tests.bench.load import KEY, VALUE, Load, Missing
+from tests.bench.peers import Etcd, etcd_in
+from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
+
+
+@frozen
+class Cost:
+    """The result of one run."""
+
+    load: Load
+    processor_s: float
+    """Of this process, with all its threads."""
+
+
+async def _in_tasks(
+    put: Callable[[], Awaitable], get: Callable[[], Awaitable], method: str, tasks: int, seconds: int
+) -> Cost:
+    """Repeat a call in each task. An error ends the benchmark, and so does a wrong value."""
+
+    async def repeat(until: float) -> int:
+        done = 0
+        while not done or time.monotonic() < until:
+            if method == "PUT":
+                await put()
+            else:
+                assert (await get()).value == VALUE
+            done += 1
+        return done
+
+    await put()
+    await asyncio.gather(*(repeat(0) for _ in range(tasks)))  # opens the connections
+    began, spent_s = time.monotonic(), time.process_time()
+    done = sum(await asyncio.gather(*(repeat(began + seconds) for _ in range(tasks))))
+    return Cost(Load(done, 0, time.monotonic() - began), time.process_time() - spent_s)
+
+
+def _async_client(store: Minicloud, *load) -> Cost:
+    async def measure(port: int) -> Cost:
+        async with AsyncClient(f"127.0.0.1:{port}") as kv:
+            return await _in_tasks(partial(kv.put, KEY, VALUE), partial(kv.get, KEY), *load)
+
+    return asyncio.run(measure(store.leader()))
+
+
+def _aetcd(store: Etcd, *load) -> Cost:
+    import aetcd
+
+    async def measure(port: int) -> Cost:
+        async with aetcd.Client("127.0.0.1", port, options={"grpc.enable_http_proxy": 0}) as kv:
+            return await _in_tasks(partial(kv.put, KEY.encode(), VALUE), partial(kv.get, KEY.encode()), *load)
+
+    return asyncio.run(measure(store.leader()))
+
+
+def measure_clients(run: Run) -> None:
+    """PUT and linearizable GET through AsyncClient, and its processor time"""
+    if run.peers and find_spec("aetcd") is None:
+        raise Missing("aetcd is not installed: pip install aetcd")
+    with contextlib.ExitStack() as stack:
+        clients = {"AsyncClient": partial(_async_client, stack.enter_context(run.minicloud()))}
+        if run.peers:
+            etcd = stack.enter_context(etcd_in(run.new_folder()))
+            clients[f"aetcd, {etcd.name}"] = partial(_aetcd, etcd)
+        print_head("requests a second", "tasks", *rate_columns(list(clients)), "client's processor time for each")
+        for method, what in (("PUT", "PUT"), ("GET", "linearizable GET")):
+            for tasks in run.clients:
+                costs = run.alternate({name: partial(one, method, tasks, run.seconds) for name, one in clients.items()})
+                cells = run.rate_cells(what, {name: [cost.load for cost in own] for name, own in costs.items()})
+                spent_s = [median_low(cost.processor_s / cost.load.succeeded for cost in own) for own in costs.values()]
+                print_row(what, tasks, *cells, " and ".join(f"{each * 1000:.2f} ms" for each in spent_s))
