@@ -124,6 +124,8 @@ def reading_environment(
         found = from_environment()
         if arguments:
             del found["servers"]
+        if options.get("ssl_context") is not None:
+            found.pop("ca_file", None)
         if options.get("ssl_context"):
             found.pop("ca_file", None)
         client: _Client = cls(*arguments, **found | options)

@@ -55,6 +55,7 @@ class _LoopConnection(Connection, asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._is_tls = transport.get_extra_info("sslcontext") is not None
         with contextlib.suppress(OSError, AttributeError):  # The connection is lost already.
             transport.get_extra_info("socket").setsockopt(*DISCARD_UNSENT)
 
@@ -65,6 +66,10 @@ class _LoopConnection(Connection, asyncio.Protocol):
         self._wake()
 
     def connection_lost(self, error: Exception | None) -> None:
+        if error is not None and not self._is_tls:
+            # After a failed write, asyncio reads no more. But the server may have sent a rejection before it closed the connection.
+            with contextlib.suppress(OSError, AttributeError), self._transport.get_extra_info("socket").dup() as own:
+                self._received.extend(filter(None, [own.recv(PIECE_BYTES)]))
         self._has_ended, self._end = True, error
         self._wake()
 

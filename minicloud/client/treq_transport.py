@@ -176,6 +176,14 @@ class TreqTransport(BaseTransport):
         if server in self._links:
             self._links.pop(server)[0].close()
 
+    async def close(self) -> None:
+        """Close the connections. One with a request in progress is closed after it."""
+        has_streams = bool(self._open_streams)
+        self.interrupt_streams()
+        await self.close_idle()
+        if has_streams:  # The reactor closes them in its next turn.
+            await self.pause(0)
+
     def close_idle(self) -> Deferred[None]:
         """Close the idle connections. One with a request in progress is closed after it."""
         links, self._links = self._links, {}

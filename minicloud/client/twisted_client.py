@@ -144,5 +144,4 @@ class TwistedClient(Methods):
 
     async def close(self) -> None:
         """Close all connections, and end all watches."""
-        self._treq.interrupt_streams()
-        await self._treq.close_idle()
+        await self._treq.close()

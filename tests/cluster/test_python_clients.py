@@ -1,4 +1,4 @@
-"""``Client`` and ``AsyncClient`` do the same, through the leader and through a follower. Real nodes."""
+"""The three clients do the same, through the leader and through a follower. Real nodes."""
 
 import asyncio
 import inspect
@@ -6,8 +6,8 @@ import os
 import subprocess
 import sys
 import threading
-from collections.abc import AsyncGenerator, Callable, Iterator
-from contextlib import AsyncExitStack, closing, suppress
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
 from itertools import product
 from math import inf
@@ -34,35 +34,13 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
+from tests.support.clients import CLIENTS, client_of
 from tests.support.cluster import NAMES, TIMEOUT_S, Cluster, cluster_in
 
 NDJSON = {"Content-Type": "application/x-ndjson"}
 
 TTL_S = 0.3
 """Lifetime of keys that are expected to expire, and of locks that are expected to be lost."""
-
-
-class Synchronous:
-    """An AsyncClient whose methods block, so that a test can use it like a Client."""
-
-    def __init__(self, runner: asyncio.Runner, client: AsyncClient) -> None:
-        self._runner = runner
-        self._client = client
-
-    def __getattr__(self, name: str) -> Callable[..., Any]:
-        def call(*arguments: Any, **options: Any) -> Any:
-            result = getattr(self._client, name)(*arguments, **options)
-            return self._items(result) if isinstance(result, AsyncGenerator) else self._runner.run(result)
-
-        return call
-
-    def _items(self, items: AsyncGenerator[Any, None]) -> Iterator[Any]:
-        async def next_item() -> Any:
-            return await anext(items)
-
-        with suppress(StopAsyncIteration):
-            while True:
-                yield self._runner.run(next_item())
 
 
 @pytest.fixture(scope="module")
@@ -78,18 +56,11 @@ def server(request: pytest.FixtureRequest, cluster: Cluster) -> str:
     return f"http://127.0.0.1:{node.http_port}"
 
 
-@pytest.fixture(params=[Client, AsyncClient])
+@pytest.fixture(params=CLIENTS)
 def kv(request: pytest.FixtureRequest, server: str) -> Iterator[Any]:
-    if request.param is Client:
-        with Client(server, timeout_s=TIMEOUT_S) as client:
-            client.delete_prefix("test/")
-            yield client
-        return
-    with asyncio.Runner() as runner:
-        asynchronous = Synchronous(runner, AsyncClient(server, timeout_s=TIMEOUT_S))
-        asynchronous.delete_prefix("test/")
-        yield asynchronous
-        asynchronous.close()
+    with client_of(request.param, server, timeout_s=TIMEOUT_S) as client:
+        client.delete_prefix("test/")
+        yield client
 
 
 def test_pydoc_shows_what_a_synchronous_method_returns() -> None:
@@ -236,16 +207,13 @@ def test_a_write_with_the_fence_of_a_lost_lock_is_rejected(kv: Any) -> None:
 
 
 @pytest.mark.thorough
-def test_both_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
-    def asynchronous(server: str, **options: Any) -> Any:
-        return Synchronous(runner, AsyncClient(server, **options))
-
-    with cluster_in(tmp_path, auth_token="secret") as cluster, asyncio.Runner() as runner:
-        for new_client, node in product((Client, asynchronous), cluster.members.values()):
+def test_all_clients_send_their_token_to_any_node(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, auth_token="secret") as cluster:
+        for kind, node in product(CLIENTS, cluster.members.values()):
             server = f"http://127.0.0.1:{node.http_port}"
-            with closing(new_client(server, token="secret", timeout_s=TIMEOUT_S)) as kv:
+            with client_of(kind, server, token="secret", timeout_s=TIMEOUT_S) as kv:
                 kv.put("a", b"1")
-            with closing(new_client(server, token="wrong", timeout_s=TIMEOUT_S)) as kv:
+            with client_of(kind, server, token="wrong", timeout_s=TIMEOUT_S) as kv:
                 with pytest.raises(Unauthorized, match="token is wrong"):
                     kv.delete("a")
                 assert kv.get("a").value == b"1"

@@ -1,10 +1,13 @@
-"""The connections of ``Client``, with servers that send exactly what a test says."""
+"""The connections of ``Client`` and ``AsyncClient``, with servers that send exactly what a test says."""
 
+import asyncio
+import gzip
 import socket
 import ssl
 import subprocess
 import sys
 import threading
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -13,13 +16,23 @@ from typing import Any
 
 import pytest
 
-from minicloud.client import Client, ClientClosed, FailedAttempt, base_transport, pooled_transport
+from minicloud.client import (
+    Client,
+    ClientClosed,
+    FailedAttempt,
+    InvalidResponse,
+    OutcomeUnknown,
+    base_transport,
+    pooled_transport,
+)
+from minicloud.client.asyncio_transport import AsyncioTransport
 from minicloud.client.requests import ClientRequest
 from minicloud.client.socket_transport import SocketTransport
 from minicloud.client.transport import run
 from minicloud.clock import monotonic
 from minicloud.limits import IDLE_CONNECTION_S
 from tests.support.certificates import Authority
+from tests.support.clients import CLIENTS, client_of
 
 TIMEOUT_S = 30.0
 
@@ -83,14 +96,16 @@ def serve() -> Iterator[Serve]:
         server.close()
 
 
-@pytest.fixture
-def transport() -> Iterator[SocketTransport]:
-    with closing(SocketTransport((), None)) as transport:
+@pytest.fixture(params=[SocketTransport, AsyncioTransport])
+def transport(request: pytest.FixtureRequest) -> Iterator[Any]:
+    """A transport, whose ``run`` runs a coroutine."""
+    with asyncio.Runner() as runner, closing(request.param((), None)) as transport:
+        transport.run = run if request.param is SocketTransport else runner.run
         yield transport
 
 
 def send(transport: SocketTransport, server: Server, request: ClientRequest = GET, silence_s: float = TIMEOUT_S) -> Any:
-    return run(transport.send(server.url, request, "", TIMEOUT_S, silence_s))
+    return transport.run(transport.send(server.url, request, "", TIMEOUT_S, silence_s))
 
 
 @pytest.mark.parametrize(
@@ -166,6 +181,7 @@ def test_a_connection_that_the_server_has_closed_gets_no_request(serve: Serve, t
     server = serve(OK, CLOSE, OK)
     send(transport, server)
     server.ended.get(timeout=TIMEOUT_S)
+    transport.run(transport.pause(0.001))
     assert send(transport, server).body == b"value"
 
 
@@ -199,8 +215,12 @@ def test_a_stream_tells_its_end_from_a_lost_connection(
     serve: Serve, transport: SocketTransport, end: bytes, is_complete: bool
 ) -> None:
     stream = send(transport, serve(CHUNKED + b"5\r\nvalue\r\n" + end, CLOSE), ClientRequest("GET", "/", streams=True))
-    assert (run(stream.read()), run(stream.read()), stream.is_complete) == (b"value", b"", is_complete)
-    run(stream.close())
+    assert (transport.run(stream.read()), transport.run(stream.read()), stream.is_complete) == (
+        b"value",
+        b"",
+        is_complete,
+    )
+    transport.run(stream.close())
 
 
 def test_closing_ends_the_connections(serve: Serve, transport: SocketTransport) -> None:
@@ -208,11 +228,62 @@ def test_closing_ends_the_connections(serve: Serve, transport: SocketTransport) 
     send(transport, idle)
     stream = send(transport, streaming, ClientRequest("GET", "/", streams=True))
     transport.close()
+    transport.run(transport.pause(0.001))
     idle.ended.get(timeout=TIMEOUT_S)
     streaming.ended.get(timeout=TIMEOUT_S)
-    run(stream.close())
+    transport.run(stream.close())
     with pytest.raises(ClientClosed):
         send(transport, idle)
+
+
+def compressed(encoding: bytes, body: bytes) -> bytes:
+    return b'HTTP/1.1 200 OK\r\nETag: "4"\r\nContent-Encoding: %b\r\nContent-Length: %d\r\n\r\n%b' % (
+        encoding,
+        len(body),
+        body,
+    )
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_a_compressed_body_is_never_the_value(serve: Serve, kind: Any) -> None:
+    twice = compressed(b"gzip, gzip", gzip.compress(gzip.compress(b"value")))
+    server = serve(compressed(b"gzip", gzip.compress(b"value")), *[compressed(b"br", b"\x0b\x02")] * 2, twice)
+    with client_of(kind, server.url) as kv:
+        assert kv.get("k").value == b"value"
+        with pytest.raises(InvalidResponse, match="compressed as 'br'"):
+            kv.get("k")
+        with pytest.raises(OutcomeUnknown, match="compressed as 'br'"):
+            kv.put("k", b"")
+        with suppress(InvalidResponse):
+            assert kv.get("k").value == b"value"
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        compressed(b"gzip", gzip.compress(b"value")[:-4]),
+        compressed(b"gzip", gzip.compress(b"val") + gzip.compress(b"ue")),
+        compressed(b"gzip", b"value"),
+        compressed(b"deflate", zlib.compress(bytes(1001))),
+        CHUNKED.replace(b"chunked", b"gzip, chunked") + b"1\r\nx\r\n0\r\n\r\n",
+    ],
+    ids=["cut off", "two parts", "not compressed", "too long", "in transfer"],
+)
+def test_a_body_that_cannot_be_inflated_is_no_response(
+    serve: Serve, transport: Any, response: bytes, monkeypatch: Any
+) -> None:
+    monkeypatch.setattr(base_transport, "MAX_RESPONSE_BYTES", 1000)
+    assert isinstance(send(transport, serve(response)), FailedAttempt)
+
+
+def test_dropped_connections_get_no_request(serve: Serve, transport: Any) -> None:
+    async def drop() -> None:
+        transport.drop_connections(server.url)
+
+    server = serve(OK, OK)
+    send(transport, server)
+    transport.run(drop())
+    assert (send(transport, server).body, server.connections) == (b"value", 2)
 
 
 def test_only_a_trusted_server_gets_requests_over_tls(serve: Serve, tmp_path: Path) -> None:

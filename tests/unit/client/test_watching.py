@@ -155,6 +155,24 @@ def test_a_watch_that_began_with_the_current_keys_shows_the_differences_if_the_c
     assert resumed_after(network) == [None, "6", None, "9"]
 
 
+def test_the_last_difference_of_a_new_listing_ends_a_revision(network: Network) -> None:
+    network.serve(A, stream(put("a", 1), synced(4)), COMPACTED, stream(put("b", 8), put("c", 9), synced(9), ends=False))
+    events = network.client(A).watch(initial=True)
+    assert [network.result(anext(events)).ends_revision for _ in range(5)] == [False, True, False, False, True]
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_short_waits_do_not_keep_it_from_leaving_silent_servers(network: Network, is_cancelled: bool) -> None:
+    network.serve(A, stream(b"id: 7\n\n", ends=False))
+    network.serve(B, silence)
+    network.serve("c:9003", stream(put("k", 8, "8"), ends=False))
+    events, event = network.client(A, B, "c:9003").watch("k"), None
+    while event is None and network.clock.seconds() < STREAM_SILENCE_S + 3:
+        waiting = network.start(anext(events) if is_cancelled else events.poll(0.5))
+        event = network.result(waiting.addTimeout(0.6, network.clock, lambda *_: None) if is_cancelled else waiting)
+    assert event.revision == 8
+
+
 def test_it_raises_at_once_if_no_server_can_be_reached_at_the_beginning(network: Network) -> None:
     with pytest.raises(Unavailable, match="connection refused"):
         network.result(anext(network.client(A).watch()), within_s=0.1)

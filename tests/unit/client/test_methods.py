@@ -1,0 +1,37 @@
+"""The three clients offer the same, and show it."""
+
+import inspect
+import pydoc
+
+import pytest
+
+from minicloud.client import Client
+from tests.support.clients import CLIENTS
+
+
+def methods(kind):
+    return {name: found for name, found in inspect.getmembers(kind, inspect.isfunction) if not name.startswith("_")}
+
+
+@pytest.mark.parametrize("kind", CLIENTS[1:])
+def test_all_have_the_same_methods_with_the_same_arguments(kind):
+    ours, blocking = (
+        {name: list(inspect.signature(method).parameters.values()) for name, method in methods(each).items()}
+        for each in (kind, Client)
+    )
+    assert ours == blocking
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_help_shows_the_real_arguments(kind):
+    shown = pydoc.render_doc(kind, renderer=pydoc.plaintext)
+    assert "*arg" not in shown and "**" not in shown
+    assert inspect.signature(kind).parameters == inspect.signature(kind.from_env).parameters
+    assert "servers" in inspect.signature(kind).parameters
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_an_argument_overrides_the_environment(kind, monkeypatch):
+    monkeypatch.setenv("MINICLOUD_SERVER", "a:1")
+    clients = [kind.from_env(), kind.from_env("b:1"), kind.from_env(servers="c:1")]
+    assert [getattr(kv, "_keys", kv)._router.configured for kv in clients] == [(f"http://{name}:1",) for name in "abc"]

@@ -1,0 +1,134 @@
+"""A mirror shows only whole revisions, and knows when it is stale."""
+
+import json
+
+import pytest
+
+from minicloud.client import Unauthorized, Unavailable
+from minicloud.client.mirrors import STALE_AFTER_S
+from tests.support.scripted_servers import problem, silence
+
+A = "a:9001"
+
+
+def put(key, revision, event_id="", **more):
+    data = json.dumps({"key": f"app/{key}", "value": str(revision), "revision": revision} | more)
+    return (f"id: {event_id}\n" * bool(event_id) + f"event: put\ndata: {data}\n\n").encode()
+
+
+def synced(revision):
+    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
+
+
+def heartbeat(event_id):
+    return f": heartbeat\nid: {event_id}\n\n".encode()
+
+
+class Node:
+    """Keeps each stream open, and sends what the test says."""
+
+    def __init__(self, network):
+        self.network = network
+        network.serve(A, always=self.respond)
+
+    def respond(self, request):
+        self.request = request
+        request.write(b"retry: 1000\n\n")
+        return silence(request)
+
+    def send(self, *pieces):
+        for piece in pieces:
+            self.request.write(piece)
+            self.network.advance(0)
+
+    def reconnect(self, *responses):
+        self.network.cut(A)
+        self.network.serve(A, *responses, always=self.respond)
+        for _ in range(30):
+            self.network.advance(0.1)
+
+
+@pytest.fixture
+def node(network):
+    return Node(network)
+
+
+@pytest.fixture
+def settings(network, node):
+    mirror = network.client(A).mirror("app/")
+    beginning = network.start(mirror.__aenter__())
+    node.send(put("host", 1), put("port", 1))
+    assert not beginning.called
+    with pytest.raises(RuntimeError, match="until its 'with' block begins"):
+        len(mirror)
+    node.send(synced(2))
+    yield network.result(beginning)
+    network.result(mirror.__aexit__())
+    network.settle()
+    assert (network.links, network.clock.getDelayedCalls()) == ([], [])
+
+
+def pair(revision):
+    return {"host": b"%d" % revision, "port": b"%d" % revision}
+
+
+def test_a_revision_shows_with_its_last_event_even_on_another_connection(network, node, settings):
+    waiting = network.start(settings.wait())
+    node.send(put("host", 5, "5.1", ends_revision=False), heartbeat("5.1"))
+    node.reconnect()
+    assert (settings, waiting.called) == (pair(1), False)
+    node.send(put("port", 5, "5.2", ends_revision=True) + put("host", 6, "6.1", ends_revision=False))
+    assert (settings, settings.snapshot().revision, waiting.result) == (pair(5), 5, True)
+
+
+def test_with_an_older_node_the_next_change_or_heartbeat_shows_the_end_of_a_revision(node, settings):
+    node.send(put("host", 5, "5.1"), put("port", 5, "5.2"))
+    assert settings == pair(1)
+    node.send(put("host", 6, "6.1"), heartbeat("6.1"))
+    assert settings == pair(5)
+    node.send(put("port", 6, "6.2"), heartbeat(6))
+    assert settings == pair(6)
+    node.send(put("user", 7, "7"))
+    assert settings["user"] == b"7"
+
+
+def test_a_new_listing_shows_as_a_whole_even_if_it_interrupts_a_revision_and_is_interrupted(node, settings):
+    node.send(put("host", 5, "5.1"), put("user", 5, "5.2"))
+    node.reconnect(problem(410, "compacted"))
+    node.send(put("host", 8), put("other", 7))
+    node.reconnect()
+    node.send(put("host", 9), put("port", 9))
+    assert (settings, settings.is_stale) == (pair(1), True)
+    node.send(synced(9))
+    assert (settings, settings.is_stale) == (pair(9), False)
+
+
+def test_it_is_stale_until_a_node_shows_that_it_has_a_leader(network, node, settings):
+    assert not settings.is_stale
+    network.advance(STALE_AFTER_S + 0.1)
+    assert settings.is_stale
+    node.send(heartbeat(2))
+    assert not settings.is_stale
+    node.reconnect()
+    node.send(b"id: 2\n\n")
+    assert (settings, settings.is_stale) == (pair(1), True)
+    node.send(heartbeat(2))
+    assert not settings.is_stale
+
+
+def test_a_refusal_is_shown_and_logged_once_and_does_not_end_it(network, node, settings, caplog):
+    node.reconnect(*[problem(401, "unauthorized")] * 4)
+    assert (type(settings.error), settings.is_stale, len(caplog.records)) == (Unauthorized, True, 1)
+    for _ in range(30):
+        network.advance(0.1)
+    node.send(put("host", 5, "5"), heartbeat(5))
+    assert (settings.error, settings.is_stale, settings["host"]) == (None, False, b"5")
+
+
+def test_it_does_not_wait_for_ever_for_a_listing_that_broke_off(network, node):
+    beginning = network.start(network.client(A, timeout_s=1).mirror().__aenter__())
+    network.cut(A)
+    del network.servers[A]
+    with pytest.raises(Unavailable):
+        network.result(beginning, within_s=13)
+    assert network.clock.getDelayedCalls() == []
