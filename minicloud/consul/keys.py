@@ -13,7 +13,7 @@ from minicloud.consul.transactions import failure_text
 from minicloud.consul.writing import write
 from minicloud.http.messages import JSON_TYPE, TEXT_TYPE, LazyResponse, Response, Result
 from minicloud.http.problems import Code
-from minicloud.kv.commands import DeletePrefix, Step, Steps
+from minicloud.kv.commands import ConsulSteps, DeletePrefix, Step
 from minicloud.kv.outcomes import DeletePrefixDone, StepsDone
 from minicloud.kv.tokens import Token
 from minicloud.kv.watch_buffer import WatchedKeys
@@ -92,7 +92,7 @@ def put_key(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
             raise Code.REFUSED(problem)
         lease = lease_id(api.node, query.session)
     step = Step(query.verb, request.key, request.body, query.flags, query.cas, lease)
-    return write(api, request, Steps((step,)), _written)
+    return write(api, request, ConsulSteps((step,)), _written)
 
 
 def _written(api: ConsulApi, request: KvRequest[WriteQuery], done: StepsDone) -> Response:
@@ -119,7 +119,7 @@ def delete_keys(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     if query.recurse:
         return write(api, request, DeletePrefix(request.key), _deleted_first)
     step = Step("delete-cas" if query.verb == "cas" else "delete", request.key, index=query.cas)
-    return write(api, request, Steps((step,)), _deleted)
+    return write(api, request, ConsulSteps((step,)), _deleted)
 
 
 def _deleted(api: ConsulApi, request: KvRequest[WriteQuery], done: StepsDone) -> Response:

@@ -16,7 +16,7 @@ from minicloud.consul.parsing import WriteQuery, check_scope, fields_of, json_of
 from minicloud.consul.writing import write
 from minicloud.http.messages import NO_STORE, LazyResponse, Response, Result
 from minicloud.http.problems import Code
-from minicloud.kv.commands import Step, Steps, Verb
+from minicloud.kv.commands import ConsulSteps, Step, Verb
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.leases import MAX_LEASE_KEYS
 from minicloud.kv.operations import MAX_RESULT_BYTES
@@ -82,7 +82,7 @@ def transact(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     errors = [(number, text) for number, each in enumerate(operations) if (text := _problem(each))]
     if errors:
         return _response(api.node, request, stale, None, errors)
-    command = Steps(tuple(steps))
+    command = ConsulSteps(tuple(steps))
     respond = partial(_respond, command, [each.session for each in operations if each is not None], stale)
     if stale is None:
         return write(api, request, command, respond)
@@ -140,7 +140,7 @@ def _problem(operation: _KeyOperation | None) -> str | None:
     )
 
 
-def _look_up(node: Node, request: KvRequest, command: Steps) -> StepsDone:
+def _look_up(node: Node, request: KvRequest, command: ConsulSteps) -> StepsDone:
     def never(*arguments: object) -> NoReturn:
         raise AssertionError("these steps only read")
 
@@ -150,7 +150,7 @@ def _look_up(node: Node, request: KvRequest, command: Steps) -> StepsDone:
 
 
 def _respond(
-    command: Steps,
+    command: ConsulSteps,
     sessions: Sequence[str],
     stale: bool | None,
     api: ConsulApi,

@@ -134,7 +134,7 @@ class PutMany(_Command, frozen=True, tag="put_many"):
     """Tuples ``(key, value, ttl_ms)``. If a key occurs twice, the last tuple wins."""
     fence: Fence | None = None
     flags: tuple[int, ...] = ()
-    """``Extras.flags`` for each of ``puts``. Empty if all are 0."""
+    """``RecordExtras.flags`` for each of ``puts``. Empty if all are 0."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -262,7 +262,7 @@ class GrantLease(_Command, frozen=True, tag="grant_lease"):
     owner_name: str = ""
     """The name of that token. It tells whose lease this is after the token was revoked."""
     is_fenced: bool = False
-    """Whether the locks that it takes get ``Extras.held_since``. True for all leases from format 6 on."""
+    """Whether the locks that it takes get ``RecordExtras.held_since``. True for all leases from format 6 on."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -364,7 +364,7 @@ class Step(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fie
         return len(self.key) + len(self.value) + 2 * OPERATION_OVERHEAD_BYTES
 
 
-class Steps(_Command, frozen=True, tag="steps"):
+class ConsulSteps(_Command, frozen=True, tag="steps"):
     """Carry out all steps, or none if one fails. Each sees the effects of earlier ones."""
 
     steps: tuple[Step, ...]
@@ -448,7 +448,7 @@ class Tidy(_Command, frozen=True, tag="tidy"):
 
 PastCommand: TypeAlias = SetRule | RemoveRule | Forget | Tidy
 
-Once: TypeAlias = (
+RetryableCommand: TypeAlias = (
     Put | Delete | Add | DeletePrefix | Transaction | Rewrite | PastCommand | GrantLease | RevokeLease | RevokeToken
 )
 """The commands that may have an ``Idempotency-Key``."""
@@ -457,14 +457,14 @@ Once: TypeAlias = (
 # Idempotent requests, and expiry
 
 
-class Keyed(_Command, frozen=True, tag="keyed"):
+class IdempotentRequest(_Command, frozen=True, tag="keyed"):
     """A request with an ``Idempotency-Key``. ``command`` is applied only once, and retries return the first outcome."""
 
     id: str
     """The ``Idempotency-Key``."""
     fingerprint: bytes
     """A hash of the request. If a later request has the same id but another fingerprint, its outcome is KeyReused."""
-    command: Once
+    command: RetryableCommand
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
@@ -477,7 +477,7 @@ class Expire(_Command, frozen=True, tag="expire"):
     keys: tuple[tuple[str, int], ...] = ()
     """Pairs ``(key, ttl_revision)``. If a client has renewed the key in the meantime, ``ttl_revision`` differs and the key is kept."""
     outcomes_through: int = 0
-    """Forget the remembered outcomes of log entries up to this revision, see Keyed."""
+    """Forget the remembered outcomes of log entries up to this revision, see IdempotentRequest."""
     checkpoint: Checkpoint | None = None
     leases: tuple[tuple[int, int], ...] = ()
     """Like ``keys``, with the id of a lease."""
@@ -536,7 +536,7 @@ class Abandon(_Command, frozen=True, tag="abandon"):
 
 Command: TypeAlias = (
     Write
-    | Keyed
+    | IdempotentRequest
     | Expire
     | Stage
     | Restore
@@ -546,7 +546,7 @@ Command: TypeAlias = (
     | RevokeLease
     | Acquire
     | Leave
-    | Steps
+    | ConsulSteps
     | CreateToken
     | RevokeToken
     | PastCommand
@@ -557,7 +557,7 @@ class Stamped(_Command, frozen=True, tag="stamped"):
     """A command with what only the leader knows. Clients do not send this: the leader wraps their commands as it appends them.
 
     The time, the author and the note also hold for the next entries, up to the next Stamped. The leader wraps the first command of each
-    batch, so the others cost nothing. It wraps a Keyed from outside, so a retry may have another time and note.
+    batch, so the others cost nothing. It wraps an IdempotentRequest from outside, so a retry may have another time and note.
     """
 
     command: Command

@@ -10,7 +10,7 @@ from attrs import define, field
 from msgspec.structs import replace
 
 from minicloud.kv.ordered import Block, OrderedRecords
-from minicloud.kv.records import Extras, Record, with_extras
+from minicloud.kv.records import Record, RecordExtras, with_extras
 
 _ttl_of = attrgetter("ttl_ms")
 _value_of = attrgetter("value")
@@ -65,7 +65,7 @@ def records_of(puts: Sequence[tuple[str, bytes, int]], flags: Sequence[int], rev
     }
     for (key, _value, _ttl_ms), number in zip(puts, flags, strict=False):
         if number:
-            records[key] = with_extras(records[key], Extras(flags=number))
+            records[key] = with_extras(records[key], RecordExtras(flags=number))
     return records
 
 

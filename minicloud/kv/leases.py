@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_DELETED_KEYS, GrantLease, Session
 from minicloud.kv.outcomes import NoLease, TooMany
-from minicloud.kv.records import Extras, Hold
+from minicloud.kv.records import Hold, RecordExtras
 
 MAX_LEASES = 100_000
 """Limit on the leases. A snapshot begins with a copy of them, which takes about 2 ms."""
@@ -123,11 +123,11 @@ class Leases:
         return tuple(chosen)
 
     def hold_of(self, lease_id: int) -> Hold:
-        """Return ``Extras.hold`` for the keys of a live lease."""
+        """Return ``RecordExtras.hold`` for the keys of a live lease."""
         session = self._live[lease_id].session
         return "" if session is None else "release" if session.releases else "delete"
 
-    def fences(self, extras: Extras) -> bool:
+    def fences(self, extras: RecordExtras) -> bool:
         """Return whether a key with these extras gets ``held_since``."""
         return extras.is_acquired and self._live[extras.lease].is_fenced
 

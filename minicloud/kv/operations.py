@@ -25,7 +25,7 @@ from minicloud.kv.records import Change, Record
 
 MAX_RESULT_BYTES = 8 * 1024 * 1024
 """Limit on the values that a transaction reads, in bytes. They must fit in one response. They must also fit in one line of a
-snapshot, because snapshots store the outcomes of Keyed transactions."""
+snapshot, because snapshots store the outcomes of idempotent transactions."""
 
 _NUMBER = re.compile(rb"-?[0-9]{1,19}")
 _INT64 = range(-(2**63), 2**63)

@@ -1,6 +1,6 @@
 """The outcomes of the commands.
 
-Snapshots store the outcomes of Keyed commands, so each outcome needs a ``type`` tag for decoding.
+Snapshots store the outcomes of idempotent commands, so each outcome needs a ``type`` tag for decoding.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-from minicloud.kv.records import NO_EXTRAS, ExtraRecord, Extras, Record, with_extras
+from minicloud.kv.records import NO_EXTRAS, ExtraRecord, Record, RecordExtras, with_extras
 
 
 class _Outcome(Struct, frozen=True, gc=False, tag_field="type", omit_defaults=True, forbid_unknown_fields=True):
@@ -70,7 +70,7 @@ class GetDone(_Outcome, frozen=True, tag="get"):
 
     record: Record | None
     """None if the key does not exist. Never an ExtraRecord, because a snapshot could not decode that."""
-    extras: Extras = NO_EXTRAS
+    extras: RecordExtras = NO_EXTRAS
 
     @classmethod
     def of(cls, record: Record | None) -> GetDone:
@@ -233,7 +233,7 @@ class StepFailure(Struct, frozen=True, gc=False):
 
 
 class StepsDone(_Outcome, frozen=True, tag="steps"):
-    """A Steps command was applied. This outcome is never remembered."""
+    """A ConsulSteps command was applied. This outcome is never remembered."""
 
     revision: int
     """Revision of its log entry."""
@@ -253,7 +253,7 @@ class TokenDone(_Outcome, frozen=True, tag="token"):
 
 
 class KeyReused(_Outcome, frozen=True, tag="key_reused"):
-    """A different request used the same ``Keyed.id``; nothing was changed."""
+    """A different request used the same ``IdempotentRequest.id``; nothing was changed."""
 
     revision: int
     """Revision of the log entry with the other request."""

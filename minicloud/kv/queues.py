@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import TooMany
-from minicloud.kv.records import Extras
+from minicloud.kv.records import RecordExtras
 
 MAX_WAITERS = 10_000
 """Limit on the waiters for all locks together. Each has a connection, and the leader looks at all of them a few times a second."""
@@ -60,7 +60,7 @@ class Queues:
         """Like :meth:`tickets`, with their owners."""
         return self._by_key.get(key, {}).values()
 
-    def note_holder(self, key: str, extras: Extras) -> None:
+    def note_holder(self, key: str, extras: RecordExtras) -> None:
         """Keep ``held`` up to date with the new extras of a key."""
         if extras.ticket or extras.is_acquired:
             self.held.put(key, True)

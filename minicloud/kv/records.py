@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 from msgspec import Struct
 
 MAX_FLAGS = 2**64 - 1
-"""Largest ``Extras.flags``. Consul's semaphores use the highest bit."""
+"""Largest ``RecordExtras.flags``. Consul's semaphores use the highest bit."""
 
 
 class Author(Struct, gc=False, array_like=True, omit_defaults=True):
@@ -54,7 +54,7 @@ Hold: TypeAlias = Literal["", "release", "delete"]
 """What happens to a key when its session ends. Empty for a key without a session."""
 
 
-class Extras(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
+class RecordExtras(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
     """What only a few keys have."""
 
     lease: int = 0
@@ -82,16 +82,16 @@ class Extras(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
         return bool(self.ticket) or self.hold == "delete"
 
 
-NO_EXTRAS = Extras()
+NO_EXTRAS = RecordExtras()
 
 
 class ExtraRecord(Record, frozen=True):
     """A record with extras. One more field in Record would add 16 bytes to every key."""
 
-    extras: Extras = NO_EXTRAS
+    extras: RecordExtras = NO_EXTRAS
 
 
-def extras_of(record: Record | None) -> Extras:
+def extras_of(record: Record | None) -> RecordExtras:
     """Return the extras of a key, or NO_EXTRAS if it has none or does not exist."""
     return record.extras if type(record) is ExtraRecord else NO_EXTRAS
 
@@ -109,7 +109,7 @@ def fence_of(record: Record | None) -> int | None:
     return None if record is None else record.create_revision
 
 
-def with_extras(record: Record, extras: Extras) -> Record:
+def with_extras(record: Record, extras: RecordExtras) -> Record:
     """Return the record with these extras instead of its own."""
     fields = record.value, record.revision, record.create_revision, record.version, record.ttl_ms, record.ttl_revision
     stamp = record.time_ms, record.author

@@ -1,4 +1,4 @@
-"""Remembers the outcomes of Keyed requests, so that a retry is not applied again."""
+"""Remembers the outcomes of idempotent requests, so that a retry is not applied again."""
 
 from __future__ import annotations
 

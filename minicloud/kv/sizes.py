@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Acquire, Add, Delete, Get, Put, PutMany, Rewrite, Stage, Steps, Transaction
+from minicloud.kv.commands import Acquire, Add, ConsulSteps, Delete, Get, Put, PutMany, Rewrite, Stage, Transaction
 from minicloud.kv.contents import byte_size
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.records import Record, extras_of
@@ -18,7 +18,7 @@ KEY_OVERHEAD_BYTES = 300
 TIMER_BYTES = 300
 """Memory that each node needs for the timer of a key with a ttl, in bytes."""
 
-KeyWrite = Put | Delete | Add | PutMany | Transaction | Rewrite | Acquire | Steps
+KeyWrite = Put | Delete | Add | PutMany | Transaction | Rewrite | Acquire | ConsulSteps
 """The writes that name all keys that they read or change. Only a Step may delete more."""
 
 
@@ -93,7 +93,7 @@ class Trial:
 def _keys_of(write: KeyWrite | Get) -> list[str]:
     if isinstance(write, Get | Acquire):
         return [write.key]
-    if isinstance(write, Steps):
+    if isinstance(write, ConsulSteps):
         return [step.key for step in write.steps]
     keys = [] if write.fence is None else [write.fence.key]
     if isinstance(write, PutMany):
@@ -107,7 +107,7 @@ def _keys_of(write: KeyWrite | Get) -> list[str]:
 
 
 def _leases_of(write: KeyWrite) -> list[int]:
-    if isinstance(write, Steps):
+    if isinstance(write, ConsulSteps):
         return [step.session for step in write.steps]
     writes = (*write.then, *write.otherwise) if isinstance(write, Transaction) else (write,)
     return [each.lease for each in writes if isinstance(each, Put)]

@@ -8,12 +8,12 @@ from itertools import islice
 from attrs import define, field
 from msgspec.structs import replace
 
-from minicloud.kv.commands import MAX_DELETED_KEYS, Step, Steps
+from minicloud.kv.commands import MAX_DELETED_KEYS, ConsulSteps, Step
 from minicloud.kv.leases import Leases
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.outcomes import NoLease, StepFailure, StepProblem, StepsDone
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Extras, Record, extras_of
+from minicloud.kv.records import Record, RecordExtras, extras_of
 
 MAX_TREE_KEYS = MAX_DELETED_KEYS
 """Limit on the keys that the ``get-tree`` and ``delete-tree`` steps of one command cover together."""
@@ -26,13 +26,13 @@ class StepTaker:
     _get: Callable[[str], Record | None]
     _items: Callable[[KeyRange], Iterator[tuple[str, Record]]]
     _leases: Leases
-    _write: Callable[[str, Record | None, bytes, Extras], Record]
+    _write: Callable[[str, Record | None, bytes, RecordExtras], Record]
     _delete: Callable[[str, Record], None]
     _results: list[tuple[int, str, Record | None]] = field(factory=list, init=False)
     _tree_keys: int = field(default=0, init=False)
     _read_bytes: int = field(default=0, init=False)
 
-    def take(self, revision: int, command: Steps) -> StepsDone:
+    def take(self, revision: int, command: ConsulSteps) -> StepsDone:
         """Try all steps, even after a failure, as Consul does. If any fails, the caller must undo the others."""
         failures = []
         for number, step in enumerate(command.steps):
@@ -94,11 +94,13 @@ class StepTaker:
         self._read_bytes += sum([len(record.value) for _name, record in found])
         return "too_large" if self._read_bytes > MAX_RESULT_BYTES else None
 
-    def _extras_after(self, step: Step, old: Extras) -> Extras:
+    def _extras_after(self, step: Step, old: RecordExtras) -> RecordExtras:
         """Locks are advisory: a plain write keeps the holder."""
         if step.verb == "lock":
             lock_index = old.lock_index + (old.lease != step.session)
-            return Extras(step.session, self._leases.hold_of(step.session), flags=step.flags, lock_index=lock_index)
+            return RecordExtras(
+                step.session, self._leases.hold_of(step.session), flags=step.flags, lock_index=lock_index
+            )
         if step.verb == "unlock":
-            return Extras(flags=step.flags, lock_index=old.lock_index)
-        return Extras(old.lease, old.hold, flags=step.flags)
+            return RecordExtras(flags=step.flags, lock_index=old.lock_index)
+        return RecordExtras(old.lease, old.hold, flags=step.flags)

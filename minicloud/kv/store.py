@@ -17,6 +17,7 @@ from minicloud.kv.commands import (
     Acquire,
     Add,
     Command,
+    ConsulSteps,
     CreateToken,
     Delete,
     DeletePrefix,
@@ -25,22 +26,21 @@ from minicloud.kv.commands import (
     Forget,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Leave,
     LoggedCommand,
-    Once,
     PastCommand,
     Precondition,
     Put,
     PutMany,
     RenewLease,
     Restore,
+    RetryableCommand,
     RevokeLease,
     RevokeToken,
     Rewrite,
     Stage,
     Stamped,
-    Steps,
     Transaction,
     Write,
 )
@@ -84,8 +84,8 @@ from minicloud.kv.records import (
     Change,
     ChangeKind,
     ExtraRecord,
-    Extras,
     Record,
+    RecordExtras,
     extras_of,
     fence_of,
     is_permanent,
@@ -114,7 +114,7 @@ class Store:
     """Total size of all keys (as UTF-8) and values, in bytes."""
     _records: OrderedRecords[Record] = field(factory=OrderedRecords)
     outcomes: RememberedOutcomes = field(factory=RememberedOutcomes)
-    """The outcomes of Keyed commands."""
+    """The outcomes of idempotent commands."""
     changes: list[Change] | None = None
     """Changes that the node has yet to pass to watchers, in order. A Restore empties the list. None turns recording off."""
     ttl_changes: list[str] = field(factory=list)
@@ -214,9 +214,9 @@ class Store:
         return self._apply_other(revision, command)
 
     def _apply_other(self, revision: int, command: Command) -> Outcome:
-        if isinstance(command, Steps):
+        if isinstance(command, ConsulSteps):
             return self._set_plainly(revision, command) or self._together(partial(self._take_steps, revision, command))
-        if isinstance(command, Keyed):
+        if isinstance(command, IdempotentRequest):
             return self._apply_once(revision, command)
         if isinstance(command, Expire):
             return self._together(lambda: self._expire(revision, command))
@@ -313,13 +313,13 @@ class Store:
         if lease and (refusal := self.leases.refusal(lease, key)) is not None:
             return refusal
         is_renewal = command.ttl_ms and command.fence is not None and command.fence.key == key
-        extras = Extras(lease, self.leases.hold_of(lease)) if lease else _session_of(old)
+        extras = RecordExtras(lease, self.leases.hold_of(lease)) if lease else _session_of(old)
         self._set(
             key, old, command.value, command.ttl_ms, replace(extras, ticket=extras_of(old).ticket if is_renewal else "")
         )
         return PutDone(revision, old is None)
 
-    def _set(self, key: str, old: Record | None, value: bytes, ttl_ms: int, extras: Extras) -> Record:
+    def _set(self, key: str, old: Record | None, value: bytes, ttl_ms: int, extras: RecordExtras) -> Record:
         """Write a key at the current revision, and return its new record."""
         revision = self.revision
         created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
@@ -385,7 +385,7 @@ class Store:
 
     # Other commands
 
-    def _apply_once(self, revision: int, command: Keyed) -> WriteOutcome | KeyReused:
+    def _apply_once(self, revision: int, command: IdempotentRequest) -> WriteOutcome | KeyReused:
         first = self.outcomes.get(command.id)
         if first is not None:
             return first.outcome if first.fingerprint == command.fingerprint else KeyReused(first.revision)
@@ -393,7 +393,7 @@ class Store:
         self.outcomes.add([RememberedOutcome(command.id, command.fingerprint, revision, outcome)])
         return outcome
 
-    def _write(self, revision: int, command: Write | Once | RenewLease | CreateToken) -> WriteOutcome:
+    def _write(self, revision: int, command: Write | RetryableCommand | RenewLease | CreateToken) -> WriteOutcome:
         if isinstance(command, Put | Delete | Add):
             return self._write_key(revision, command)
         if isinstance(command, GrantLease | RenewLease | RevokeLease):
@@ -449,7 +449,7 @@ class Store:
             if edit.value is None:
                 deleted += self._delete(revision, edit.key, old).deleted
             else:
-                self._set(edit.key, old, edit.value, 0, Extras(flags=edit.flags))
+                self._set(edit.key, old, edit.value, 0, RecordExtras(flags=edit.flags))
                 added, changed = added + (old is None), changed + (old is not None)
         return RewriteDone(revision, added, changed, deleted)
 
@@ -459,8 +459,8 @@ class Store:
             self._roll_back()
         return outcome
 
-    def _set_plainly(self, revision: int, command: Steps) -> StepsDone | None:
-        """A shortcut for the most common Steps: one ``set`` without extras. Return None for all others."""
+    def _set_plainly(self, revision: int, command: ConsulSteps) -> StepsDone | None:
+        """A shortcut for the most common ConsulSteps: one ``set`` without extras. Return None for all others."""
         if len(command.steps) != 1 or (step := command.steps[0]).verb != "set" or step.flags:
             return None
         key = step.key
@@ -472,8 +472,8 @@ class Store:
             record = self._records.get(key)
         return StepsDone(revision, ((0, key, record),))
 
-    def _take_steps(self, revision: int, command: Steps) -> StepsDone:
-        def write(key: str, old: Record | None, value: bytes, extras: Extras) -> Record:
+    def _take_steps(self, revision: int, command: ConsulSteps) -> StepsDone:
+        def write(key: str, old: Record | None, value: bytes, extras: RecordExtras) -> Record:
             return self._set(key, old, value, 0, extras)
 
         def delete(key: str, old: Record) -> None:
@@ -548,7 +548,7 @@ class Store:
         is_known = command.mode != "resume" or self.queues.has(key, ticket)
         if extras_of(old).ticket == ticket or (is_known and self.has_turn(key, ticket)):
             self.queues.remove(key, ticket)
-            record = self._set(key, old, command.value, command.ttl_ms, Extras(ticket=ticket))
+            record = self._set(key, old, command.value, command.ttl_ms, RecordExtras(ticket=ticket))
             return Acquired(revision, record.create_revision)
         refusal = self.queues.add(Waiter(key, ticket, command.owner)) if command.mode == "queue" else None
         return refusal or self.not_acquired(key, ticket)
@@ -621,10 +621,10 @@ def token_timer(name: str) -> str:
     return TOKEN_TIMER + name
 
 
-def _session_of(record: Record | None) -> Extras:
+def _session_of(record: Record | None) -> RecordExtras:
     """Return the extras that say which session holds a key."""
     extras = extras_of(record)
-    return Extras(extras.lease, extras.hold) if extras.hold else NO_EXTRAS
+    return RecordExtras(extras.lease, extras.hold) if extras.hold else NO_EXTRAS
 
 
 def _holds(precondition: Precondition, revision: int | None) -> bool:

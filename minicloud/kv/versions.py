@@ -6,7 +6,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from minicloud.kv.records import Author, Extras, Record, extras_of, with_extras
+from minicloud.kv.records import Author, Record, RecordExtras, extras_of, with_extras
 
 MAX_VERSIONS = 1000
 """Limit on ``Rule.versions``. Each write copies its key's list of versions."""
@@ -57,7 +57,7 @@ class Version(Struct, frozen=True, gc=False, array_like=True, omit_defaults=True
         """The record that a ``put`` wrote."""
         assert self.value is not None, "the key had no value"
         record = Record(self.value, self.revision, self.create_revision, self.version)
-        return with_extras(record, Extras(flags=self.flags)) if self.flags else record
+        return with_extras(record, RecordExtras(flags=self.flags)) if self.flags else record
 
     @property
     def is_creation(self) -> bool:

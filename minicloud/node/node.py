@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.kv.commands import Acquire, Command, Keyed, Leave, Put
+from minicloud.kv.commands import Acquire, Command, IdempotentRequest, Leave, Put
 from minicloud.kv.leases import Lease
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.records import Record, extras_of
@@ -312,7 +312,7 @@ class Node:
         """Like :meth:`propose`, but call ``on_outcome`` instead of firing a Deferred. The callback may run before this returns."""
         driver = self._driver
         rejection = driver.rejection()
-        if rejection is None and type(command) is Keyed:
+        if rejection is None and type(command) is IdempotentRequest:
             if self._was_paused():
                 rejection = too_old()
             elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):

@@ -183,13 +183,13 @@ class Proposals:
 
     def _fitting(self, new: list[_Proposal]) -> list[_Proposal]:
         """Return the proposals that fit into the store, and reject those that do not. Hold back those that cannot be judged yet."""
-        verdicts = self._quota.verdicts([proposal.command for proposal in new]) if self._quota.is_settled else []
-        self._new[:0] = new[len(verdicts) :]
-        self._is_holding = len(verdicts) < len(new)
-        for proposal, verdict in zip(new, verdicts, strict=False):
-            if verdict is not None:
-                self._fail([proposal], verdict)
-        return [proposal for proposal, verdict in zip(new, verdicts, strict=False) if verdict is None]
+        rejections = self._quota.rejections([proposal.command for proposal in new]) if self._quota.is_settled else []
+        self._new[:0] = new[len(rejections) :]
+        self._is_holding = len(rejections) < len(new)
+        for proposal, rejection in zip(new, rejections, strict=False):
+            if rejection is not None:
+                self._fail([proposal], rejection)
+        return [proposal for proposal, rejection in zip(new, rejections, strict=False) if rejection is None]
 
     def _understood(self, new: list[_Proposal], cluster_format: int) -> list[_Proposal]:
         """Return the proposals that all members understand, and reject the others."""

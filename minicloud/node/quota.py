@@ -22,12 +22,13 @@ from minicloud.kv.commands import (
     Abandon,
     Acquire,
     Command,
+    ConsulSteps,
     Delete,
     DeletePrefix,
     Expire,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Leave,
     LoggedCommand,
     PastCommand,
@@ -39,7 +40,6 @@ from minicloud.kv.commands import (
     Rewrite,
     Stage,
     Stamped,
-    Steps,
     Transaction,
 )
 from minicloud.kv.leases import lease_bytes
@@ -152,7 +152,7 @@ class Quota:
 
     @property
     def is_settled(self) -> bool:
-        """Whether the whole log is applied. Only then may :meth:`verdicts` be called."""
+        """Whether the whole log is applied. Only then may :meth:`rejections` be called."""
         return self._store().applied_index >= self._raft.log.last_index
 
     def surely_fit(self, commands: Sequence[Command], size_bytes: int) -> bool:
@@ -166,7 +166,9 @@ class Quota:
             return False
         if DISK_PER_LOG_BYTE * log_bytes > self._disk.spare_bytes():
             return False
-        remembered = [each.command for each in commands if type(each) is Keyed and type(each.command) is Transaction]
+        remembered = [
+            each.command for each in commands if type(each) is IdempotentRequest and type(each.command) is Transaction
+        ]
         if not remembered:
             return True
         if store.applied_index < self._raft.leading.term_start_index:
@@ -177,7 +179,7 @@ class Quota:
         self._promise(len(commands), result_bytes)
         return True
 
-    def verdicts(self, commands: Sequence[Command]) -> list[NodeError | None]:
+    def rejections(self, commands: Sequence[Command]) -> list[NodeError | None]:
         """Try out the first commands, at least one. Return an error for each that does not fit, and None for the others.
 
         The caller must propose those others now, in order.
@@ -187,24 +189,24 @@ class Quota:
         self._promised.clear()
         self._promised_bytes = 0
         room = _Room(store, limit, voter, self._lock_limit(store_bytes(store), limit), self._max_result_bytes())
-        verdicts: list[NodeError | None] = []
+        rejections: list[NodeError | None] = []
         spare_bytes = self._disk.spare_bytes(is_exact=True)
         for command in commands:
             if not room.can_judge(command):
                 break
             disk_bytes = DISK_PER_LOG_BYTE * (len(command) + ENTRY_OVERHEAD_BYTES)
-            verdicts.append(self._check_disk(command, spare_bytes - disk_bytes) or room.take(command))
-            spare_bytes -= disk_bytes if verdicts[-1] is None else 0
-        self._promise(verdicts.count(None), room.result_bytes - store.outcomes.result_bytes)
-        self._warn(verdicts)
-        return verdicts
+            rejections.append(self._check_disk(command, spare_bytes - disk_bytes) or room.take(command))
+            spare_bytes -= disk_bytes if rejections[-1] is None else 0
+        self._promise(rejections.count(None), room.result_bytes - store.outcomes.result_bytes)
+        self._warn(rejections)
+        return rejections
 
     def _check_disk(self, command: Command, spare_bytes: float) -> NodeError | None:
         """Return why a command must not leave only that much of the disk spare, or None if it may."""
         store, write = self._store(), _inner(command)
         if spare_bytes >= 0 or _frees(write):
             return None
-        if isinstance(command, Keyed) and store.outcomes.get(command.id) is not None:
+        if isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None:
             return None  # a retry must learn the first outcome
         is_vital = len(write) <= MAX_LOCK_BYTES and (_frees_or_renews(store, write) or _keeps_locks(write))
         if is_vital and spare_bytes + self._disk.reserve_bytes / 2 >= 0:
@@ -232,15 +234,15 @@ class Quota:
         self._oversize = limit, min(smallest, size) if known_limit == limit else size
         return self._oversize[1] + reserve
 
-    def _warn(self, verdicts: list[NodeError | None]) -> None:
-        full = next((verdict for verdict in verdicts if isinstance(verdict, StoreFull | DiskShort)), None)
+    def _warn(self, rejections: list[NodeError | None]) -> None:
+        full = next((rejection for rejection in rejections if isinstance(rejection, StoreFull | DiskShort)), None)
         if full is not None and self._now() >= self._warned_s + WARNING_INTERVAL_S:
             self._warned_s = self._now()
             _log.warn("rejecting writes: {detail}", detail=full.detail)
 
     # Remembered outcomes
 
-    def has_no_outcome_for(self, command: Keyed, waiting: int) -> bool:
+    def has_no_outcome_for(self, command: IdempotentRequest, waiting: int) -> bool:
         """Return whether the store would remember too many outcomes after this command and ``waiting`` others."""
         store = self._store()
         count = len(store.outcomes) + self._raft.log.last_index - store.applied_index + waiting
@@ -298,7 +300,9 @@ class _Room:
     def take(self, command: Command) -> NodeError | None:
         """Take the room that a command needs, or return why there is none."""
         write, error = _inner(command), None
-        if isinstance(command, Keyed) and (command.id in self._request_ids or self._store.outcomes.get(command.id)):
+        if isinstance(command, IdempotentRequest) and (
+            command.id in self._request_ids or self._store.outcomes.get(command.id)
+        ):
             pass  # a retry only returns the first outcome
         elif isinstance(write, KeyWrite):
             error = self._write(write, is_remembered=write is not command)
@@ -310,7 +314,7 @@ class _Room:
             self._is_outdated = True
         if error is None:
             self._index += 1
-            if isinstance(command, Keyed):
+            if isinstance(command, IdempotentRequest):
                 self._request_ids.add(command.id)
         return error
 
@@ -327,7 +331,7 @@ class _Room:
             self.result_bytes += effect.result_bytes
         self._size = size
         self._trial.keep(effect)
-        if isinstance(write, Steps) and any(step.verb == "delete-tree" for step in write.steps):
+        if isinstance(write, ConsulSteps) and any(step.verb == "delete-tree" for step in write.steps):
             self._is_outdated = True
         return None
 
@@ -349,7 +353,7 @@ class _Room:
 
 
 def _inner(command: Command) -> Command:
-    return command.command if isinstance(command, Keyed) else command
+    return command.command if isinstance(command, IdempotentRequest) else command
 
 
 def reserve_bytes(limit: int) -> int:
@@ -363,7 +367,7 @@ def _frees(write: Command | Get) -> bool:
         return all(map(_frees, (*write.then, *write.otherwise))) and not any(each.value for each in write.conditions)
     if isinstance(write, Rewrite):
         return all(edit.value is None for edit in write.edits)
-    if isinstance(write, Steps):
+    if isinstance(write, ConsulSteps):
         return not any(step.value or step.verb in ("set", "cas", "lock") for step in write.steps)
     return isinstance(
         write,
@@ -373,7 +377,7 @@ def _frees(write: Command | Get) -> bool:
 
 def _keeps_locks(write: Command) -> bool:
     """Return whether a write is one that the holders of locks need."""
-    if isinstance(write, Steps):
+    if isinstance(write, ConsulSteps):
         return all(step.verb in ("lock", "unlock") for step in write.steps)
     return isinstance(write, GrantLease | RenewLease) or bool(locks_of(write))
 
@@ -415,7 +419,7 @@ def _is_lock(write: KeyWrite, effect: Effect) -> bool:
     written = [(effect.before[key], new) for key, new in effect.after.items() if new and new != effect.before[key]]
     if effect.growth_bytes > MAX_LOCK_BYTES:
         return False
-    if isinstance(write, Acquire | Steps):
+    if isinstance(write, Acquire | ConsulSteps):
         return all(new.ttl_ms or extras_of(new).lease for _old, new in written)
     if not all(new.ttl_ms for _old, new in written):
         return False

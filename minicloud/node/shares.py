@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 
 from minicloud.kv import leases, queues
-from minicloud.kv.commands import Acquire, Command, GrantLease, Keyed
+from minicloud.kv.commands import Acquire, Command, GrantLease, IdempotentRequest
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.owners import Owners
 from minicloud.kv.sizes import store_bytes
@@ -36,7 +36,7 @@ class Shares:
     def admit(self, command: Command, on_outcome: OnOutcome) -> OnOutcome | ShareTaken:
         """Return the callback with which to propose a command, or why it must not be proposed."""
         store = self._store()
-        if isinstance(command, Keyed):
+        if isinstance(command, IdempotentRequest):
             if store.outcomes.get(command.id) is not None:
                 return on_outcome  # a retry takes no place
             command = command.command

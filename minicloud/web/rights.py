@@ -15,6 +15,7 @@ from minicloud.kv.commands import (
     Acquire,
     Add,
     Command,
+    ConsulSteps,
     Delete,
     DeletePrefix,
     Get,
@@ -24,7 +25,6 @@ from minicloud.kv.commands import (
     PutMany,
     RenewLease,
     RevokeLease,
-    Steps,
     Transaction,
 )
 from minicloud.kv.leases import Lease
@@ -170,7 +170,7 @@ def _check(store: Store, request: KvRequest[Any], token: Token, command: Command
         check_write(token, command.key)
     elif isinstance(command, Get):
         check_read(token, command.key)
-    elif isinstance(command, DeletePrefix | PutMany | Transaction | Steps):
+    elif isinstance(command, DeletePrefix | PutMany | Transaction | ConsulSteps):
         _check_many(store, request, token, command)
     elif isinstance(command, GrantLease | RenewLease | RevokeLease):
         writes(token, request)
@@ -183,7 +183,7 @@ def _check(store: Store, request: KvRequest[Any], token: Token, command: Command
 
 
 def _check_many(
-    store: Store, request: KvRequest[Any], token: Token, command: DeletePrefix | PutMany | Transaction | Steps
+    store: Store, request: KvRequest[Any], token: Token, command: DeletePrefix | PutMany | Transaction | ConsulSteps
 ) -> None:
     if isinstance(command, DeletePrefix):
         check_write(token, command.prefix, is_prefix=True)

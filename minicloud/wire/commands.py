@@ -20,6 +20,7 @@ from minicloud.kv.commands import (
     Add,
     Command,
     Condition,
+    ConsulSteps,
     CreateToken,
     Delete,
     DeletePrefix,
@@ -28,7 +29,7 @@ from minicloud.kv.commands import (
     Forget,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Leave,
     LoggedCommand,
     PastCommand,
@@ -44,7 +45,6 @@ from minicloud.kv.commands import (
     SetRule,
     Stage,
     Stamped,
-    Steps,
     Tidy,
     Transaction,
 )
@@ -92,11 +92,11 @@ def check_command(command: LoggedCommand) -> None:
 
 def check_size(command: Command) -> None:
     """Raise WireError if a multi-key command is too large for one log entry. Costly, because it encodes the command."""
-    if type(command) is Steps and len(command.steps) == 1:
+    if type(command) is ConsulSteps and len(command.steps) == 1:
         return  # it fits like a Put
-    inner = command.command if isinstance(command, Keyed) else command
+    inner = command.command if isinstance(command, IdempotentRequest) else command
     if (
-        isinstance(inner, PutMany | Transaction | Rewrite | Stage | Steps)
+        isinstance(inner, PutMany | Transaction | Rewrite | Stage | ConsulSteps)
         and len(ENCODER.encode(inner)) > MAX_MANY_BYTES
     ):
         raise WireError(f"the encoded command has more than {MAX_MANY_BYTES} bytes")
@@ -118,7 +118,7 @@ def format_of(command: Command) -> int:
 
 
 def _needs_past_format(command: Command) -> bool:
-    if isinstance(command, Keyed):
+    if isinstance(command, IdempotentRequest):
         return _needs_past_format(command.command)
     if isinstance(command, GrantLease):
         return command.is_fenced or bool(command.owner_name)
@@ -130,7 +130,7 @@ def _needs_past_format(command: Command) -> bool:
 def _needs_leases_format(command: Command | Get) -> bool:
     if isinstance(command, Put):
         return bool(command.lease)
-    if isinstance(command, Keyed):
+    if isinstance(command, IdempotentRequest):
         return _needs_leases_format(command.command)
     if isinstance(command, Transaction):
         return any(map(_needs_leases_format, (*command.then, *command.otherwise)))
@@ -258,7 +258,7 @@ def _check_stamped(stamped: Stamped) -> None:
     check_command(stamped.command)
 
 
-def _check_keyed(command: Keyed) -> None:
+def _check_keyed(command: IdempotentRequest) -> None:
     if not 0 < len(command.id) <= MAX_REQUEST_ID_CHARACTERS:
         raise WireError(f"the id of a request has 1 to {MAX_REQUEST_ID_CHARACTERS} characters, not {len(command.id)}")
     if len(command.fingerprint) > MAX_FINGERPRINT_BYTES:
@@ -333,7 +333,7 @@ def _check_leave(command: Leave) -> None:
         _check_id("a ticket", ticket)
 
 
-def _check_steps(command: Steps) -> None:
+def _check_steps(command: ConsulSteps) -> None:
     if len(command.steps) > MAX_OPERATIONS:
         raise WireError(f"a transaction has at most {MAX_OPERATIONS} operations, this one has {len(command.steps)}")
     for step in command.steps:
@@ -345,7 +345,7 @@ def _check_steps(command: Steps) -> None:
 
 
 def check_flags(flags: Iterable[int]) -> None:
-    """Raise WireError if one of the numbers is not valid as ``Extras.flags``."""
+    """Raise WireError if one of the numbers is not valid as ``RecordExtras.flags``."""
     if not all(0 <= number <= MAX_FLAGS for number in flags):
         raise WireError(f"flags are a number from 0 to {MAX_FLAGS}")
 
@@ -397,7 +397,7 @@ _CHECKS: dict[type, Callable[[Any], None]] = {
     Forget: _check_forget,
     Tidy: lambda command: None,
     Stamped: _check_stamped,
-    Keyed: _check_keyed,
+    IdempotentRequest: _check_keyed,
     Expire: _check_expire,
     Stage: _check_stage,
     Restore: _check_restore,
@@ -407,7 +407,7 @@ _CHECKS: dict[type, Callable[[Any], None]] = {
     RevokeLease: _check_lease_id,
     Acquire: _check_acquire,
     Leave: _check_leave,
-    Steps: _check_steps,
+    ConsulSteps: _check_steps,
     CreateToken: _check_create_token,
     RevokeToken: _check_revoke_token,
 }

@@ -32,7 +32,7 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.kv.keys import MAX_KEY_BYTES
-from minicloud.kv.records import Author, ExtraRecord, Extras, Record, author_of, with_extras
+from minicloud.kv.records import Author, ExtraRecord, Record, RecordExtras, author_of, with_extras
 from minicloud.kv.remembered import RememberedOutcome
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.kv.versions import PastHead, SavedTrail, Version
@@ -154,7 +154,7 @@ class ItemsLine(TaggedLine, frozen=True, tag="items"):
 
     items: list[ItemLine]
     ttls: dict[str, TtlLine] = {}
-    extras: dict[str, Extras] = {}
+    extras: dict[str, RecordExtras] = {}
     times: list[Count] = []
     authors: list[Author | None] = []
     """Like ``times``: one for each item, or none at all."""
@@ -171,7 +171,7 @@ class StagedPartLine(TaggedLine, frozen=True, tag="staged"):
 
     restore_id: Id
     items: list[StagedLine]
-    extras: dict[str, Extras] = {}
+    extras: dict[str, RecordExtras] = {}
 
 
 class OthersLine(TaggedLine, frozen=True, tag="others"):
@@ -254,7 +254,7 @@ def encode_items(records: Mapping[str, Record]) -> bytes:
     return encoded
 
 
-def _extras(records: Mapping[str, Record]) -> dict[str, Extras]:
+def _extras(records: Mapping[str, Record]) -> dict[str, RecordExtras]:
     if ExtraRecord not in map(type, records.values()):
         return {}
     return {key: record.extras for key, record in records.items() if type(record) is ExtraRecord}
@@ -369,7 +369,7 @@ def _read_items(line: ItemsLine, payload_bytes: int) -> SnapshotItems:
     return SnapshotItems(records)
 
 
-def _add_extras(records: dict[str, Record], extras_by_key: dict[str, Extras]) -> None:
+def _add_extras(records: dict[str, Record], extras_by_key: dict[str, RecordExtras]) -> None:
     check_flags(extras.flags for extras in extras_by_key.values())
     for key, extras in extras_by_key.items():
         if key not in records:

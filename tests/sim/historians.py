@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from minicloud.kv import past_reads
-from minicloud.kv.commands import Edit, Forget, Guard, Keyed, RemoveRule, Rewrite, SetRule, Tidy
+from minicloud.kv.commands import Edit, Forget, Guard, IdempotentRequest, RemoveRule, Rewrite, SetRule, Tidy
 from minicloud.kv.outcomes import PastDone, RewriteDone
 from minicloud.kv.records import extras_of, is_permanent
 from minicloud.kv.store import Store
@@ -44,7 +44,9 @@ class Undoer(ScriptedClient):
             return
         await self._pause(random.choice(PAUSES_S))
         is_keyed = random.random() < 0.3
-        outcome = await self._propose(Keyed(f"undo {self._request.amount}", b"", command) if is_keyed else command)
+        outcome = await self._propose(
+            IdempotentRequest(f"undo {self._request.amount}", b"", command) if is_keyed else command
+        )
         if isinstance(outcome, RewriteDone):
             model = world.invariants.expected_store.model
             then, now = (model.states[model.index_of(each)] for each in (revision, outcome.revision))

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from minicloud.kv.commands import Abandon, Acquire, Command, Expire, Fence, Keyed, Leave, Tidy, Write
+from minicloud.kv.commands import Abandon, Acquire, Command, Expire, Fence, IdempotentRequest, Leave, Tidy, Write
 from minicloud.kv.outcomes import (
     Acquired,
     AddDone,
@@ -119,7 +119,7 @@ def _check_repeats(done: Sequence[Call]) -> None:
     """All attempts of a request with an Idempotency-Key must get the same outcome."""
     first: dict[tuple[str, bytes], Call] = {}
     for call in done:
-        if isinstance(call.command, Keyed) and not isinstance(call.outcome, KeyReused):
+        if isinstance(call.command, IdempotentRequest) and not isinstance(call.outcome, KeyReused):
             earlier = first.setdefault((call.command.id, call.command.fingerprint), call)
             if call.outcome != earlier.outcome:
                 raise Violation("applied at most once", f"{call}, but before: {earlier}")
@@ -142,5 +142,5 @@ def _check_fences(done: Sequence[Call]) -> None:
 
 def fence_of(command: Command) -> Fence | None:
     """Return the fence of a write, or None."""
-    inner = command.command if isinstance(command, Keyed) else command
+    inner = command.command if isinstance(command, IdempotentRequest) else command
     return inner.fence if isinstance(inner, Write) else None

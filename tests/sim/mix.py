@@ -15,7 +15,7 @@ from minicloud.kv.commands import (
     DeletePrefix,
     Fence,
     Get,
-    Keyed,
+    IdempotentRequest,
     Operation,
     Put,
     PutMany,
@@ -54,7 +54,7 @@ class KeyedRequest:
     """A request with an Idempotency-Key, and its attempts."""
 
     key: str
-    command: Keyed
+    command: IdempotentRequest
     random: Random
     attempts: int = 0
     is_done: bool = False
@@ -83,7 +83,7 @@ class Mix:
             return
         is_reused = self.keyed_requests and random.random() < REUSED_SHARE
         name = random.choice(self.keyed_requests).command.id if is_reused else f"request {len(self.keyed_requests)}"
-        keyed = KeyedRequest(key, Keyed(name, b"%d" % len(self.keyed_requests), command), random)
+        keyed = KeyedRequest(key, IdempotentRequest(name, b"%d" % len(self.keyed_requests), command), random)
         self.keyed_requests.append(keyed)
         self._send(keyed, via)
         if random.random() < TWICE_SHARE:
@@ -116,7 +116,7 @@ class Mix:
         return random.choice(sorted(self._clients.world.machines))
 
     def _settled(self, call: Call) -> None:
-        command = call.command.command if isinstance(call.command, Keyed) else call.command
+        command = call.command.command if isinstance(call.command, IdempotentRequest) else call.command
         if isinstance(command, Put) and command.ttl_ms and isinstance(call.outcome, PutDone) and call.outcome.created:
             lock = Fence(command.key, call.outcome.revision)
             self._locks.append(lock)
@@ -186,6 +186,6 @@ class Mix:
         )
 
 
-def _copy(command: Keyed) -> Keyed:
+def _copy(command: IdempotentRequest) -> IdempotentRequest:
     """Return an equal command. Its identity tells which attempt a log entry belongs to."""
-    return Keyed(command.id, command.fingerprint, command.command)
+    return IdempotentRequest(command.id, command.fingerprint, command.command)

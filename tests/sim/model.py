@@ -17,13 +17,14 @@ from minicloud.kv.commands import (
     Add,
     Command,
     Condition,
+    ConsulSteps,
     CreateToken,
     DeletePrefix,
     Expire,
     Fence,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Leave,
     LoggedCommand,
     Operation,
@@ -39,7 +40,6 @@ from minicloud.kv.commands import (
     Stage,
     Stamped,
     Step,
-    Steps,
     Transaction,
     Write,
 )
@@ -72,7 +72,7 @@ from minicloud.kv.outcomes import (
     TransactionDone,
     TransactionFailed,
 )
-from minicloud.kv.records import NO_EXTRAS, Change, ChangeKind, Extras, Record, extras_of, with_extras
+from minicloud.kv.records import NO_EXTRAS, Change, ChangeKind, Record, RecordExtras, extras_of, with_extras
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
 from tests.sim.past_model import PastModel, is_kept
@@ -172,7 +172,7 @@ class Model:
             return None
         if isinstance(command, Stage | Restore | Abandon):
             return self._restore(revision, command)
-        if not isinstance(command, Keyed):
+        if not isinstance(command, IdempotentRequest):
             return self._write(revision, command)
         if command.id not in self._remembered:
             outcome = self._write(revision, command.command)
@@ -212,7 +212,7 @@ class Model:
         revision = self.revisions[-1] = max(revision, command.min_revision)
         self._records, self.leases, self._delayed, self.waiters = {}, {}, {}, []
         for key, (value, ttl_ms, flags) in self._staged.items():
-            self._put(revision, key, value, ttl_ms, Extras(flags=flags))
+            self._put(revision, key, value, ttl_ms, RecordExtras(flags=flags))
         self._records = {key: replace(record, time_ms=0, author=None) for key, record in self._records.items()}
         self.past.restore(revision, self._records)
         self._written = {}  # watchers have to start over, so they see no changes
@@ -257,7 +257,7 @@ class Model:
             if edit.value is None:
                 self._set(edit.key, None)
             else:
-                self._put(revision, edit.key, edit.value, 0, Extras(flags=edit.flags))
+                self._put(revision, edit.key, edit.value, 0, RecordExtras(flags=edit.flags))
         return RewriteDone(revision, *map(kinds.count, ((False, True), (True, True), (True, False))))
 
     def _conflict(self, command: Rewrite) -> Conflict | None:
@@ -313,7 +313,7 @@ class Model:
     def _operate(self, revision: int, operation: Operation) -> Outcome | GetDone:
         old = self._records.get(operation.key)
         if isinstance(operation, Get):
-            return GetDone(old and with_extras(old, Extras()), extras_of(old))
+            return GetDone(old and with_extras(old, RecordExtras()), extras_of(old))
         if operation.fence is not None and (lost := self._lost(operation.fence)):
             return lost
         if isinstance(operation, Add):
@@ -332,7 +332,7 @@ class Model:
         self._set(operation.key, None)
         return DeleteDone(revision, deleted=old is not None)
 
-    def _put(self, revision: int, key: str, value: bytes, ttl_ms: int, extras: Extras = NO_EXTRAS) -> None:
+    def _put(self, revision: int, key: str, value: bytes, ttl_ms: int, extras: RecordExtras = NO_EXTRAS) -> None:
         old = self._records.get(key)
         created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
         had, is_acquired = extras_of(old), extras.lease and (extras.hold or extras.lock_index)
@@ -362,7 +362,7 @@ class Model:
 
     def _coordinate(self, revision: int, command: Command) -> Outcome:
         match command:
-            case Steps():
+            case ConsulSteps():
                 return self._steps(revision, command)
             case Acquire():
                 return self._acquire(revision, command)
@@ -402,11 +402,13 @@ class Model:
     def _keys_of(self, lease: int) -> list[str]:
         return sorted(key for key, record in self._records.items() if extras_of(record).lease == lease)
 
-    def _attached(self, lease: int) -> Extras:
+    def _attached(self, lease: int) -> RecordExtras:
         session = self.leases[lease].session
-        return Extras(lease) if session is None else Extras(lease, "release" if session.releases else "delete")
+        return (
+            RecordExtras(lease) if session is None else RecordExtras(lease, "release" if session.releases else "delete")
+        )
 
-    def _session(self, key: str) -> Extras:
+    def _session(self, key: str) -> RecordExtras:
         lease = extras_of(self._records.get(key)).lease
         return self._attached(lease) if lease and self.leases[lease].session is not None else NO_EXTRAS
 
@@ -428,14 +430,14 @@ class Model:
         is_next = queue[0] == waiter if queue else command.mode != "resume"
         if extras_of(old).ticket == command.ticket or (old is None and key not in self._delayed and is_next):
             self.waiters = [each for each in self.waiters if each != waiter]
-            self._put(revision, key, command.value, command.ttl_ms, Extras(ticket=command.ticket))
+            self._put(revision, key, command.value, command.ttl_ms, RecordExtras(ticket=command.ticket))
             return Acquired(revision, self._records[key].create_revision)
         if command.mode == "queue" and waiter not in queue:
             self.waiters = [*self.waiters, waiter]
         is_permanent = old is not None and not old.ttl_ms and not extras_of(old).lease
         return NotAcquired(waiter in self.waiters, None if old is None else old.revision, is_permanent)
 
-    def _steps(self, revision: int, command: Steps) -> Outcome:
+    def _steps(self, revision: int, command: ConsulSteps) -> Outcome:
         before, results, failures = dict(self._records), [], []
         for number, step in enumerate(command.steps):
             old = self._records.get(step.key)
@@ -478,9 +480,9 @@ class Model:
 
     def _write_step(self, revision: int, step: Step, old: Record | None) -> None:
         had = extras_of(old)
-        extras = Extras(had.lease, had.hold, flags=step.flags)
+        extras = RecordExtras(had.lease, had.hold, flags=step.flags)
         if step.verb == "unlock":
-            extras = Extras(flags=step.flags, lock_index=had.lock_index)
+            extras = RecordExtras(flags=step.flags, lock_index=had.lock_index)
         elif step.verb == "lock":
             count = had.lock_index if had.lease == step.session else had.lock_index + 1
             extras = replace(self._attached(step.session), flags=step.flags, lock_index=count)

@@ -9,12 +9,13 @@ from typing import get_args
 from minicloud.kv.commands import (
     Acquire,
     Command,
+    ConsulSteps,
     CreateToken,
     Delete,
     Fence,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Leave,
     Put,
     PutMany,
@@ -23,7 +24,6 @@ from minicloud.kv.commands import (
     RevokeToken,
     Session,
     Step,
-    Steps,
     Transaction,
     Verb,
 )
@@ -66,9 +66,9 @@ class _Tenant(ScriptedClient):
         value = self._random.choice((b"1", self._clients.new_value()))  # some writes change nothing
         return Step(verb, key, value, self._random.choice((0, 0, 2**64 - 1)), index, session)
 
-    def _any_steps(self, session: int = 0) -> Steps:
+    def _any_steps(self, session: int = 0) -> ConsulSteps:
         verbs = self._random.choices(get_args(Verb), k=self._random.choice((1, 1, 2, 3)))
-        return Steps(tuple(self._step(verb, session) for verb in verbs))
+        return ConsulSteps(tuple(self._step(verb, session) for verb in verbs))
 
     @property
     def _dies(self) -> bool:
@@ -79,7 +79,7 @@ class LeaseClient(_Tenant):
     """Attaches keys to a lease, renews it, and revokes it."""
 
     async def _run(self) -> None:
-        granted = await self._insist(Keyed(f"lease {self._request.amount}", b"", self._grant()))
+        granted = await self._insist(IdempotentRequest(f"lease {self._request.amount}", b"", self._grant()))
         if not isinstance(granted, LeaseDone):
             return
         for _ in range(self._random.randint(1, 3)):
@@ -96,7 +96,9 @@ class LeaseClient(_Tenant):
     def _use(self, lease: int) -> Command:
         put, other = (Put(self._key(), self._clients.new_value(), lease=lease) for _ in range(2))
         transaction = Transaction(then=(put, other, Get(put.key)))
-        return self._random.choice((put, transaction, Keyed(f"use {self._random.random()}", b"", transaction)))
+        return self._random.choice(
+            (put, transaction, IdempotentRequest(f"use {self._random.random()}", b"", transaction))
+        )
 
 
 class SessionClient(LeaseClient):
@@ -111,7 +113,7 @@ class SessionClient(LeaseClient):
         return GrantLease(self._request.ttl_ms, owner=1, session=session, owner_name="app", is_fenced=True)
 
     def _use(self, lease: int) -> Command:
-        return Steps((self._step("lock", lease),)) if self._random.random() < 0.6 else self._any_steps(lease)
+        return ConsulSteps((self._step("lock", lease),)) if self._random.random() < 0.6 else self._any_steps(lease)
 
     async def _propose(self, command: Command) -> Outcome | None:
         """After each acquisition, write under the fence of the first one. That lock may be lost by then."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from minicloud.kv.commands import Add, Delete, Fence, Get, Keyed, Precondition, Put, Transaction
+from minicloud.kv.commands import Add, Delete, Fence, Get, IdempotentRequest, Precondition, Put, Transaction
 from minicloud.kv.outcomes import AddDone, PutDone
 from minicloud.raft.entries import Entry
 from tests.sim.clients import Call
@@ -13,7 +13,7 @@ from tests.sim.log_order import check_log_order
 from tests.sim.model import Model
 from tests.sim.violation import Violation
 
-ONCE = Keyed("id", b"", Add("n", 1))
+ONCE = IdempotentRequest("id", b"", Add("n", 1))
 
 LOG = (
     Put("k", b"1"),

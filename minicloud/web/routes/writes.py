@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 
 from minicloud.http.messages import JSON_TYPE, UNCANCELLABLE, Response, Result, json_response
 from minicloud.http.problems import Code, Problem
-from minicloud.kv.commands import Add, Delete, DeletePrefix, Fence, Keyed, Once, Put, RenewLease
+from minicloud.kv.commands import Add, Delete, DeletePrefix, Fence, IdempotentRequest, Put, RenewLease, RetryableCommand
 from minicloud.kv.outcomes import AddDone, DeleteDone, DeletePrefixDone, Outcome, PutDone
 from minicloud.node.errors import NodeError
 from minicloud.web.headers import CONDITIONS, write_precondition
@@ -56,7 +56,7 @@ _FINGERPRINT_BYTES = 16
 
 _encode_command = msgspec.msgpack.Encoder().encode
 
-_Command = TypeVar("_Command", bound=Once | RenewLease)
+_Command = TypeVar("_Command", bound=RetryableCommand | RenewLease)
 _Request = TypeVar("_Request", bound=KvRequest[Any])
 _Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
 
@@ -135,7 +135,9 @@ def _finish(
     return site.forwarder.try_leader(Failure(outcome), request)
 
 
-def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -> Once | RenewLease | Keyed:
+def only_once(
+    request: KvRequest, command: RetryableCommand | RenewLease, number: int = 0
+) -> RetryableCommand | RenewLease | IdempotentRequest:
     """If the request has an ``Idempotency-Key``, wrap the command so that it is applied only once.
 
     A request may propose several commands; ``number`` is this command's index. A retry numbers its commands the same way.
@@ -150,7 +152,7 @@ def only_once(request: KvRequest, command: Once | RenewLease, number: int = 0) -
     # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
     owner = "" if request.token is None else f"{request.token.owner_id}\t"
     fingerprint = blake2b(_encode_command(command), digest_size=_FINGERPRINT_BYTES).digest()
-    return Keyed(owner + idempotency_key.decode("ascii") + suffix, fingerprint, command)
+    return IdempotentRequest(owner + idempotency_key.decode("ascii") + suffix, fingerprint, command)
 
 
 # Single keys

@@ -9,7 +9,7 @@ import pytest
 
 from minicloud.backups import NDJSON_TYPE as NDJSON
 from minicloud.client.routing import SILENCE_S
-from minicloud.kv.commands import Add, Delete, Fence, Keyed, Precondition, Put
+from minicloud.kv.commands import Add, Delete, Fence, IdempotentRequest, Precondition, Put
 from minicloud.kv.outcomes import AddDone, DeleteDone, FenceLost, KeyReused, PreconditionNotMet, PutDone
 from minicloud.node import admission, expiry
 from minicloud.raft.messages import Heartbeat, TimeoutNow, VoteReply
@@ -67,8 +67,8 @@ def leader_that_got_a_snapshot(world):
 @pytest.mark.parametrize("event", [nothing, another_leader, restart_of_all, leader_that_got_a_snapshot])
 def test_a_request_with_an_idempotency_key_is_applied_once(event):
     world = cluster(**SMALL)
-    add = Keyed("one", b"add 1", Add("n", 1))
-    create = Keyed("two", b"create", Put("n", b"0", Precondition(exists=False)))
+    add = IdempotentRequest("one", b"add 1", Add("n", 1))
+    create = IdempotentRequest("two", b"create", Put("n", b"0", Precondition(exists=False)))
     first, refused = propose(world, add), propose(world, create)
     assert (first.value, type(refused)) == (1, PreconditionNotMet)
     propose(world, Delete("n"))
@@ -77,14 +77,14 @@ def test_a_request_with_an_idempotency_key_is_applied_once(event):
         assert propose(world, add, via=node_id) == first
         assert propose(world, create, via=node_id) == refused, "although the key does not exist now"
     assert read(world, "n") == 0
-    assert propose(world, Keyed("one", b"add 2", Add("n", 2))) == KeyReused(first.revision)
+    assert propose(world, IdempotentRequest("one", b"add 2", Add("n", 2))) == KeyReused(first.revision)
     check(world)
 
 
 def test_a_retry_through_the_next_leader_gets_the_outcome_of_the_first_attempt():
     world = cluster()
     traffic = Traffic(world)
-    add = Keyed("one", b"add 1", Add("n", 1))
+    add = IdempotentRequest("one", b"add 1", Add("n", 1))
     world.clients.response_loss = 1.0
     lost = world.clients.write(add, "n1")
     world.until(lambda: lost.is_settled, 3.0, "the client gives up")
@@ -218,7 +218,7 @@ def test_a_retry_that_waited_in_a_paused_leader_is_not_applied_again():
     """The only node was paused after it had applied the first attempt, until it would forget the outcome."""
     world = cluster(voters=1)
     leader = world.process("n1")
-    add = Keyed("one", b"add 1", Add("n", 1))
+    add = IdempotentRequest("one", b"add 1", Add("n", 1))
     propose(world, add)
     world.run(1.5)
     leader.stop_acting()
@@ -308,7 +308,7 @@ def test_a_delayed_write_is_rejected_once_the_lock_has_a_new_holder():
     first = acquire(world, ttl_ms=300)
     settle(world)
     isolate(world, "n1")
-    late = world.clients.write(Keyed("late", b"", Put("k", b"1", fence=first)), "n1")
+    late = world.clients.write(IdempotentRequest("late", b"", Put("k", b"1", fence=first)), "n1")
     world.until(lambda: world.leader and world.leader.node_id != "n1", ELECTION_S, "another leader")
     second = None
     while second is None:
@@ -316,7 +316,7 @@ def test_a_delayed_write_is_rejected_once_the_lock_has_a_new_holder():
         second = acquire(world)
     rejoin(world, "n1")
     assert isinstance(propose(world, Put("k", b"2", fence=second)), PutDone)
-    retried = succeeded(world, world.clients.write(Keyed("late", b"", Put("k", b"1", fence=first)), "n1"))
+    retried = succeeded(world, world.clients.write(IdempotentRequest("late", b"", Put("k", b"1", fence=first)), "n1"))
     assert retried.outcome == FenceLost("lock", second.create_revision)
     assert late.status != "done"
     assert read(world) == 2

@@ -1,7 +1,7 @@
 import pytest
 
 from minicloud.kv import store
-from minicloud.kv.commands import Delete, Put, Step, Steps
+from minicloud.kv.commands import ConsulSteps, Delete, Put, Step
 from minicloud.kv.store import Store
 from minicloud.limits import MAX_PAGE_ITEMS
 from tests.unit.consul.client import document, error, has_response, index_of
@@ -124,10 +124,15 @@ def test_bad_input_changes_nothing(consul, method, path, status, text):
 
 def test_a_plain_write_does_the_same_with_and_without_the_shortcut():
     short, long = Store(changes=[]), Store(changes=[])
-    plain = Steps((Step("set", "a", b"v"),))
-    others = (Put("a", b"v", ttl_ms=5), Put("a", b"other"), Steps((Step("set", "a", b"v", flags=1),)), Delete("a"))
+    plain = ConsulSteps((Step("set", "a", b"v"),))
+    others = (
+        Put("a", b"v", ttl_ms=5),
+        Put("a", b"other"),
+        ConsulSteps((Step("set", "a", b"v", flags=1),)),
+        Delete("a"),
+    )
     for index, command in enumerate([each for other in others for each in (plain, plain, other, plain)], start=1):
-        padded = Steps((*plain.steps, Step("check-not-exists", "b"))) if command is plain else command
+        padded = ConsulSteps((*plain.steps, Step("check-not-exists", "b"))) if command is plain else command
         assert short.apply(index, command) == long.apply(index, padded)
         assert (short.changes, short.ttl_changes, short.bytes_used) == (long.changes, long.ttl_changes, long.bytes_used)
 

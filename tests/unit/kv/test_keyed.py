@@ -11,7 +11,7 @@ from minicloud.kv.commands import (
     Delete,
     Expire,
     Get,
-    Keyed,
+    IdempotentRequest,
     Precondition,
     Put,
     Transaction,
@@ -26,7 +26,10 @@ from tests.unit.kv.stores import restored, store_of
 @pytest.mark.parametrize("between", [lambda store: store, restored], ids=["at once", "after a snapshot"])
 def test_a_repeated_request_gets_the_first_outcome_and_changes_nothing(between):
     store = Store()
-    add, create = Keyed("one", b"1", Add("n", 5)), Keyed("two", b"2", Put("n", b"", Precondition(exists=False)))
+    add, create = (
+        IdempotentRequest("one", b"1", Add("n", 5)),
+        IdempotentRequest("two", b"2", Put("n", b"", Precondition(exists=False))),
+    )
     assert store.apply(1, add) == AddDone(1, 5, created=True)
     assert store.apply(2, create) == PreconditionNotMet(1)
     store.apply(3, Delete("n"))
@@ -38,23 +41,23 @@ def test_a_repeated_request_gets_the_first_outcome_and_changes_nothing(between):
 
 def test_another_request_with_the_same_id_is_rejected():
     store = Store()
-    store.apply(3, Keyed("one", b"1", Add("n", 5)))
-    assert store.apply(4, Keyed("one", b"2", Add("n", 6))) == KeyReused(3)
+    store.apply(3, IdempotentRequest("one", b"1", Add("n", 5)))
+    assert store.apply(4, IdempotentRequest("one", b"2", Add("n", 6))) == KeyReused(3)
     assert store.get("n").value == b"5"
-    assert store.apply(5, Keyed("one", b"1", Add("n", 5))) == AddDone(3, 5, created=True)
+    assert store.apply(5, IdempotentRequest("one", b"1", Add("n", 5))) == AddDone(3, 5, created=True)
 
 
 def test_an_expire_forgets_the_oldest_outcomes_in_steps(monkeypatch):
     monkeypatch.setattr(remembered, "MAX_FORGOTTEN_OUTCOMES", 2)
     store = Store()
     for index in range(1, 6):
-        store.apply(index, Keyed(str(index), b"", Add("n", 1)))
+        store.apply(index, IdempotentRequest(str(index), b"", Add("n", 1)))
     assert store.apply(6, Expire(outcomes_through=3)) == ExpireDone(6, 0, 2)
     assert store.apply(7, Expire(outcomes_through=3)) == ExpireDone(7, 0, 1)
     assert store.apply(8, Expire(outcomes_through=3)) == ExpireDone(8, 0, 0)
     assert store.outcomes.oldest_revision == 4
-    assert store.apply(9, Keyed("3", b"", Add("n", 1))) == AddDone(9, 6, created=False)
-    assert store.apply(10, Keyed("4", b"", Add("n", 1))) == AddDone(4, 4, created=False)
+    assert store.apply(9, IdempotentRequest("3", b"", Add("n", 1))) == AddDone(9, 6, created=False)
+    assert store.apply(10, IdempotentRequest("4", b"", Add("n", 1))) == AddDone(4, 4, created=False)
 
 
 def test_the_state_of_a_store_includes_ttls_and_outcomes():
@@ -62,9 +65,9 @@ def test_the_state_of_a_store_includes_ttls_and_outcomes():
         Put("k", b"1"),
         Put("k", b"1", ttl_ms=5),
         Put("k", b"1", ttl_ms=6),
-        Keyed("a", b"", Put("k", b"1")),
-        Keyed("b", b"", Put("k", b"1")),
-        Keyed("b", b"1", Put("k", b"1")),
+        IdempotentRequest("a", b"", Put("k", b"1")),
+        IdempotentRequest("b", b"", Put("k", b"1")),
+        IdempotentRequest("b", b"1", Put("k", b"1")),
     ]
     states = set()
     for command in commands:
@@ -85,9 +88,9 @@ def test_a_view_returns_its_outcomes_in_slices_and_does_not_change():
     reads = Transaction((Condition("large", exists=True),), (Get("large"),))
     count = MAX_SLICE_OUTCOMES + 2
     for index in range(2, count):
-        store.apply(index, Keyed(str(index), b"", Delete("k")))
-    store.apply(count, Keyed("large", b"", reads))
-    store.apply(count + 1, Keyed("larger", b"", reads))
+        store.apply(index, IdempotentRequest(str(index), b"", Delete("k")))
+    store.apply(count, IdempotentRequest("large", b"", reads))
+    store.apply(count + 1, IdempotentRequest("larger", b"", reads))
     assert store.outcomes.result_bytes == 2 * (MAX_SLICE_BYTES + OPERATION_OVERHEAD_BYTES)
     view = store.freeze()
     store.apply(count + 2, Expire(outcomes_through=count + 1))
@@ -99,12 +102,14 @@ def test_a_view_returns_its_outcomes_in_slices_and_does_not_change():
 
 
 def test_the_outcomes_of_an_old_store_are_freed_in_steps():
-    store = store_of(*(Keyed(str(index), b"", Delete("k")) for index in range(MAX_SLICE_OUTCOMES + 1)))
+    store = store_of(*(IdempotentRequest(str(index), b"", Delete("k")) for index in range(MAX_SLICE_OUTCOMES + 1)))
     assert sum(1 for _ in store.freeze().free_in_steps()) == 3
 
 
 def test_repeated_outcomes_and_outcomes_out_of_order_are_rejected():
-    first, second = store_of(Keyed("1", b"", Delete("k")), Keyed("2", b"", Delete("k"))).outcomes
+    first, second = store_of(
+        IdempotentRequest("1", b"", Delete("k")), IdempotentRequest("2", b"", Delete("k"))
+    ).outcomes
     for wrong in ([second, first], [first, first]):
         with pytest.raises(ValueError, match="follows"):
             StoreBuilder().remember(wrong)

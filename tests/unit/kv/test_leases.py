@@ -8,6 +8,7 @@ from minicloud.kv import leases, queues
 from minicloud.kv.commands import (
     Acquire,
     Add,
+    ConsulSteps,
     CreateToken,
     Delete,
     DeletePrefix,
@@ -15,7 +16,7 @@ from minicloud.kv.commands import (
     Fence,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Leave,
     Precondition,
     Put,
@@ -27,12 +28,11 @@ from minicloud.kv.commands import (
     Session,
     Stage,
     Step,
-    Steps,
     Transaction,
 )
 from minicloud.kv.outcomes import Acquired, LeaseDone, NoLease, NotAcquired, PutDone, TokenDone, TooMany
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Extras, Record, extras_of
+from minicloud.kv.records import Record, RecordExtras, extras_of
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import RestoredStore, payloads_of
 from minicloud.raft.entries import Entry
@@ -59,7 +59,7 @@ def keys_of(store):
 
 
 def step(verb, key="k", value=b"", **fields):
-    return Steps((Step(verb, key, value, **fields),))
+    return ConsulSteps((Step(verb, key, value, **fields),))
 
 
 def queue(ticket, mode="queue"):
@@ -127,7 +127,7 @@ def test_a_restore_drops_leases_and_queues_but_keeps_tokens():
         LEASE, queue("a"), queue("b"), CreateToken("app", DIGEST, ttl_ms=5), Stage("r", 0, (("f", b"", 0),), (7,))
     )
     apply(store, Restore("r", 1))
-    assert (len(store.leases), len(store.queues), extras_of(store.get("f"))) == (0, 0, Extras(flags=7))
+    assert (len(store.leases), len(store.queues), extras_of(store.get("f"))) == (0, 0, RecordExtras(flags=7))
     assert [store.timed(name) for name in store.ttl_changes] == [store.tokens.find(DIGEST)] == list(store.tokens)
 
 
@@ -174,12 +174,12 @@ def test_a_session_releases_its_keys_and_nobody_gets_them_during_the_delay():
     assert (store.get("k").value, store.get("k").revision, extras_of(store.get("k"))) == (
         b"v",
         4,
-        Extras(flags=5, lock_index=1),
+        RecordExtras(flags=5, lock_index=1),
     )
     assert apply(store, step("lock", session=2)).failures[0].problem == "delayed"
     apply(store, Expire(leases=((1, 4),)))
     assert not apply(store, step("lock", session=2)).failures
-    assert extras_of(store.get("k")) == Extras(2, "release", lock_index=2)
+    assert extras_of(store.get("k")) == RecordExtras(2, "release", lock_index=2)
 
 
 @pytest.mark.parametrize(
@@ -221,14 +221,14 @@ def test_an_identical_write_keeps_the_revision():
 )
 def test_a_step_that_fails_undoes_the_others(each, problem):
     store = store_of(SESSION, step("lock", session=1), "tree/a", "tree/b")
-    done = apply(store, Steps((Step("delete-tree", "tree/"), each, Step("set", "last"))))
+    done = apply(store, ConsulSteps((Step("delete-tree", "tree/"), each, Step("set", "last"))))
     assert [(failure.step, failure.problem) for failure in done.failures] == ([(1, problem)] if problem else [])
     assert ("tree/a" in keys_of(store), "last" not in keys_of(store), not store.changes) == (bool(problem),) * 3
 
 
 def test_steps_see_earlier_ones_and_have_limits(monkeypatch):
     store = store_of("a/1", "b")
-    both = Steps((Step("set", "a/2", b"12345"), Step("get-tree", "a/")))
+    both = ConsulSteps((Step("set", "a/2", b"12345"), Step("get-tree", "a/")))
     assert [(number, key) for number, key, _ in apply(store, both).results] == [(0, "a/2"), (1, "a/1"), (1, "a/2")]
     monkeypatch.setattr("minicloud.kv.steps.MAX_RESULT_BYTES", 7)
     assert apply(store, both).failures[0].problem == "too_large"
@@ -263,8 +263,8 @@ NEW_COMMANDS = [
     step("delete-tree", ""),
     Expire(leases=((1, 1), (2, 2), (2, 6))),
     Expire(tokens=(("a", 4),)),
-    Keyed("id", b"", Transaction(then=(Put("k", b"", lease=1), Get("k")))),
-    Keyed("grant", b"", LEASE),
+    IdempotentRequest("id", b"", Transaction(then=(Put("k", b"", lease=1), Get("k")))),
+    IdempotentRequest("grant", b"", LEASE),
     CreateToken("a", DIGEST, True, ("p/",), 5),
     RevokeToken("a"),
     PutMany((("a", b"", 0), ("k", b"", 9)), flags=(0, 3)),
@@ -284,7 +284,7 @@ def test_the_commands_survive_the_log_and_wait_until_all_members_understand_them
     [
         Put("k", b"", lease=-1), GrantLease(-1), GrantLease(1, "n" * 257), RenewLease(2**63), queue(""), Acquire("k", b"", 0, "t"),
         Leave("k", ("a",) * 1025), Leave("k", ("a b",)), step("set", ""), step("set", flags=2**64), step("get-tree", "\n"),
-        Steps((Step("get", "k"),) * 1025), CreateToken("a", b"short"), CreateToken("a", DIGEST, prefixes=("p",) * 33),
+        ConsulSteps((Step("get", "k"),) * 1025), CreateToken("a", b"short"), CreateToken("a", DIGEST, prefixes=("p",) * 33),
         RevokeToken("\x01"), PutMany((("a", b"", 0),), flags=(1, 2)), Expire(tokens=(("", 1),)),
     ],
 )  # fmt: skip

@@ -7,6 +7,7 @@ import pytest
 from minicloud.kv import groups, ordered, past, past_reads, trails, views
 from minicloud.kv.commands import (
     Add,
+    ConsulSteps,
     Delete,
     DeletePrefix,
     Expire,
@@ -22,7 +23,6 @@ from minicloud.kv.commands import (
     Stage,
     Stamped,
     Step,
-    Steps,
     Tidy,
     Transaction,
 )
@@ -68,7 +68,7 @@ def commands(random, store):
             PutMany(tuple((name, b"7", 0) for name in random.sample(KEYS, 3)), flags=(0, 5, 0)),
             DeletePrefix(prefix),
             Expire(expiring),
-            Steps(
+            ConsulSteps(
                 (Step(random.choice(("set", "lock", "lock", "unlock")), key, b"3", random.randrange(2), session=lease),)
             ),
             RevokeLease(lease) if lease else GrantLease(0, session=Session(releases=random.random() < 0.7)),

@@ -9,7 +9,7 @@ from minicloud.kv.commands import (
     Delete,
     Expire,
     Fence,
-    Keyed,
+    IdempotentRequest,
     Precondition,
     Put,
     Restore,
@@ -96,7 +96,7 @@ def test_a_lock_is_lost_even_if_the_backup_has_it():
 
 
 def test_a_repeated_request_gets_its_first_outcome_also_after_a_restore():
-    once = Keyed("one", b"", Add("n", 1))
+    once = IdempotentRequest("one", b"", Add("n", 1))
     store = store_of(once, *staged(("n", b"7", 0)))
     assert store.apply(4, once) == AddDone(1, 1, created=True)
     assert store.get("n").value == b"7"

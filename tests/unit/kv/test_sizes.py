@@ -5,6 +5,7 @@ import pytest
 from minicloud.kv.commands import (
     Acquire,
     Add,
+    ConsulSteps,
     Delete,
     DeletePrefix,
     Expire,
@@ -16,7 +17,6 @@ from minicloud.kv.commands import (
     Session,
     Stage,
     Step,
-    Steps,
     Transaction,
 )
 from minicloud.kv.leases import PART_BYTES
@@ -72,7 +72,9 @@ def test_the_name_of_a_lease_counts(name, size):
 def test_an_ended_session_and_its_delays_count_until_they_end():
     store, keys = Store(), ["a" * 1000, "b" * 1000]
     apply(
-        store, GrantLease(0, session=Session(delay_ms=1000)), Steps(tuple(Step("lock", key, session=1) for key in keys))
+        store,
+        GrantLease(0, session=Session(delay_ms=1000)),
+        ConsulSteps(tuple(Step("lock", key, session=1) for key in keys)),
     )
     assert apply(store, RevokeLease(1), DeletePrefix("")) == 3 * PART_BYTES + 2 * (PART_BYTES + 1000)
     assert apply(store, Expire(leases=((1, 3),))) == 0

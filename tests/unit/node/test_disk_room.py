@@ -3,7 +3,7 @@
 import pytest
 from attrs import evolve
 
-from minicloud.kv.commands import Acquire, Delete, DeletePrefix, Keyed, Put, SetRule
+from minicloud.kv.commands import Acquire, Delete, DeletePrefix, IdempotentRequest, Put, SetRule
 from minicloud.node import snapshots
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
 from minicloud.node.settings import DISK_SHARE, MemoryBudget
@@ -69,9 +69,9 @@ def test_a_full_store_can_be_overwritten_for_ever(voters):
 
 def test_with_too_high_a_limit_writes_end_early_and_deletes_and_locks_go_on():
     world = small_disks(limit=NO_LIMIT)
-    first = run(world, Keyed("id", b"", Put("k", VALUE)))
+    first = run(world, IdempotentRequest("id", b"", Put("k", VALUE)))
     assert isinstance(fill(world), DiskShort)
-    assert run(world, Keyed("id", b"", Put("k", VALUE))) == first
+    assert run(world, IdempotentRequest("id", b"", Put("k", VALUE))) == first
     for command in (Acquire("lock", b"", 60_000, "ticket"), Delete("blobs/0"), DeletePrefix("blobs/")):
         assert not isinstance(run(world, command), NodeError)
     world.run(1.5)

@@ -10,7 +10,7 @@ from minicloud.kv.commands import (
     Delete,
     DeletePrefix,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Precondition,
     Put,
     PutMany,
@@ -183,7 +183,7 @@ def test_imports_delay_no_lock_lease_or_token(monkeypatch, bulk_ttl_ms):
     node = elect(world).node
     vital = [
         Acquire("queued", b"", 100, "ticket"),
-        Keyed("id", b"", Put("conditional", b"", Precondition(exists=False), ttl_ms=100)),
+        IdempotentRequest("id", b"", Put("conditional", b"", Precondition(exists=False), ttl_ms=100)),
         Transaction((Condition("in a transaction", exists=False),), (Put("in a transaction", b"", ttl_ms=100),)),
         GrantLease(100),
         CreateToken("brief", bytes(32), ttl_ms=100),
@@ -228,7 +228,7 @@ def test_large_leases_delay_no_small_one(monkeypatch):
 
 
 def add_once(world, request_id="one"):
-    return propose(world, Keyed(request_id, b"", Add("n", 1))).value
+    return propose(world, IdempotentRequest(request_id, b"", Add("n", 1))).value
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from minicloud.kv.commands import (
     Fence,
     Get,
     GrantLease,
-    Keyed,
+    IdempotentRequest,
     Precondition,
     Put,
     PutMany,
@@ -79,7 +79,7 @@ def lock(name):
 
 
 def once(request_id, command):
-    return Keyed(str(request_id), b"", command)
+    return IdempotentRequest(str(request_id), b"", command)
 
 
 @pytest.fixture

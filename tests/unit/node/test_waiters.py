@@ -2,7 +2,18 @@
 
 import pytest
 
-from minicloud.kv.commands import Acquire, CreateToken, Delete, GrantLease, Leave, Put, RenewLease, Session, Step, Steps
+from minicloud.kv.commands import (
+    Acquire,
+    ConsulSteps,
+    CreateToken,
+    Delete,
+    GrantLease,
+    Leave,
+    Put,
+    RenewLease,
+    Session,
+    Step,
+)
 from minicloud.kv.outcomes import Acquired, NotAcquired
 from minicloud.node.errors import NodeStopping, NotLeader, StoreFull
 from minicloud.node.waiters import ABSENCE_S, GRACE_S
@@ -117,7 +128,7 @@ def test_a_lease_keeps_its_keys_while_it_is_renewed_and_ends_across_an_election(
 
 def test_the_delay_of_a_session_and_a_token_run_out(world):
     session = run(world, GrantLease(500, session=Session(delay_ms=1000))).lease
-    run(world, Steps((Step("lock", "k", session=session),)))
+    run(world, ConsulSteps((Step("lock", "k", session=session),)))
     run(world, CreateToken("app", b"d" * 32, ttl_ms=1500))
     world.run(1.3)
     assert (store(world).leases.is_delayed("k"), len(store(world).tokens)) == (True, 1)
@@ -130,9 +141,9 @@ def test_a_full_store_takes_locks_but_no_more_data():
     elect(world)
     run(world, Put("filler", b"v" * 19_600))
     session = run(world, GrantLease(9000, session=Session())).lease
-    assert not run(world, Steps((Step("lock", "consul", session=session),))).failures
+    assert not run(world, ConsulSteps((Step("lock", "consul", session=session),))).failures
     assert isinstance(wait(world, "native").result, Acquired)
-    for data in (Put("new", b"", lease=session), Steps((Step("set", "new"),))):
+    for data in (Put("new", b"", lease=session), ConsulSteps((Step("set", "new"),))):
         response = ask(leader_of(world), lambda data=data: leader_of(world).node.propose(data, 5.0))
         world.until(lambda response=response: response.is_there, 1.0)
         assert isinstance(response.error, StoreFull)

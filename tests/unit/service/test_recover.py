@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from minicloud.errors import StartError
-from minicloud.kv.commands import Keyed, Put, Restore, Stage
+from minicloud.kv.commands import IdempotentRequest, Put, Restore, Stage
 from minicloud.kv.revisions import REVISION_GAP
 from minicloud.kv.watch_buffer import Position
 from minicloud.raft.configuration import Configuration, Member
@@ -38,7 +38,7 @@ def fill(files: Files, cluster_id: str = OLD, has_snapshot: bool = True) -> None
     startup = Startup(files=files).open()
     storage = startup.storage
     storage.create_cluster(FOUNDED, cluster_id)
-    storage.append([Entry(1, 2, Put("a", b"1")), Entry(3, 3, Keyed("once", b"f", Put("b", b"2")))])
+    storage.append([Entry(1, 2, Put("a", b"1")), Entry(3, 3, IdempotentRequest("once", b"f", Put("b", b"2")))])
     if has_snapshot:
         writer = storage.create_snapshot(SnapshotMeta(2, 1, VOTERS, 1))
         store = startup.node.store

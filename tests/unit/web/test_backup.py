@@ -7,11 +7,11 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from minicloud.durations import parse_ttl_ms
-from minicloud.kv.commands import Abandon, Acquire, Delete, DeletePrefix, GrantLease, Put, Session, Step, Steps
+from minicloud.kv.commands import Abandon, Acquire, ConsulSteps, Delete, DeletePrefix, GrantLease, Put, Session, Step
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.outcomes import StageDone
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Extras, extras_of
+from minicloud.kv.records import RecordExtras, extras_of
 from minicloud.node.errors import ProposalUnresolved
 from minicloud.web.limits import MAX_LINES_AHEAD_BYTES
 from tests.sim.stage import elect
@@ -230,7 +230,7 @@ def test_a_copy_keeps_flags_and_expiring_keys_but_no_locks(world, way):
         Acquire("lock", b"", 60_000, "ticket"),
         Put("expiring", b"", ttl_ms=60_000),
         Put("leased", b"", lease=lease),
-        Steps(
+        ConsulSteps(
             (Step("lock", "released", flags=2**64 - 1, session=releasing), Step("lock", "deleted", session=deleting))
         ),
     )
@@ -244,7 +244,7 @@ def test_a_copy_keeps_flags_and_expiring_keys_but_no_locks(world, way):
         key: (0 < record.ttl_ms <= 60_000, extras_of(record)) for key, record in world.node().store.items(KeyRange())
     }
     assert found == {
-        "expiring": (True, Extras()),
-        "leased": (True, Extras()),
-        "released": (False, Extras(flags=2**64 - 1)),
+        "expiring": (True, RecordExtras()),
+        "leased": (True, RecordExtras()),
+        "released": (False, RecordExtras(flags=2**64 - 1)),
     }

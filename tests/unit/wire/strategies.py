@@ -13,7 +13,7 @@ from minicloud.kv.commands import (
     Expire,
     Fence,
     Get,
-    Keyed,
+    IdempotentRequest,
     Precondition,
     Put,
     PutMany,
@@ -76,7 +76,10 @@ commands = st.one_of(
     st.builds(Restore, ids, counts, st.integers(0, 2**61)),
     st.builds(Abandon, ids),
     st.builds(
-        Keyed, st.text(st.characters(codec="utf-8"), min_size=1, max_size=160), st.binary(max_size=32), repeatable
+        IdempotentRequest,
+        st.text(st.characters(codec="utf-8"), min_size=1, max_size=160),
+        st.binary(max_size=32),
+        repeatable,
     ),
     st.builds(Expire, st.lists(st.tuples(keys, positions), max_size=3).map(tuple), counts),
     st.builds(Expire, checkpoint=st.builds(Checkpoint, counts, counts, st.tuples(st.tuples(positions, counts)))),

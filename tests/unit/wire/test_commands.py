@@ -14,7 +14,7 @@ from minicloud.kv.commands import (
     Expire,
     Fence,
     Get,
-    Keyed,
+    IdempotentRequest,
     Precondition,
     Put,
     PutMany,
@@ -61,7 +61,7 @@ def test_the_format_in_the_log_stays_the_same():
             b'"then":[{"type":"get","key":"k"}],"otherwise":[{"type":"add","key":"n","by":1}]}',
         ),
         (
-            Keyed("x", b"\0", Add("n", 1)),
+            IdempotentRequest("x", b"\0", Add("n", 1)),
             b'{"type":"keyed","id":"x","fingerprint":"AA==","command":{"type":"add","key":"n","by":1}}',
         ),
         (Expire((("k", 5),), 9), b'{"type":"expire","keys":[["k",5]],"outcomes_through":9}'),
@@ -171,8 +171,8 @@ def test_a_value_larger_than_any_setting_allows_is_rejected():
         Transaction((Condition("k", revision=-1),)),
         Transaction((Condition("k", value=bytes(MAX_VALUE_BYTES_LIMIT + 1)),)),
         Transaction(otherwise=(Put("", b""),)),
-        Keyed("x" * 161, b"", Delete("k")),
-        Keyed("x", bytes(33), Delete("k")),
+        IdempotentRequest("x" * 161, b"", Delete("k")),
+        IdempotentRequest("x", bytes(33), Delete("k")),
         Expire((("", 1),)),
         Expire(outcomes_through=-1),
         Stage("r", 0, (("", b"", 0),)),
@@ -192,12 +192,12 @@ def test_a_command_for_many_keys_fits_into_an_entry_or_is_not_proposed():
     value = bytes(MAX_VALUE_BYTES_LIMIT)
     fits = Transaction(then=(Put("a", value),), otherwise=(Put("b", value[: MAX_VALUE_BYTES_LIMIT // 3]),))
     longest_id = "\0" * limits.MAX_REQUEST_ID_CHARACTERS
-    keyed = Keyed(longest_id, bytes(limits.MAX_FINGERPRINT_BYTES), fits)
+    keyed = IdempotentRequest(longest_id, bytes(limits.MAX_FINGERPRINT_BYTES), fits)
     check_size(keyed)
     assert decode_command(encode_command(keyed)) == keyed
     too_large = Transaction(then=(Put("a", value), Put("b", value)))
     two = (("a", value, 0), ("b", value, 0))
-    for command in (too_large, Keyed("x", b"", too_large), PutMany(two), Stage("r", 0, two)):
+    for command in (too_large, IdempotentRequest("x", b"", too_large), PutMany(two), Stage("r", 0, two)):
         check_command(command)
         with pytest.raises(WireError, match="more than"):
             check_size(command)
