@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 
 from attrs import define, field
@@ -36,6 +36,11 @@ class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=Tru
         return result_bytes_of(self.outcome)
 
 
+def owner_of(request_id: str) -> str:
+    """Return the part of an id that tells one application's from another's; empty for the administrator's. A tab follows it."""
+    return request_id[: request_id.find("\t") + 1]
+
+
 def result_bytes_of(outcome: Outcome) -> int:
     """See ``RememberedOutcome.result_bytes``."""
     if not isinstance(outcome, TransactionDone):
@@ -51,6 +56,8 @@ class RememberedOutcomes:
 
     result_bytes: int = 0
     """Total size of the remembered transaction results, in bytes."""
+    counts: Counter[str] = field(factory=Counter)
+    """The number of outcomes for each :func:`owner_of` that has any."""
     _in_order: deque[RememberedOutcome] = field(factory=deque)
     _by_id: dict[str, RememberedOutcome] = field(factory=dict)
 
@@ -94,6 +101,7 @@ class RememberedOutcomes:
             self._in_order.append(each)
             self._by_id[each.id] = each
             self.result_bytes += each.result_bytes
+            self.counts[owner_of(each.id)] += 1
 
     def forget(self, through: int) -> int:
         """Forget the outcomes of entries up to that revision, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""
@@ -102,5 +110,7 @@ class RememberedOutcomes:
             oldest = self._in_order.popleft()
             del self._by_id[oldest.id]
             self.result_bytes -= oldest.result_bytes
+            self.counts[owner_of(oldest.id)] -= 1
             forgotten += 1
+        self.counts = +self.counts
         return forgotten

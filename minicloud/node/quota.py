@@ -46,7 +46,7 @@ from minicloud.kv.leases import lease_bytes
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.past import MAX_PAST_BYTES
 from minicloud.kv.records import extras_of
-from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES
+from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES, owner_of
 from minicloud.kv.sizes import (
     KEY_OVERHEAD_BYTES,
     TIMER_BYTES,
@@ -81,6 +81,9 @@ MAX_LOCK_BYTES = 4096
 
 MAX_TRANSACTION_LOCKS = 8
 """A transaction that gives a ttl to more keys than this is a bulk write."""
+
+OPEN_SHARE = 0.9
+"""Share of the places for leases, waiters and outcomes that any token may fill."""
 
 BULKY_SHARE = 0.75
 """Share of the room for remembered results that any transaction may fill. The rest is kept for smaller results."""
@@ -246,12 +249,16 @@ class Quota:
         """Return whether the store would remember too many outcomes after this command and ``waiting`` others."""
         store = self._store()
         count = len(store.outcomes) + self._raft.log.last_index - store.applied_index + waiting
-        if count < MAX_REMEMBERED_OUTCOMES * SMALLEST_SCALE or store.outcomes.get(command.id) is not None:
+        if count < OPEN_SHARE * MAX_REMEMBERED_OUTCOMES * SMALLEST_SCALE or store.outcomes.get(command.id) is not None:
             return False
         if self._raft.lead is None:
             return False
         is_vital = _frees_or_renews(store, command.command) or _is_conditional_lease(command.command)
-        return count >= MAX_REMEMBERED_OUTCOMES * self._scale() * (VITAL_OUTCOMES if is_vital else 1)
+        limit = int(MAX_REMEMBERED_OUTCOMES * self._scale())
+        if is_vital:
+            return count >= limit * VITAL_OUTCOMES
+        owner = owner_of(command.id)
+        return count >= limit or bool(owner and has_its_share(store.outcomes.counts[owner], count, limit))
 
     def _scale(self) -> float:
         """Return the factor for the limits on outcomes. All nodes remember them, so with ``auto`` the smallest voter decides."""
@@ -354,6 +361,11 @@ class _Room:
 
 def _inner(command: Command) -> Command:
     return command.command if isinstance(command, IdempotentRequest) else command
+
+
+def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
+    """Return whether a token that holds so much gets no more, see :mod:`minicloud.node.shares`."""
+    return used >= OPEN_SHARE * limit and held >= max(1, limit + reserve - used)
 
 
 def reserve_bytes(limit: int) -> int:

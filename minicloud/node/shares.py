@@ -18,11 +18,8 @@ from minicloud.kv.sizes import store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, ShareTaken
 from minicloud.node.proposals import OnOutcome
-from minicloud.node.quota import reserve_bytes
+from minicloud.node.quota import has_its_share, reserve_bytes
 from minicloud.status import CROWDED_SHARE, PlacesDocument
-
-OPEN_SHARE = 0.9
-"""Share of the places that any token may fill."""
 
 
 class Shares:
@@ -51,22 +48,18 @@ class Shares:
             return on_outcome
         elif own or not store.has_turn(command.key, command.ticket):
             held = store.queues.counts[command.owner] + own
-            if _has_its_share(held, len(store.queues) + all_asked, queues.MAX_WAITERS):
+            if has_its_share(held, len(store.queues) + all_asked, queues.MAX_WAITERS):
                 return ShareTaken(held, "places in the queues of locks")
         asked[command.owner] += 1
         return partial(_applied, asked, command.owner, on_outcome)
 
     def _has_its_leases(self, store: Store, command: GrantLease, own: int, all_asked: int) -> bool:
         """In a small store, the room ends before the places do."""
-        if _has_its_share(store.leases.counts[command.owner] + own, len(store.leases) + all_asked, leases.MAX_LEASES):
+        if has_its_share(store.leases.counts[command.owner] + own, len(store.leases) + all_asked, leases.MAX_LEASES):
             return True
         limit, size = self._limit_bytes(), leases.lease_bytes(command)
         held, used = store.leases.sizes[command.owner] + own * size, store_bytes(store) + all_asked * size
-        return bool(limit) and _has_its_share(held, used, limit, reserve_bytes(limit))
-
-
-def _has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
-    return used >= OPEN_SHARE * limit and held >= max(1, limit + reserve - used)
+        return bool(limit) and has_its_share(held, used, limit, reserve_bytes(limit))
 
 
 def _applied(asked: Counter[int], owner: int, on_outcome: OnOutcome, outcome: Outcome | NodeError) -> None:

@@ -164,6 +164,17 @@ def test_no_token_takes_the_last_tenth_of_the_queues(world, monkeypatch):
     assert join(greedy, "more", "free").code == 200
 
 
+def test_no_token_takes_the_last_tenth_of_the_remembered_outcomes(world, monkeypatch):
+    monkeypatch.setattr("minicloud.node.quota.MAX_REMEMBERED_OUTCOMES", 20)
+    busy, other = new_token(world, "busy"), new_token(world, "other")
+
+    def write(token, number):
+        return world.ask("PUT", "/kv/k", token | {"Idempotency-Key": str(number)}, b"").code
+
+    assert [write(busy, number) for number in range(20)] == [200] * 18 + [503] * 2
+    assert [write(token, 0) for token in (busy, other, BEARER)] == [200] * 3
+
+
 # Listing locks
 
 
