@@ -445,7 +445,10 @@ def _crowding(members: Sequence[Observed], leader: Observed | None) -> Iterator[
 def _disk_text(node: Observed) -> str:
     free, total = node.number("disk_free_bytes"), node.number("disk_total_bytes")
     enough = max(DISK_ENOUGH_BYTES, 2 * (node.number("data_dir_bytes") or 0))
-    if free is None or total is None or free >= enough or 100 * free >= DISK_WARNING_PERCENT * total:
+    if free is None or total is None:
+        return ""
+    fits_snapshot = free >= 2 * (node.number("store_bytes") or 0)  # Otherwise, writes will soon be rejected.
+    if fits_snapshot and (free >= enough or 100 * free >= DISK_WARNING_PERCENT * total):
         return ""
     return f"The disk of {node.node_id} has {size(free)} of {size(total)} free."
 

@@ -69,6 +69,11 @@ def test_the_verdict_names_the_token_that_holds_most_places(kind: str) -> None:
     assert ("lease revoke --owner leaky" in verdict.next_step) == (kind == "leases")
 
 
+def test_a_disk_with_little_room_for_the_next_snapshot_is_nearly_full() -> None:
+    disk = {"disk_free_bytes": 4 * GIB, "disk_total_bytes": 10 * GIB}
+    assert [codes(node("n1", store_bytes=size * GIB, **disk)) for size in (2, 3)] == [["healthy"], ["disk_full"]]
+
+
 def test_causes_come_before_effects_and_outages_before_warnings() -> None:
     first = node(
         "n1",
