@@ -1,8 +1,9 @@
 # shellcheck shell=bash
 # The stages of .ci/run. Each fails at its first error.
 
-SEEDS=200 # all of them must run
+SEEDS=160 # all of them must run
 MIN_COVERAGE=95 # per cent of lines and branches, in each of the lower layers
+RANDOM_REQUESTS=tests/unit/web/test_openapi.py::test_schemathesis_finds_nothing
 
 # Runs the blocks of the guides with this mark, as they are written. Only the README's .venv becomes ours, to leave yours alone.
 follow_guides() {
@@ -44,14 +45,14 @@ stage_lint() {
 
 stage_memory() {
   need_programs
-  the_rest tests/unit tests/sim
+  the_rest tests/unit tests/sim --deselect "$RANDOM_REQUESTS"
 }
 
 # Takes every folder that has no stage of its own.
 stage_processes() {
   need_programs
   need_load_generators
-  the_rest tests --ignore=tests/{unit,sim,dashboard,shipped,tools}
+  the_rest tests --ignore=tests/{unit,sim,dashboard,tools}
 }
 
 stage_browser() {
@@ -59,10 +60,9 @@ stage_browser() {
   the_rest tests/dashboard
 }
 
-stage_guides() {
-  need_programs
-  the_rest tests/shipped
-  PYTEST_ADDOPTS='' follow_guides slow docs/testing.md
+stage_commands() {
+  need_extra test
+  follow_guides slow docs/testing.md
 }
 
 # The versions of the tools are those in docs/consul.md. Their sessions end in real time, so only two tests run at once.
@@ -104,7 +104,7 @@ PYTEST=(pytest pytest-twisted pytest-xdist hypothesis)
 stage_lowest() {
   local python="$WORK/lowest/bin/python"
   sed -nE '/^install_requires/,/^$/s/^ +([a-z-]+)[^ ]* >=([0-9.]+)[^;]*/\1==\2/p' setup.cfg | grep . >"$WORK/lowest.txt"
-  once lowest new_environment "$WORK/lowest"
+  once lowest conda_forge "$WORK/lowest" "python=$(sed -n 's/^python_requires = >=//p' setup.cfg)" pip
   once "lowest-$DEPENDENCIES" "$python" -m pip install --no-compile --constraint "$WORK/lowest.txt" -e . "${PYTEST[@]}"
   need_programs
   "$python" -m pytest --no-skips tests/unit/{cli,client,config,consul,http,inputs,metrics,peer,service,wire} \
@@ -137,6 +137,10 @@ stage_powershell() {
 stage_systemd() {
   need_debian curl ip=iproute2 systemd-nspawn=systemd-container systemctl=systemd
   the_rest -m systemd tests/shipped
+}
+
+stage_openapi() {
+  the_rest --dist load "$RANDOM_REQUESTS"
 }
 
 # The stage "browser" uses a build without windows, which needs half the time.

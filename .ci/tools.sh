@@ -3,14 +3,14 @@
 # Debian's packages go to the machine, everything else to $WORK.
 
 export VIRTUAL_ENV="$WORK/venv" PIP_DISABLE_PIP_VERSION_CHECK=1
-export PATH="$VIRTUAL_ENV/bin:$PATH:/usr/sbin:/sbin:$WORK/unpacked/usr/bin:$WORK/unpacked/usr/sbin"
+export PATH="$VIRTUAL_ENV/bin:$PATH:$WORK/unpacked/usr/bin:$WORK/unpacked/usr/sbin"
 
 fail() {
   echo "$*" >&2
   exit 1
 }
 
-has() { command -v "$1" >/dev/null; }
+has() { PATH="$PATH:/usr/sbin:/sbin" command -v "$1" >/dev/null; }
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi; }
 
 # Runs a command unless it has succeeded before under this name.
@@ -62,15 +62,14 @@ find_python() {
   return 1
 }
 
-# Makes an empty environment in this folder.
 new_environment() {
   find_python >/dev/null || { once package-lists apt_get update && apt_get install -y python3 python3-venv; }
   local python
   python=$(find_python) || fail "Python 3.11 or later is needed, with its module venv"
-  "$python" -m venv "$1" && hash -r
+  "$python" -m venv "$VIRTUAL_ENV" && hash -r
 }
 
-need_environment() { once environment new_environment "$VIRTUAL_ENV"; }
+need_environment() { once environment new_environment; }
 
 # Changes with the dependencies, so that a folder that is kept gets the new ones.
 DEPENDENCIES=$(cksum setup.cfg | cut -d ' ' -f 1)

@@ -23,7 +23,8 @@ for name, examples in (("quick", 25), ("thorough", 500)):
     settings.register_profile(name, max_examples=examples, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 SPARE_PROCESSES = 2
-"""Test processes beyond one for each core, because many tests wait for elections or a browser."""
+"""Test processes beyond one for each core, because many tests wait for elections or a browser. The quick tests wait less,
+and get one fewer: each process takes seconds to collect the tests."""
 
 LONGEST_ID = 500
 """A longer parameter is not a part of its test's name."""
@@ -111,6 +112,7 @@ def pytest_collection(session: pytest.Session) -> None:
     config = session.config
     if not hasattr(config, "workerinput"):
         return
+    gc.disable()  # until the tests are collected
     files = sorted(file for argument in config.args for file in Path(argument).resolve().rglob("test_*.py"))
     process, processes = int(config.workerinput["workerid"].removeprefix("gw")), config.workerinput["workercount"]
     first = len(files) * process // processes
@@ -120,10 +122,10 @@ def pytest_collection(session: pytest.Session) -> None:
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     """Return how many test processes ``-n auto`` means."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return cores + SPARE_PROCESSES
+    return cores + SPARE_PROCESSES - (not config.option.thorough and not config.option.the_rest)
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
@@ -172,5 +174,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_collection_finish() -> None:
     """Exclude modules and tests from garbage collection: they are a million objects that stay for good."""
+    os.environ.pop("PYTEST_ADDOPTS", None)  # A pytest that a test starts does not know our options.
     gc.collect()
     gc.freeze()
+    gc.enable()
