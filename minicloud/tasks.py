@@ -68,9 +68,6 @@ class NamedTasks:
         self._on_failed = on_failed
         self._running: dict[str, Deferred[None]] = {}
 
-    def __contains__(self, name: str) -> bool:
-        return name in self._running
-
     def begin(self, name: str, work: Callable[..., Coroutine[Deferred[Any], Any, None]], *arguments: object) -> None:
         """Begin some work, unless it is in progress."""
         if name not in self._running:

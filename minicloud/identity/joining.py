@@ -30,8 +30,8 @@ from minicloud.http.sender import NoResponse, RequestFailed, Sender, found_no_se
 from minicloud.identity.cluster_choice import Action, MemberReport, OwnState, decide
 from minicloud.identity.presence import EXCLUDED_RECORD, TWIN_ADVICE, Exclusion, NodePresence
 from minicloud.node.conditions import NodeCondition
+from minicloud.node.membership import JoinRequest
 from minicloud.node.node import Node
-from minicloud.node.status import JoinRequest
 from minicloud.status import ClusterStatusDocument
 from minicloud.storage.errors import Damaged, DiskFull, StorageError
 from minicloud.storage.files import Files

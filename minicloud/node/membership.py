@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any
+from typing import Any, Literal, TypeAlias
 
-from attrs import evolve
+from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
@@ -32,7 +32,6 @@ from minicloud.node.errors import (
     UnknownMember,
 )
 from minicloud.node.settings import TICK_S
-from minicloud.node.status import JoinRequest
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.errors import ChangePending, InvalidChange, LeaderOnly, Rejected, TransferPending
 from minicloud.raft.role import Role
@@ -41,6 +40,29 @@ from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 CHANGE_TIMEOUT_S = 1.0
 """How long a change waits for the previous change to commit, which normally takes milliseconds.
 Without this wait, if two nodes asked to join at the same moment, one would be rejected."""
+
+
+JoinLimit: TypeAlias = Literal["", "move", "replace"]
+"""Keeps a node's own join request from undoing a removal.
+
+``move``: only record new addresses, and only if that data folder is a member.
+``replace``: only give a member a new data folder."""
+
+
+@frozen
+class JoinRequest:
+    """A request to add a node to the cluster."""
+
+    node_id: str
+    raft_addr: str
+    http_addr: str
+    voter: bool = True
+    """Whether to make the node a voter once it has caught up."""
+    instance_id: str = ""
+    """Id of the node's data folder; empty if unknown."""
+    cluster_id: str = ""
+    """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""
+    only: JoinLimit = ""
 
 
 ConfigurationChange = Callable[[Configuration], Configuration | None]

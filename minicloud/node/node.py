@@ -27,13 +27,13 @@ from minicloud.node.driver import Driver
 from minicloud.node.errors import NodeError, NodeStopping, OutcomesFull, fire
 from minicloud.node.expiry import Expiry
 from minicloud.node.instruments import NodeInstruments
-from minicloud.node.membership import Membership
+from minicloud.node.membership import JoinRequest, Membership
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.reads import OnReadable, Read
 from minicloud.node.restores import UnfinishedRestore
 from minicloud.node.settings import TICK_S, NodeSettings
 from minicloud.node.shares import Shares
-from minicloud.node.status import JoinRequest, MemberStatus, NodeStatus, members_of, status_of
+from minicloud.node.status import MemberStatus, NodeStatus, members_of, status_of
 from minicloud.node.waiters import Waiters
 from minicloud.node.watches import Watch
 from minicloud.peer.interface import Network

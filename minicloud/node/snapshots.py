@@ -12,6 +12,7 @@ from twisted.logger import Logger
 
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.outcomes import Outcome
+from minicloud.kv.records import Record
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import Checkpoint
 from minicloud.kv.versions import PastHead
@@ -94,13 +95,13 @@ def apply_entry(store: Store, entry: Entry) -> Outcome | None:
     return None
 
 
-def payloads_of(view: FrozenView) -> Iterator[bytes]:
-    """Yield the payloads of a snapshot that follow its header. Each takes about a millisecond."""
+def payloads_of(view: FrozenView, change: Callable[[Record], Record] | None = None) -> Iterator[bytes]:
+    """Yield the payloads of a snapshot that follow its header. Each takes about a millisecond. ``change`` rewrites the keys."""
     other_count = len(view.others)
     while others := view.next_others():
         yield encode_others(others)
     while records := view.next_records():
-        yield encode_items(records)
+        yield encode_items(records if change is None else {key: change(each) for key, each in records.items()})
     if view.past is not None:
         yield encode_past(view.past.head)
         yield from map(encode_past, view.past.parts())

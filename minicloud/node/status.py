@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
-
 from attrs import asdict, frozen
 
 from minicloud.kv.sizes import store_bytes
@@ -87,29 +85,6 @@ def failure_tolerance(members: list[MemberStatus]) -> int | None:
     at_least = max(0, health.count(True) - needed)
     at_most = max(0, len(health) - health.count(False) - needed)
     return at_least if at_least == at_most else None
-
-
-JoinLimit: TypeAlias = Literal["", "move", "replace"]
-"""Keeps a node's own join request from undoing a removal.
-
-``move``: only record new addresses, and only if that data folder is a member.
-``replace``: only give a member a new data folder."""
-
-
-@frozen
-class JoinRequest:
-    """A request to add a node to the cluster."""
-
-    node_id: str
-    raft_addr: str
-    http_addr: str
-    voter: bool = True
-    """Whether to make the node a voter once it has caught up."""
-    instance_id: str = ""
-    """Id of the node's data folder; empty if unknown."""
-    cluster_id: str = ""
-    """Id of the cluster that the data folder belongs to; empty if there is none or it is unknown."""
-    only: JoinLimit = ""
 
 
 def state_of(driver: Driver, node_id: str) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from twisted.application.internet import ClientService, backoffPolicy
 from twisted.internet.address import IPv4Address
 from twisted.internet.defer import CancelledError, Deferred, fail
-from twisted.internet.interfaces import IAddress, IProtocol, IProtocolFactory, IReactorTime, IStreamClientEndpoint
+from twisted.internet.interfaces import IProtocol, IProtocolFactory, IReactorTime, IStreamClientEndpoint
 from twisted.internet.protocol import Factory, Protocol
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -66,7 +66,8 @@ class Dialler:
         self._make_link = make_link
         self._attempt_failed = attempt_failed
         policy = backoffPolicy(RETRY_FIRST_S, RETRY_MAX_S, jitter=lambda: jitter.random() * RETRY_JITTER_S)
-        self._service = ClientService(_Attempts(self._attempt), _Sessions(), policy, clock)
+        # These protocols are placeholders. Their only job is to tell ClientService when a link closes.
+        self._service = ClientService(_Attempts(self._attempt), QuietFactory.forProtocol(Protocol), policy, clock)
 
     def start(self) -> None:
         """Dial now, and again whenever the link is lost."""
@@ -136,7 +137,7 @@ class Dialler:
             other = next((each for each in self._elsewhere() if each not in tried), None)
             return fail(failure) if other is None else self._connect(factory, other, tried)
 
-        connecting: Deferred[IProtocol] = self._endpoint(raft_addr).connect(_OneLink(link))
+        connecting: Deferred[IProtocol] = self._endpoint(raft_addr).connect(QuietFactory.forProtocol(lambda: link))
         return connecting.addCallback(lambda _: link.when_established()).addCallback(established).addErrback(failed)
 
 
@@ -156,21 +157,7 @@ class _Attempts:
         return self._connect(factory)
 
 
-class _OneLink(Factory):
-    """A factory that returns an existing link."""
+class QuietFactory(Factory):
+    """Calls its ``protocol`` for each connection, and logs nothing."""
 
     noisy = False
-
-    def __init__(self, link: Link) -> None:
-        self._link = link
-
-    def buildProtocol(self, addr: IAddress | None) -> Protocol:
-        """Return the link."""
-        return self._link
-
-
-class _Sessions(Factory):
-    """Makes placeholder protocols. Their only job is to tell ClientService when a link closes."""
-
-    noisy = False
-    protocol = Protocol

@@ -9,11 +9,10 @@ from typing import Any
 
 from attrs import frozen
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IAddress, IListeningPort
-from twisted.internet.protocol import Factory
+from twisted.internet.interfaces import IListeningPort
 from twisted.python.failure import Failure
 
-from minicloud.peer.dialling import Dialler
+from minicloud.peer.dialling import Dialler, QuietFactory
 from minicloud.peer.endpoints import Endpoints
 from minicloud.peer.handshake import AcceptorHandshake, CertificateNames, DiallerHandshake, RejectionReason
 from minicloud.peer.identity import LocalPeer, RemotePeer
@@ -70,20 +69,7 @@ class LinkFactory:
         def begin(names: CertificateNames) -> AcceptorHandshake:
             return AcceptorHandshake(self.local, self.keyring, self.new_nonce(), names, admit)
 
-        return self.endpoints.listen(raft_addr, _Acceptor(lambda: Link(self.owner, self.reactor, begin)))
-
-
-class _Acceptor(Factory):
-    """Makes a link for each incoming connection."""
-
-    noisy = False
-
-    def __init__(self, make_link: Callable[[], Link]) -> None:
-        self._make_link = make_link
-
-    def buildProtocol(self, addr: IAddress | None) -> Link:
-        """Return a new link."""
-        return self._make_link()
+        return self.endpoints.listen(raft_addr, QuietFactory.forProtocol(lambda: Link(self.owner, self.reactor, begin)))
 
 
 def fresh_nonce() -> str:

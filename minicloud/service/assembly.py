@@ -29,12 +29,13 @@ from minicloud.peer.proofs import member_proof
 from minicloud.service.credentials import Credentials
 from minicloud.service.debug_report import debug_document
 from minicloud.service.leader_reach import LeaderReach
-from minicloud.service.resources import ReactorLag, ResourceMeter, allowance, disk_size, memory_limit
+from minicloud.service.resources import ResourceMeter, allowance, disk_size, measure_lag, memory_limit
 from minicloud.service.shipped import static_folder
 from minicloud.status import RaftStatusDocument
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
+from minicloud.tasks import NamedTasks
 from minicloud.web.access import is_host
 from minicloud.web.app import Site
 from minicloud.web.events.rates import Rates
@@ -71,6 +72,7 @@ class Assembly:
         self._files = RealFiles(settings.data_dir)
         self._meter = ResourceMeter(settings.data_dir, reactor.seconds)
         self._credentials = credentials
+        self._tasks = NamedTasks()
         warn_of_useless_hosts(settings)
         self._web_settings = _web_settings(settings, credentials, self._memory)
         self._sender = Sender(reactor, authority=credentials.authority)
@@ -111,14 +113,10 @@ class Assembly:
         self._metrics.register(
             CredentialGauges(credentials.seconds_left, credentials.seconds_to_renew, credentials.failures)
         )
-        self._lag = ReactorLag(reactor, self._metrics.reactor_lag.observe)
         self._site = self._make_site()
         self.server = self._site.server
         self.node.respond_together(self.server.respond_together)
         self._metrics.register(ConnectionCounters(self.server))
-        self._reach = LeaderReach(
-            self.node, self._sender, reactor, self._web_settings.scheme, reactor.nameResolver.refresh
-        )
         self._credentials.on_changed = self._use_credentials
         self._use_credentials()
 
@@ -174,8 +172,11 @@ class Assembly:
     def start(self) -> None:
         """Find out which cluster this node belongs to, and take part in it."""
         self._credentials.start()
-        self._lag.start()
-        self._reach.start()
+        reactor, scheme = self._reactor, self._web_settings.scheme
+        self._tasks.begin("lag", measure_lag, reactor, self._metrics.reactor_lag.observe)
+        self._tasks.begin(
+            "reach", LeaderReach(self.node, self._sender, reactor, scheme, reactor.nameResolver.refresh).run
+        )
         self.node.record_start(self._begun_s)
         self._participation.start(self._links)
 
@@ -185,8 +186,7 @@ class Assembly:
         await self.node.hand_over()
         await self.server.shut_down(grace_s)
         self._credentials.stop()
-        self._lag.stop()
-        self._reach.stop()
+        self._tasks.cancel()
         self.node.stop()
         await self._links.stop()
         self._storage.close()

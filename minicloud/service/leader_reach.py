@@ -15,7 +15,6 @@ from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.node.conditions import NodeCondition
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
-from minicloud.tasks import NamedTasks
 
 LOOK_S = 0.2
 """How often we look whether the leader or its address has changed. While it cannot be reached, we also ask it this often."""
@@ -44,20 +43,12 @@ class LeaderReach:
         self._sender = sender
         self._reactor = reactor
         self._scheme = scheme
-        self._tasks = NamedTasks()
 
-    def start(self) -> None:
-        """Check from now on."""
-        self._tasks.begin("check", self._run)
-
-    def stop(self) -> None:
-        """Stop checking. Stopping twice does nothing."""
-        self._tasks.cancel()
-
-    async def _run(self) -> None:
+    async def run(self) -> None:
+        """Check until this is cancelled."""
         now = self._reactor.seconds
         reached, reached_s = None, 0.0
-        while "check" in self._tasks:
+        while True:
             await deferLater(self._reactor, LOOK_S)
             self._look_up_members()
             leader = self._node.leader

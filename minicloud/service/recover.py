@@ -16,6 +16,7 @@ import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from attrs import frozen
@@ -28,7 +29,7 @@ from minicloud.errors import StartError
 from minicloud.identity.participation import founding_configuration
 from minicloud.kv.revisions import first_revision
 from minicloud.kv.store import Store
-from minicloud.node.snapshots import apply_entry, load_newest
+from minicloud.node.snapshots import apply_entry, load_newest, payloads_of
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.service.shipped import find_config
@@ -38,15 +39,6 @@ from minicloud.storage.identity import read_identity, recovered_id
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
 from minicloud.wire.fields import is_id
-from minicloud.wire.snapshots import (
-    SnapshotFooter,
-    encode_clock,
-    encode_items,
-    encode_others,
-    encode_outcomes,
-    encode_past,
-    encode_snapshot_footer,
-)
 
 _DONE, _FAILED, _USAGE, _INTERRUPTED = 0, 1, 2, 130
 """The exit statuses of ``cloudctl``."""
@@ -119,19 +111,8 @@ def _payloads(store: Store, revision: int) -> Iterator[bytes]:
     """
     store.past.recover(revision, int(time.time() * 1000))
     view = store.freeze()
-    other_count = len(view.others)
-    while others := view.next_others():
-        yield encode_others(others)
-    while records := view.next_records():
-        yield encode_items(
-            {key: replace(each, revision=revision, time_ms=0, author=None) for key, each in records.items()}
-        )
-    if view.past is not None:
-        yield encode_past(view.past.head)
-    yield from map(encode_clock, view.clock_parts())
-    while outcomes := view.next_outcomes():
-        yield encode_outcomes(outcomes)
-    yield encode_snapshot_footer(SnapshotFooter(len(store), len(store.outcomes), others=other_count))
+    view.staged, view.revision_offset = None, 0
+    return payloads_of(view, partial(replace, revision=revision, time_ms=0, author=None))
 
 
 # The command

@@ -3,7 +3,7 @@
 ``allowance`` limits the number of connections, so that storage and peers never run out of file descriptors.
 ``memory_limit`` finds out how much memory this process may use.
 ``ResourceMeter`` measures the memory and the disk space that this node uses.
-``ReactorLag`` measures how late the reactor's timers fire. A late timer means that something blocked the reactor.
+``measure_lag`` measures how late the reactor's timers fire. A late timer means that something blocked the reactor.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from pathlib import Path, PurePosixPath
 from types import ModuleType
 
 from attrs import frozen
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 
 from minicloud.status import RaftStatusDocument
 from minicloud.web.settings import MAX_FORWARDS
@@ -279,26 +280,9 @@ else:
         return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE
 
 
-class ReactorLag:
-    """Sets a timer again and again, and reports how late it fires, in seconds."""
-
-    def __init__(self, reactor: IReactorTime, report: Callable[[float], object]) -> None:
-        self._reactor = reactor
-        self._report = report
-        self._call: IDelayedCall | None = None
-        self._due_at = 0.0
-
-    def start(self) -> None:
-        """Start measuring."""
-        self._due_at = self._reactor.seconds() + LAG_INTERVAL_S
-        self._call = self._reactor.callLater(LAG_INTERVAL_S, self._measure)
-
-    def stop(self) -> None:
-        """Stop measuring. Stopping twice does nothing."""
-        call, self._call = self._call, None
-        if call is not None:
-            call.cancel()
-
-    def _measure(self) -> None:
-        self._report(max(0.0, self._reactor.seconds() - self._due_at))
-        self.start()
+async def measure_lag(reactor: IReactorTime, report: Callable[[float], object]) -> None:
+    """Set a timer again and again, and report how late it fires, in seconds."""
+    while True:
+        due_s = reactor.seconds() + LAG_INTERVAL_S
+        await deferLater(reactor, LAG_INTERVAL_S)
+        report(max(0.0, reactor.seconds() - due_s))

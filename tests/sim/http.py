@@ -18,7 +18,7 @@ from minicloud.http.problems import Problem
 from minicloud.http.sender import ClientResponse, NoResponse, NotSent
 from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.node.errors import NotLeader
-from minicloud.node.status import JoinRequest
+from minicloud.node.membership import JoinRequest
 from minicloud.web.routes.status import cluster_status
 from minicloud.web.settings import WebSettings
 

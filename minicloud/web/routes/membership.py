@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from minicloud.addresses import RAFT_PORT_OFFSET, parse_address
 from minicloud.http.messages import Response
 from minicloud.http.problems import Code
-from minicloud.node.status import JoinLimit, JoinRequest
+from minicloud.node.membership import JoinLimit, JoinRequest
 from minicloud.web.options import FLAG, ClusterOptions, matching, option
 from minicloud.web.problems import CHANGE_PROBLEMS
 from minicloud.web.request import KvRequest, decode_json

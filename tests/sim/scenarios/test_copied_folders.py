@@ -5,7 +5,7 @@ import pytest
 from minicloud.identity.joining import MAX_DELAY_S
 from minicloud.node.driver import REFUSAL_S
 from minicloud.node.errors import ChangeRejected
-from minicloud.node.status import JoinRequest
+from minicloud.node.membership import JoinRequest
 from minicloud.raft.configuration import Suffrage
 from minicloud.raft.messages import PreVoteReply, VoteReply
 from minicloud.storage.whole_files import replace_whole

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from minicloud.identity.participation import FORGET_S, MAX_SETTLING_DELAY_S, PATIENCE_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeStarting, NodeStopping, Suspended, UnknownCluster
-from minicloud.node.status import JoinRequest
+from minicloud.node.membership import JoinRequest
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.handshake import FORMAT, Claim

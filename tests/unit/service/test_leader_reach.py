@@ -11,6 +11,7 @@ from minicloud.http.sender import ClientResponse, NoResponse, NotSent
 from minicloud.node.conditions import Conditions, NodeCondition
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.service.leader_reach import LOOK_S, NAMES_S, RECHECK_S, LeaderReach
+from minicloud.tasks import NamedTasks
 
 LEADER = Member("node1", "a:9011", "a:9001")
 
@@ -25,7 +26,8 @@ class Follower:
         self.node = SimpleNamespace(node_id="node2", leader=LEADER, conditions=Conditions())
         self.node.committed_configuration = Configuration((LEADER,))
         self.reach = LeaderReach(self.node, self, self.clock, "http", self.looked_up.append)
-        self.reach.start()
+        self.tasks = NamedTasks()
+        self.tasks.begin("reach", self.reach.run)
         self.advance(LOOK_S)
 
     async def fetch(self, method, url, headers, **limits) -> ClientResponse:
@@ -69,7 +71,7 @@ def test_a_reachable_leader_is_asked_again_rarely_or_when_it_moves() -> None:
     follower.node.leader = evolve(LEADER, http_addr="b:9001")
     follower.advance(LOOK_S)
     assert follower.asked == ["http://a:9001", "http://a:9001", "http://b:9001"]
-    follower.reach.stop()
+    follower.tasks.cancel()
     assert follower.clock.getDelayedCalls() == []
 
 

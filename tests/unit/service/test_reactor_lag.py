@@ -3,13 +3,14 @@
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.service.resources import LAG_INTERVAL_S, ReactorLag
+from minicloud.service.resources import LAG_INTERVAL_S, measure_lag
+from minicloud.tasks import NamedTasks
 
 
 def test_the_lag_is_the_delay_of_a_timer() -> None:
     clock, lags = Clock(), []
-    lag = ReactorLag(clock, lags.append)
-    lag.start()
+    tasks = NamedTasks()
+    tasks.begin("lag", measure_lag, clock, lags.append)
     clock.advance(LAG_INTERVAL_S)
     clock.advance(LAG_INTERVAL_S + 0.25)
     clock.advance(LAG_INTERVAL_S)
@@ -18,9 +19,9 @@ def test_the_lag_is_the_delay_of_a_timer() -> None:
 
 def test_stopping_ends_the_measurement() -> None:
     clock, lags = Clock(), []
-    lag = ReactorLag(clock, lags.append)
-    lag.start()
-    lag.stop()
-    lag.stop()
+    tasks = NamedTasks()
+    tasks.begin("lag", measure_lag, clock, lags.append)
+    tasks.cancel()
+    tasks.cancel()
     clock.advance(10)
     assert lags == []
