@@ -67,6 +67,10 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """Size of this node's store, including the overhead of each key."""
     max_store_bytes: int | None = None
     """The limit on ``store_bytes``: the smallest of the voters that this node has heard from; None if none reports one."""
+    history_bytes: int = 0
+    """Size of the past of the keys. It does not count as ``store_bytes``."""
+    max_history_bytes: int | None = None
+    """The limit on ``history_bytes``; None if the cluster has never kept a past."""
     memory_limit_bytes: int | None = None
     """How much memory this node may use."""
     places: dict[str, PlacesDocument] = {}

@@ -22,6 +22,7 @@ from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
+from minicloud.web.signatures import signature_of
 
 HOLD_S = 7.0
 """How long a write waits for a leader: the default of Consul's ``rpc_hold_timeout``."""
@@ -41,7 +42,8 @@ def write(api: ConsulApi, request: KvRequest, command: Command, respond: Respond
     """Carry out a command."""
     if request.token is not None:
         command = authorize(api.node.store, request, command)
-    api.node.submit(command, DEFAULT_TIMEOUT_S, partial(request.resume, _finish, api, request, command, respond))
+    on_outcome = partial(request.resume, _finish, api, request, command, respond)
+    api.node.submit(command, DEFAULT_TIMEOUT_S, on_outcome, signature_of(api.site, request))
     return UNCANCELLABLE
 
 

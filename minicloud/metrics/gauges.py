@@ -47,6 +47,11 @@ class NodeGauges(Collector):
         yield _gauge("kv_keys", "Keys in this node's store.", len(self.node.store))
         yield _gauge("kv_bytes", "Size of the keys and values in this node's store.", self.node.store.bytes_used)
         yield _gauge("kv_store_bytes", "Size of this node's store, with the overhead of each key.", status.store_bytes)
+        yield _gauge(
+            "kv_history_bytes", "Size of the earlier versions and the notes of the keys.", status.history_bytes
+        )
+        if status.max_history_bytes is not None:
+            yield _gauge("kv_max_history_bytes", "Limit on kv_history_bytes.", status.max_history_bytes)
         if status.max_store_bytes is not None:
             yield _gauge(
                 "kv_max_store_bytes", "Limit on kv_store_bytes: that of the smallest voter.", status.max_store_bytes

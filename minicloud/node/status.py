@@ -133,6 +133,8 @@ def status_of(driver: Driver, node_id: str) -> NodeStatus:
         refusal=driver.conditions.first(Severity.UNREADY)[1],
         leader_problem=driver.conditions.problem(NodeCondition.LEADER_UNREACHABLE),
         store_bytes=store_bytes(driver.store),
+        history_bytes=driver.store.past.bytes_used,
+        max_history_bytes=driver.store.past.limit_bytes if driver.store.past.is_on else None,
         max_store_bytes=driver.quota.limit()[0] or None,
         places=places_of(driver.store, driver.quota.limit()[0]),
         memory_limit_bytes=driver.quota.budget.memory_bytes or None,

@@ -37,7 +37,15 @@ FORWARDED_FROM = "Minicloud-Forwarded-From"
 """Request header with the id of the follower that forwarded the request."""
 _FORWARDED_FROM = FORWARDED_FROM.lower().encode("ascii")
 
-_REQUEST_HEADERS = ("Accept", "Content-Type", "If-Match", "If-None-Match", "Idempotency-Key", "Authorization")
+_REQUEST_HEADERS = (
+    "Accept",
+    "Content-Type",
+    "If-Match",
+    "If-None-Match",
+    "Idempotency-Key",
+    "Minicloud-Note",
+    "Authorization",
+)
 _RESPONSE_HEADERS = ("ETag", "Retry-After", "WWW-Authenticate", "Allow", "Cache-Control")
 _IDENTITY_HEADERS = ("Minicloud-Node", "Minicloud-Leader", "Minicloud-Revision")
 

@@ -25,6 +25,7 @@ from minicloud.kv.commands import (
     PutMany,
     RenewLease,
     RevokeLease,
+    Rewrite,
     Transaction,
 )
 from minicloud.kv.leases import Lease
@@ -170,6 +171,8 @@ def _check(store: Store, request: KvRequest[Any], token: Token, command: Command
         check_write(token, command.key)
     elif isinstance(command, Get):
         check_read(token, command.key)
+    elif isinstance(command, Rewrite):
+        _check_rewrite(request, token, command)
     elif isinstance(command, DeletePrefix | PutMany | Transaction | ConsulSteps):
         _check_many(store, request, token, command)
     elif isinstance(command, GrantLease | RenewLease | RevokeLease):
@@ -180,6 +183,14 @@ def _check(store: Store, request: KvRequest[Any], token: Token, command: Command
         only_administrator(token, request)
     if (fence := getattr(command, "fence", None)) is not None:
         check_read(token, fence.key)
+
+
+def _check_rewrite(request: KvRequest[Any], token: Token, command: Rewrite) -> None:
+    writes(token, request)
+    for edit in command.edits:
+        check_write(token, edit.key)
+    if command.guard is not None:
+        check_read(token, command.guard.prefix, is_prefix=True)
 
 
 def _check_many(

@@ -28,6 +28,7 @@ from minicloud.web.rights import authorize, writes
 from minicloud.web.routes.items import item, item_without_value
 from minicloud.web.routes.writes import WriteOptions, begin_write
 from minicloud.web.routing import Access, route
+from minicloud.web.signatures import NOTE, signature_of
 from minicloud.web.site import Site
 
 # Export: streams every matching key as a line of JSON. It shows the store at one revision, however slowly the client reads.
@@ -107,7 +108,8 @@ class _Import:
             # Once keys have been written, always forward: after a redirect, the client would resend the whole import.
             return self._site.forwarder.try_leader(failure, part, must_forward=self._written > 0)
 
-        outcome: Any = await self._site.node.propose(command, self._options.timeout_s).addErrback(send_to_leader)
+        proposed = self._site.node.propose(command, self._options.timeout_s, signature_of(self._site, self._request))
+        outcome: Any = await proposed.addErrback(send_to_leader)
         if isinstance(outcome, Response):
             return self._leaders_response(len(batch), outcome)
         if not isinstance(outcome, PutManyDone):
@@ -164,6 +166,7 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     KEYS_TEMPLATE,
     Access.WRITER,
     options=WriteOptions,
+    headers=(NOTE,),
     body=NDJSON_TYPE,
     returns=ImportDocument,
     otherwise=(Code.BAD_LINE, Code.UNSUPPORTED_MEDIA_TYPE, Code.STORE_FULL),

@@ -37,6 +37,7 @@ from minicloud.web.routes.items import lease_number
 from minicloud.web.routes.reads import lazy_json, read
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, begin_write, on_leader, propose
 from minicloud.web.routing import Access, route
+from minicloud.web.signatures import NOTE
 from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_NAME_CHARACTERS
 
@@ -163,7 +164,7 @@ def renew_lease(site: Site, request: KvRequest[LeaderOptions]) -> Result:
     LEASE_TEMPLATE,
     Access.WRITER,
     options=LeaderOptions,
-    headers=(IDEMPOTENCY_KEY,),
+    headers=(IDEMPOTENCY_KEY, NOTE),
     returns=LeaseChangeDocument,
     otherwise=_NO_LEASE,
     begin=_begin_change,

@@ -22,6 +22,7 @@ from minicloud.web.routes.items import TTL_WITH_LEASE, check_key, item, lease_nu
 from minicloud.web.routes.reads import read
 from minicloud.web.routes.writes import IDEMPOTENCY_KEY, WriteOptions, begin_write, document, propose
 from minicloud.web.routing import Access, route
+from minicloud.web.signatures import NOTE
 from minicloud.web.site import Site
 from minicloud.wire.limits import MAX_INT
 
@@ -120,7 +121,7 @@ def _begin(site: Site, request: KvRequest[WriteOptions]) -> Response | None:
     "/txn",
     Access.WRITER,
     options=WriteOptions,
-    headers=(IDEMPOTENCY_KEY,),
+    headers=(IDEMPOTENCY_KEY, NOTE),
     body=TransactionBody,
     returns=TransactionDocument,
     otherwise=(

@@ -37,6 +37,7 @@ from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import authorize, writes, writes_key
 from minicloud.web.routes.items import TTL_WITH_LEASE, VALUE_TYPE, lease_number
 from minicloud.web.routing import Access, Header, route
+from minicloud.web.signatures import NOTE, signature_of
 from minicloud.web.site import Site
 
 # Code shared by all writes: options, proposing, and forwarding to the leader.
@@ -119,7 +120,7 @@ def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, re
         command = authorize(site.node.store, request, command)
     proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
     on_outcome = partial(request.resume, _finish, site, request, command, respond)
-    site.node.submit(proposed, request.options.timeout_s, on_outcome)
+    site.node.submit(proposed, request.options.timeout_s, on_outcome, signature_of(site, request))
     return UNCANCELLABLE
 
 
@@ -203,7 +204,7 @@ class PutOptions(WriteOptions):
     KEY_TEMPLATE,
     Access.WRITER,
     options=PutOptions,
-    headers=(*CONDITIONS, IDEMPOTENCY_KEY),
+    headers=(*CONDITIONS, IDEMPOTENCY_KEY, NOTE),
     body=VALUE_TYPE,
     returns=PutDocument,
     otherwise=(Code.LEASE_NOT_FOUND, Code.TOO_MANY, Code.VALUE_TOO_LARGE, Code.STORE_FULL),
@@ -224,7 +225,7 @@ def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     KEY_TEMPLATE,
     Access.WRITER,
     options=WriteOptions,
-    headers=(*CONDITIONS, IDEMPOTENCY_KEY),
+    headers=(*CONDITIONS, IDEMPOTENCY_KEY, NOTE),
     returns=DeleteDocument,
     begin=_begin_key,
     rights=writes_key,
@@ -253,7 +254,7 @@ class AddOptions(WriteOptions):
     KEY_TEMPLATE,
     Access.WRITER,
     options=AddOptions,
-    headers=(IDEMPOTENCY_KEY,),
+    headers=(IDEMPOTENCY_KEY, NOTE),
     returns=AddDocument,
     otherwise=(Code.NOT_A_NUMBER, Code.STORE_FULL),
     begin=begin_write,
@@ -320,7 +321,7 @@ class DeletePrefixOptions(WriteOptions):
     KEYS_TEMPLATE,
     Access.WRITER,
     options=DeletePrefixOptions,
-    headers=(IDEMPOTENCY_KEY,),
+    headers=(IDEMPOTENCY_KEY, NOTE),
     returns=DeletePrefixDocument,
     begin=begin_write,
     rights=writes,
@@ -333,7 +334,7 @@ async def delete_keys(site: Site, request: KvRequest[DeletePrefixOptions]) -> Re
     for number in itertools.count():
         try:
             proposed = only_once(request, authorize(site.node.store, request, command), number)
-            outcome = await site.node.propose(proposed, max(0.0, until_s - site.now()))
+            outcome = await site.node.propose(proposed, max(0.0, until_s - site.now()), signature_of(site, request))
         except Problem as problem:
             if not number:
                 raise

@@ -12,6 +12,7 @@ from tests.sim.planted import (
     leases,
     membership,
     operations,
+    past,
     reads,
     replication,
     restores,
@@ -39,6 +40,7 @@ for _each in (
     restores,
     forks,
     leases,
+    past,
 ):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):

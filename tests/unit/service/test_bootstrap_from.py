@@ -68,6 +68,7 @@ def test_a_backup_that_powershell_has_saved_is_read(backup, code_page) -> None:
     startup = bootstrapping(bootstrap_from=backup).start()
     startup.advance(2)
     assert startup.node.store.get("é").value == "ß".encode()
+    assert startup.node.store.past.rules == [], "its users expect a deleted value to be gone"
 
 
 @pytest.mark.parametrize("revision", [70, first_revision(70, time.time() - 60)], ids=["old", "a minute old"])

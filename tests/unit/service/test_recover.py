@@ -9,8 +9,10 @@ from random import Random
 import pytest
 
 from minicloud.errors import StartError
-from minicloud.kv.commands import IdempotentRequest, Put, Restore, Stage
+from minicloud.kv.commands import IdempotentRequest, Put, Restore, SetRule, Stage, Stamped
+from minicloud.kv.past_reads import NotKept, key_at, versions_of
 from minicloud.kv.revisions import REVISION_GAP
+from minicloud.kv.versions import DEFAULT_RULE, Rule
 from minicloud.kv.watch_buffer import Position
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import Entry, EntryKind, HardState, SnapshotMeta
@@ -224,3 +226,20 @@ def test_the_node_can_read_its_data_although_root_has_recovered_it(tmp_path: Pat
     monkeypatch.setattr("os.environ", environment())
     assert main([str(config), "--yes"]) == 0
     assert {path.stat().st_uid for path in folder.rglob("*")} == {user}
+
+
+def test_only_the_rules_remain_of_the_past() -> None:
+    files = survivor(has_snapshot=False)
+    storage = open_survivor(files, Startup().settings)
+    storage.append([Entry(3, 5, Stamped(SetRule("logs/", 0, 0), 7, "app")), Entry(3, 6, Put("a", b"2"))])
+    storage.sync()
+    storage.close()
+    run(files)
+    again = Startup(files=files).start()
+    again.advance(2)
+    store = again.node.store
+    assert store.past.rules == [DEFAULT_RULE, Rule("logs/", 0, 0)]
+    assert [(each.value, each.by) for each in versions_of(store, "a")] == [(b"2", None)]
+    for key in ("a", "never written"):
+        with pytest.raises(NotKept):
+            key_at(store, key, 6)

@@ -84,6 +84,8 @@ def test_raft_status_of_the_leader(world):
         "refused_files",
         "store_bytes",
         "max_store_bytes",
+        "history_bytes",
+        "max_history_bytes",
         "memory_limit_bytes",
         "places",
         "cluster_id",
