@@ -17,7 +17,7 @@ from tests.sim.stage import (
 from tests.sim.world import World
 from tests.support.stores import state_of
 
-SEVERAL_SEGMENTS = {"snapshot_entries": 12, "snapshot_trailing_entries": 6, "segment_bytes": 400}
+SEVERAL_SEGMENTS = {"snapshot_entries": 12, "snapshot_trailing_entries": 6, "segment_bytes": 600}
 
 
 def counted_bytes(process: Process) -> dict[str, int]:
