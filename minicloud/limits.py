@@ -40,3 +40,7 @@ CERTIFICATE_WARNING_S = 30 * 24 * 60 * 60
 def is_token(text: str) -> bool:
     """Return whether the text is a valid bearer token: printable ASCII without spaces, and not too long."""
     return len(text) <= MAX_TOKEN_BYTES and re.fullmatch(r"[!-~]+", text) is not None
+
+
+MAX_NOTE_CHARACTERS = 256
+"""Longest note. It says why, in a line or two."""

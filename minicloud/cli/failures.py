@@ -50,6 +50,7 @@ _HINT_BY_CODE: Mapping[str, str] = {
     "transfer_failed": "'cloudctl members' shows which voters are healthy and have no lag",
     "misdirected_request": "use the node's IP address, or add the name to allowed_hosts in its configuration",
     "compacted": "begin again with 'cloudctl watch --initial'",
+    "not_kept": "'cloudctl history' shows the versions that are left, and 'cloudctl history-rule list' what is kept",
     "no_leader": "'cloudctl status' shows which members are up. More than half of the voters must be up",
     "removed": "give the address of a member with --server URL. To add this node again: cloudctl join ID RAFT_ADDR",
     "upgrade_needed": "upgrade all members first; 'cloudctl status' shows their versions",

@@ -24,7 +24,7 @@ from minicloud.inputs.client_folder import (
 )
 from minicloud.inputs.secret_lines import first_of, secrets_in
 from minicloud.inputs.text import BadInput, to_utf8
-from minicloud.limits import MAX_SECRETS, is_token
+from minicloud.limits import MAX_NOTE_CHARACTERS, MAX_SECRETS, is_token
 
 _MAX_TOKEN_FILE_BYTES = 1024 * 1024
 """How much of a token file is read. It may be a ``.env`` file with other variables."""
@@ -108,6 +108,26 @@ fence_option = click.option(
     metavar="LOCK",
     help=f"Only if this lock is still held.  [env: {FENCE_VARIABLE}, which 'cloudctl lock' sets]",
 )
+
+
+def _check_note(ctx: click.Context, param: click.Parameter, note: str) -> str:
+    if len(note) > MAX_NOTE_CHARACTERS:
+        raise click.BadParameter(f"a note has at most {MAX_NOTE_CHARACTERS} characters, not {len(note)}")
+    return check_text(ctx, param, note)
+
+
+note_option = click.option(
+    "-m", "--note", default="", callback=_check_note, metavar="TEXT", help="Say why, for 'cloudctl history'."
+)
+
+
+def moment_option(name: str, beginning: str) -> Callable[[_Command], _Command]:
+    """Return an option for a moment of the past. ``beginning``: how its help begins. The node checks the value."""
+    words = f"{beginning} revision (42), age (10m) or time (2026-01-31T12:00:00Z)."
+    return click.option(name, metavar="WHEN", callback=_reject_empty, help=words)
+
+
+at_option = moment_option("--at", "Show the past, at this")
 
 
 def check_address(ctx: click.Context, param: click.Parameter, text: str | None) -> str | None:

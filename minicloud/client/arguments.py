@@ -6,7 +6,7 @@ import inspect
 import os
 import re
 from collections.abc import Callable
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from math import inf, isnan
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar
 
@@ -51,6 +51,21 @@ def seconds_to_wait(timeout_s: float | None) -> float:
 def duration_text(name: str, duration: Duration | None) -> str | None:
     """Return a duration as nodes read it. See :func:`seconds_of`."""
     return None if duration is None else format_ttl(seconds_of(name, duration))
+
+
+Moment: TypeAlias = int | timedelta | datetime | str
+"""A revision, an age, or a time. As text: ``"42"``, ``"10m"`` or ``"2026-01-31T12:00:00Z"``."""
+
+
+def moment_text(name: str, moment: Moment | None) -> str | None:
+    """Return a moment as nodes read it. A datetime without a zone is in local time. Raises ValueError."""
+    if isinstance(moment, timedelta):
+        return duration_text(name, moment)
+    if isinstance(moment, datetime):
+        return moment.astimezone(UTC).isoformat()
+    if moment == "" or isinstance(moment, bool | float):
+        raise ValueError(f"{name} must be a revision such as 42, an age such as '10m', or a time, not {moment!r}")
+    return None if moment is None else str(moment)
 
 
 class Leased(Protocol):

@@ -107,6 +107,10 @@ class Compacted(ErrorResponse):
     """410: the cluster no longer has all changes since the given revision. Read the keys again, and start a new watch."""
 
 
+class NotKept(ErrorResponse):
+    """410: the history no longer has the state at that moment, or never had it."""
+
+
 class StoreFull(ErrorResponse):
     """507: the store has reached ``max_store_bytes``. Retrying helps only after keys were deleted or the limit was raised."""
 

@@ -12,7 +12,7 @@ from attrs import evolve
 
 from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client import responses, txn, watching
-from minicloud.client.arguments import Duration, LeaseName, duration_text, lease_for_put, lease_id
+from minicloud.client.arguments import Duration, LeaseName, Moment, duration_text, lease_for_put, lease_id, moment_text
 from minicloud.client.errors import NotFound
 from minicloud.client.mirrors import AsyncMirror
 from minicloud.client.requests import (
@@ -21,6 +21,7 @@ from minicloud.client.requests import (
     condition,
     create_lease_request,
     key_path,
+    note_header,
     put_request,
     query,
     renew_lease_request,
@@ -56,6 +57,7 @@ class GetOptions(TypedDict, total=False):
     min_revision: int | None
     unless_revision: int | None
     wait_s: float | None
+    at: Moment | None
 
 
 class Fenced(Protocol):
@@ -71,6 +73,7 @@ class KeyMethods:
 
     Every write accepts a lock as ``fence``. If that lock is lost, nothing is written, and the method raises LockLost.
     ``ttl``: how long until the key expires, as seconds, a timedelta, or a text such as ``"30s"``. A ``str`` value is stored as UTF-8.
+    ``note``: why the write is made, for the history. ``at``: read the past, at a revision, an age such as ``"10m"``, or a datetime.
     """
 
     def __init__(
@@ -102,6 +105,7 @@ class KeyMethods:
         if_absent: bool = False,
         fence: Fenced | str | None = None,
         lease: LeaseName | None = None,
+        note: str = "",
     ) -> PutResult:
         """Store ``value`` under ``key``.
 
@@ -109,9 +113,8 @@ class KeyMethods:
         ``lease``: a lease or its id, instead of ``ttl``. The key ends with it. Raises LeaseLost if it has ended.
         Raises PreconditionFailed if the key is not at ``if_revision``, or if ``if_absent`` is set and the key exists.
         """
-        request = put_request(
-            key, value, ttl, condition(if_revision, if_absent), fence_text(fence), lease_for_put(lease, ttl)
-        )
+        headers = condition(if_revision, if_absent) + note_header(note)
+        request = put_request(key, value, ttl, headers, fence_text(fence), lease_for_put(lease, ttl))
         return responses.put_result(key, await self._send(request))
 
     @overload
@@ -129,6 +132,7 @@ class KeyMethods:
         min_revision: int | None = None,
         unless_revision: int | None = None,
         wait_s: float | None = None,
+        at: Moment | None = None,
     ) -> object:
         """Return the value of ``key`` and its revision. If the key does not exist, return ``default``, or raise NotFound (a KeyError).
 
@@ -145,7 +149,7 @@ class KeyMethods:
         elif unless_revision is not None:
             headers = (("If-None-Match", f'"{unless_revision}"'),)
         target = key_path(key) + _read_query(parameters, (), stale, min_revision)
-        request = ClientRequest("GET", target, headers, waits=True, delay_s=wait_s or 0.0)
+        request = in_past(ClientRequest("GET", target, headers, waits=True, delay_s=wait_s or 0.0), at)
         try:
             return responses.value(key, await self._send(request, wait_s or 0.0))
         except NotFound as error:
@@ -155,10 +159,12 @@ class KeyMethods:
                 raise
             return default
 
-    async def item(self, key: str, *, stale: bool = False, min_revision: int | None = None) -> Item:
+    async def item(
+        self, key: str, *, stale: bool = False, min_revision: int | None = None, at: Moment | None = None
+    ) -> Item:
         """Return ``key`` with its value, its revisions and the time until it expires. The other arguments are as in :meth:`get`."""
         target = key_path(key) + _read_query({"format": "json"}, (), stale, min_revision)
-        return responses.item(await self._send(ClientRequest("GET", target, waits=True)), key)
+        return responses.item(await self._send(in_past(ClientRequest("GET", target, waits=True), at)), key)
 
     async def head(self, key: str, *, stale: bool = False, min_revision: int | None = None) -> int:
         """Return the revision of ``key`` without reading its value. Raises NotFound if the key does not exist."""
@@ -166,17 +172,19 @@ class KeyMethods:
         return responses.value(key, await self._send(ClientRequest("HEAD", target, waits=True))).revision
 
     async def delete(
-        self, key: str, *, if_revision: int | None = None, fence: Fenced | str | None = None
+        self, key: str, *, if_revision: int | None = None, fence: Fenced | str | None = None, note: str = ""
     ) -> DeleteResult:
         """Delete ``key``. If the key does not exist, the call succeeds, and the result's ``deleted`` is False.
 
         Raises PreconditionFailed if the key is not at ``if_revision``. ``fence``: a lock that must still be held.
         """
         target = key_path(key) + query({"fence": fence_text(fence)})
-        response = await self._send(write_request("DELETE", target, condition(if_revision)))
+        response = await self._send(write_request("DELETE", target, condition(if_revision) + note_header(note)))
         return responses.delete_result(key, response)
 
-    async def delete_prefix(self, prefix: str, *, fence: Fenced | str | None = None) -> DeletePrefixResult:
+    async def delete_prefix(
+        self, prefix: str, *, fence: Fenced | str | None = None, note: str = ""
+    ) -> DeletePrefixResult:
         """Delete all keys that begin with ``prefix``, which must not be empty.
 
         Keys are deleted in steps of up to 10,000, so other clients may see a partial result. If the ``fence`` lock is lost
@@ -185,11 +193,11 @@ class KeyMethods:
         if not prefix:
             raise ValueError("the prefix must not be empty")
         target = "/kv" + query({"prefix": prefix, "fence": fence_text(fence)})
-        response = await self._send(write_request("DELETE", target, delay_s=self._timeout_s / 2))
+        response = await self._send(write_request("DELETE", target, note_header(note), delay_s=self._timeout_s / 2))
         return responses.delete_prefix_result(prefix, response)
 
     async def add(
-        self, key: str, by: int = 1, *, ttl: Duration | None = None, fence: Fenced | str | None = None
+        self, key: str, by: int = 1, *, ttl: Duration | None = None, fence: Fenced | str | None = None, note: str = ""
     ) -> AddResult:
         """Add ``by`` to the number in ``key``, and return the new number. A key that does not exist counts as 0.
 
@@ -197,7 +205,8 @@ class KeyMethods:
         ``ttl``: seconds until the key expires, if this call creates it. ``fence``: a lock that must still be held.
         """
         parameters = {"add": str(by), "ttl": duration_text("ttl", ttl), "fence": fence_text(fence)}
-        return responses.add_result(key, await self._send(write_request("POST", key_path(key) + query(parameters))))
+        request = write_request("POST", key_path(key) + query(parameters), note_header(note))
+        return responses.add_result(key, await self._send(request))
 
     async def txn(
         self,
@@ -206,6 +215,7 @@ class KeyMethods:
         otherwise: Sequence[txn.TxnOperation] = (),
         *,
         fence: Fenced | str | None = None,
+        note: str = "",
     ) -> TxnResult:
         """Carry out the operations in ``then`` if all conditions in ``when`` are true, and those in ``otherwise`` if not.
 
@@ -218,13 +228,15 @@ class KeyMethods:
                 then=[{"put": {"key": "users/anna", "value": old.value}}, {"delete": {"key": "users/ann"}}],
             )
         """
-        return await self.txn_json(txn.document(when, then, otherwise), fence=fence)
+        return await self.txn_json(txn.document(when, then, otherwise), fence=fence, note=note)
 
-    async def txn_json(self, document: Mapping[str, Any], *, fence: Fenced | str | None = None) -> TxnResult:
+    async def txn_json(
+        self, document: Mapping[str, Any], *, fence: Fenced | str | None = None, note: str = ""
+    ) -> TxnResult:
         """Carry out a transaction in the HTTP API's JSON format, with ``if``, ``then`` and ``else``. See :meth:`txn`."""
         target = "/txn" + query({"fence": fence_text(fence)})
         body = json.dumps(document).encode("ascii")
-        request = write_request("POST", target, JSON_HEADERS, body)
+        request = write_request("POST", target, JSON_HEADERS + note_header(note), body)
         if txn.only_reads(document):  # With an Idempotency-Key, every node would keep the results for a minute.
             request = evolve(request.without_idempotency_key(), only_reads=True)
         if txn.has_lease(document):
@@ -232,11 +244,17 @@ class KeyMethods:
         return responses.txn_result(await self._send(request))
 
     async def count(
-        self, prefix: str = "", *, start: str = "", stale: bool = False, min_revision: int | None = None
+        self,
+        prefix: str = "",
+        *,
+        start: str = "",
+        stale: bool = False,
+        min_revision: int | None = None,
+        at: Moment | None = None,
     ) -> int:
         """Count the keys that begin with ``prefix``. ``start``: skip the keys before this one. Other arguments are as in :meth:`get`."""
         target = "/kv" + _read_query({"prefix": prefix, "start": start}, ["count"], stale, min_revision)
-        return responses.count(await self._send(ClientRequest("GET", target, waits=True)))
+        return responses.count(await self._send(in_past(ClientRequest("GET", target, waits=True), at)))
 
     async def page(
         self,
@@ -249,6 +267,7 @@ class KeyMethods:
         delimiter: str = "",
         stale: bool = False,
         min_revision: int | None = None,
+        at: Moment | None = None,
     ) -> Page:
         """Return one page of the keys that begin with ``prefix``, in the order of their UTF-8 bytes.
 
@@ -260,7 +279,7 @@ class KeyMethods:
         """
         parameters = {"prefix": prefix, "start": start, "limit": str(limit), "cursor": cursor, "delimiter": delimiter}
         target = "/kv" + _read_query(parameters, ["keys_only"] if keys_only else [], stale, min_revision)
-        return responses.page(await self._send(ClientRequest("GET", target, waits=True)))
+        return responses.page(await self._send(in_past(ClientRequest("GET", target, waits=True), at)))
 
     async def pages(
         self,
@@ -271,6 +290,7 @@ class KeyMethods:
         keys_only: bool = False,
         stale: bool = False,
         min_revision: int | None = None,
+        at: Moment | None = None,
     ) -> AsyncGenerator[Page, None]:
         """Iterate over all pages of a listing. The arguments are as in :meth:`page`.
 
@@ -287,6 +307,7 @@ class KeyMethods:
                 cursor=cursor,
                 stale=stale,
                 min_revision=min_revision,
+                at=at,
             )
             yield page
             cursor = page.next_cursor
@@ -301,12 +322,13 @@ class KeyMethods:
         keys_only: bool = False,
         stale: bool = False,
         min_revision: int | None = None,
+        at: Moment | None = None,
     ) -> AsyncGenerator[Item, None]:
         """Iterate over all keys that begin with ``prefix``, in the order of their UTF-8 bytes. The arguments are as in :meth:`page`.
 
         Pages are fetched as you iterate; see :meth:`pages`.
         """
-        pages = self.pages(prefix, start=start, keys_only=keys_only, stale=stale, min_revision=min_revision)
+        pages = self.pages(prefix, start=start, keys_only=keys_only, stale=stale, min_revision=min_revision, at=at)
         async for page in pages:
             for item in page.items:
                 yield item
@@ -392,6 +414,11 @@ def fence_text(fence: Fenced | str | None) -> str | None:
     if fence == "":
         raise ValueError("a fence must not be empty")
     return fence if fence is None or isinstance(fence, str) else fence.fence
+
+
+def in_past(request: ClientRequest, at: Moment | None) -> ClientRequest:
+    """Return a read of the moment ``at``. None stands for the present."""
+    return request if at is None else evolve(request.with_query(query({"at": moment_text("at", at)})[1:]), needs="0.4")
 
 
 def _read_query(

@@ -7,8 +7,9 @@ wraps it in one line, such as ``put = _blocking(Methods.put)``. ``transport`` ex
 from __future__ import annotations
 
 from minicloud.client.administration import AdminMethods
+from minicloud.client.history import HistoryMethods
 from minicloud.client.transfers import TransferMethods
 
 
-class Methods(TransferMethods, AdminMethods):
+class Methods(TransferMethods, HistoryMethods, AdminMethods):
     """See the module."""

@@ -190,5 +190,10 @@ def condition(if_revision: int | None, if_absent: bool = False) -> tuple[tuple[s
     return (*match, ("If-None-Match", "*")) if if_absent else match
 
 
+def note_header(note: str) -> tuple[tuple[str, str], ...]:
+    """Return the header with the note of a write, or no header."""
+    return (("Minicloud-Note", _quoted(note)),) if note else ()
+
+
 def _quoted(text: str) -> str:
     return quote(text.encode("utf-8", "surrogateescape"), safe="")

@@ -19,6 +19,7 @@ from minicloud.client.errors import (
     LeaseLost,
     LockLost,
     NotFound,
+    NotKept,
     NotModified,
     PreconditionFailed,
     ProblemDetails,
@@ -65,37 +66,37 @@ _EVENTS: Mapping[str, EventKind] = {"put": "put", "delete": "delete", "expire": 
 def put_result(key: str, response: NodeResponse) -> PutResult:
     """Return the result of a PUT, or raise its error."""
     document = json_object(response)
-    return PutResult(key, _number(response, document, "revision"), bool(document.get("created")))
+    return PutResult(key, number(response, document, "revision"), bool(document.get("created")))
 
 
 def delete_result(key: str, response: NodeResponse) -> DeleteResult:
     """Return the result of a DELETE, or raise its error."""
     document = json_object(response)
-    return DeleteResult(key, _number(response, document, "revision"), bool(document.get("deleted")))
+    return DeleteResult(key, number(response, document, "revision"), bool(document.get("deleted")))
 
 
 def delete_prefix_result(prefix: str, response: NodeResponse) -> DeletePrefixResult:
     """Return the result of a DELETE with a prefix, or raise its error."""
     document = json_object(response)
-    revision, deleted = (_number(response, document, name) for name in ("revision", "deleted"))
+    revision, deleted = (number(response, document, name) for name in ("revision", "deleted"))
     return DeletePrefixResult(prefix, revision, deleted)
 
 
 def add_result(key: str, response: NodeResponse) -> AddResult:
     """Return the result of a POST with ``add``, or raise its error."""
     document = json_object(response)
-    return AddResult(key, _number(response, document, "value"), _number(response, document, "revision"))
+    return AddResult(key, number(response, document, "value"), number(response, document, "revision"))
 
 
 def acquired(response: NodeResponse) -> int:
     """Return the ``create_revision`` of the lock in a response to ``POST /locks/<key>``, or raise its error."""
-    return _number(response, json_object(response), "create_revision")
+    return number(response, json_object(response), "create_revision")
 
 
 def lease_result(response: NodeResponse) -> LeaseResult:
     """Return the result of a change of a lease, or raise its error."""
     document = json_object(response)
-    lease_id, key_count, revision = (_number(response, document, name) for name in ("id", "key_count", "revision"))
+    lease_id, key_count, revision = (number(response, document, name) for name in ("id", "key_count", "revision"))
     return LeaseResult(lease_id, parse_seconds(_text(document.get("ttl"))), key_count, revision, document)
 
 
@@ -107,25 +108,23 @@ def lease_info(response: NodeResponse) -> LeaseInfo:
 def leases(response: NodeResponse) -> tuple[list[LeaseInfo], str]:
     """Return the leases in a response to ``GET /leases`` and the cursor of the next page, or raise its error."""
     document = json_object(response)
-    listed = document.get("leases")
-    if not isinstance(listed, list) or not all(isinstance(each, dict) for each in listed):
-        raise invalid(response, "has no list of leases")
+    listed = objects(response, document, "leases")
     return [_lease(response, each) for each in listed], _text(document.get("next_cursor"))
 
 
 def revoked_leases(response: NodeResponse) -> int:
     """Return the number in a response to ``DELETE /leases``, or raise its error."""
-    return _number(response, json_object(response), "revoked")
+    return number(response, json_object(response), "revoked")
 
 
 def _lease(response: NodeResponse, document: Mapping[str, Any]) -> LeaseInfo:
     keys = document.get("keys")
     return LeaseInfo(
-        id=_number(response, document, "id"),
+        id=number(response, document, "id"),
         name=_text(document.get("name")),
         ttl_s=parse_seconds(_text(document.get("ttl"))),
         expires_in_s=parse_seconds(_text(document.get("expires_in"))),
-        key_count=_number(response, document, "key_count"),
+        key_count=number(response, document, "key_count"),
         keys=tuple(map(_text, keys)) if isinstance(keys, list) else None,
         owner=_text(document.get("owner")) or None,
         document=document,
@@ -139,7 +138,7 @@ def txn_result(response: NodeResponse) -> TxnResult:
     if not isinstance(listed, list):
         raise invalid(response, "has no list of results")
     results = tuple(_operation_result(response, result) for result in listed)
-    return TxnResult(document.get("succeeded") is True, _number(response, document, "revision"), results, document)
+    return TxnResult(document.get("succeeded") is True, number(response, document, "revision"), results, document)
 
 
 def _operation_result(response: NodeResponse, result: object) -> OperationResult:
@@ -148,12 +147,12 @@ def _operation_result(response: NodeResponse, result: object) -> OperationResult
         return None
     if not isinstance(result, dict) or "version" in result:
         return _item(response, result)
-    key, revision = _text(result.get("key")), _number(response, result, "revision")
+    key, revision = _text(result.get("key")), number(response, result, "revision")
     if "created" in result:
         return PutResult(key, revision, result["created"] is True)
     if "deleted" in result:
         return DeleteResult(key, revision, result["deleted"] is True)
-    return AddResult(key, _number(response, result, "value"), revision)
+    return AddResult(key, number(response, result, "value"), revision)
 
 
 def value(key: str, response: NodeResponse) -> Value:
@@ -179,7 +178,7 @@ def page(response: NodeResponse) -> Page:
     prefixes = tuple(_text(entry.get("prefix")) for entry in document.get("prefixes", ()))
     last_contact = response.header("Minicloud-Last-Contact-Ms")
     last_contact_ms = int(last_contact) if last_contact.isascii() and last_contact.isdigit() else None
-    return Page(items, _number(response, document, "revision"), next_cursor or "", prefixes, last_contact_ms)
+    return Page(items, number(response, document, "revision"), next_cursor or "", prefixes, last_contact_ms)
 
 
 def _find_or_raise(key: str | None, response: NodeResponse) -> None:
@@ -198,27 +197,25 @@ def item(response: NodeResponse, key: str | None = None) -> Item:
 
 def imported(response: NodeResponse) -> int:
     """Return how many keys an import has written, or raise its error."""
-    return _number(response, json_object(response), "written")
+    return number(response, json_object(response), "written")
 
 
 def restored(response: NodeResponse) -> RestoreResult:
     """Return the result of a restore, or raise its error."""
     document = json_object(response)
-    count, revision = _number(response, document, "restored"), _number(response, document, "revision")
+    count, revision = number(response, document, "restored"), number(response, document, "revision")
     return RestoreResult(count, revision, str(document.get("warning", "")))
 
 
 def count(response: NodeResponse) -> int:
     """Return the number of keys in a response to ``GET /kv?count``, or raise its error."""
-    return _number(response, json_object(response), "count")
+    return number(response, json_object(response), "count")
 
 
 def members(response: NodeResponse) -> ClusterMembers:
     """Return the members in a response to ``GET /cluster/members``, or raise its error."""
     document = json_object(response)
-    listed = document.get("members")
-    if not isinstance(listed, list) or not all(isinstance(item, dict) for item in listed):
-        raise invalid(response, "has no list of members")
+    listed = objects(response, document, "members")
     return ClusterMembers(
         members=tuple(_member(item) for item in listed),
         leader=_text(document.get("leader")),
@@ -238,9 +235,7 @@ def new_token(response: NodeResponse) -> TokenInfo:
 
 def tokens(response: NodeResponse) -> tuple[TokenInfo, ...]:
     """Return the tokens in a response to ``GET /tokens``, or raise its error."""
-    listed = json_object(response).get("tokens")
-    if not isinstance(listed, list) or not all(isinstance(item, dict) for item in listed):
-        raise invalid(response, "has no list of tokens")
+    listed = objects(response, json_object(response), "tokens")
     return tuple(map(_token, listed))
 
 
@@ -258,14 +253,14 @@ def _token(item: Mapping[str, Any]) -> TokenInfo:
 def _item(response: NodeResponse, item: object) -> Item:
     if not isinstance(item, dict) or not isinstance(item.get("key"), str):
         raise invalid(response, "has an item without a key")
-    content = _value_of(response, item)
+    content = value_of(response, item)
     return Item(
         key=item["key"],
         value=content,
-        revision=_number(response, item, "revision"),
-        create_revision=_number(response, item, "create_revision"),
-        version=_number(response, item, "version"),
-        size_bytes=_number(response, item, "size_bytes") if content is None else len(content),
+        revision=number(response, item, "revision"),
+        create_revision=number(response, item, "create_revision"),
+        version=number(response, item, "version"),
+        size_bytes=number(response, item, "size_bytes") if content is None else len(content),
         expires_in_s=parse_seconds(_text(item.get("expires_in"))),
         document=item,
     )
@@ -284,8 +279,8 @@ def watch_event(response: NodeResponse, name: str, data: str, event_id: str) -> 
     return WatchEvent(
         kind=_EVENTS[name],
         key=_text(document.get("key")),
-        value=_value_of(response, document),
-        revision=_number(response, document, "revision"),
+        value=value_of(response, document),
+        revision=number(response, document, "revision"),
         previous_revision=_number_or_none(document.get("previous_revision")),
         expires_in_s=parse_seconds(_text(document.get("expires_in"))),
         document=document,
@@ -294,13 +289,13 @@ def watch_event(response: NodeResponse, name: str, data: str, event_id: str) -> 
     )
 
 
-def _value_of(response: NodeResponse, item: Mapping[str, Any]) -> bytes | None:
+def value_of(response: NodeResponse, item: Mapping[str, Any], name: str = "value") -> bytes | None:
     """Return the value of an item, which is text or base64; None if the item has no value."""
     try:
-        if isinstance(item.get("value"), str):
-            return str(item["value"]).encode("utf-8")
-        if isinstance(item.get("value_base64"), str):
-            return b64decode(item["value_base64"], validate=True)
+        if isinstance(item.get(name), str):
+            return str(item[name]).encode("utf-8")
+        if isinstance(item.get(f"{name}_base64"), str):
+            return b64decode(item[f"{name}_base64"], validate=True)
     except ValueError:
         raise invalid(response, f"has an invalid value for {item['key']!r}") from None
     return None
@@ -337,6 +332,8 @@ def succeed_or_raise(response: NodeResponse) -> None:
         raise Unavailable((FailedAttempt(response.server, str(found), found),), timed_out=False)
     if found.code == "fence_lost":
         raise LockLost(found.detail)
+    if found.code == "not_kept":
+        raise NotKept(response.server, found)
     if found.code == "lease_not_found":
         raise LeaseLost(found.detail)
     raise _ERROR_BY_STATUS.get(response.status, ErrorResponse)(response.server, found)
@@ -384,11 +381,20 @@ def _parse_object(text: bytes | str) -> dict[str, Any] | None:
     return document if isinstance(document, dict) else None
 
 
-def _number(response: NodeResponse, document: Mapping[str, Any], name: str) -> int:
-    number = _number_or_none(document.get(name))
-    if number is None:
+def number(response: NodeResponse, document: Mapping[str, Any], name: str) -> int:
+    """Return a whole number in a response. Raises InvalidResponse."""
+    found = _number_or_none(document.get(name))
+    if found is None:
         raise invalid(response, f"has no {name!r}")
-    return number
+    return found
+
+
+def objects(response: NodeResponse, document: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
+    """Return a list of objects in a response. Raises InvalidResponse."""
+    listed = document.get(name)
+    if not isinstance(listed, list) or not all(isinstance(each, dict) for each in listed):
+        raise invalid(response, f"has no list of {name}")
+    return listed
 
 
 def _number_or_none(candidate: object) -> int | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, Literal, TypeAlias
 
 from attrs import field, frozen
@@ -189,6 +190,88 @@ class Page:
 
     If a stale read returns None here, the node has not heard from a leader since it started. Keys may then be missing, because the node
     does not know yet which log entries are committed."""
+
+
+@frozen
+class KeyVersion:
+    """What one revision made of one key."""
+
+    key: str
+    revision: int
+    time: datetime | None
+    """The leader's time; None if it is unknown."""
+    by: str | None
+    """The name of the token, ``(admin)`` or ``(anonymous)``; None if it is unknown."""
+    note: str
+    kind: Literal["put", "delete", "expiring"]
+    """``expiring`` if the key got a ttl or a lease. Such values are not kept."""
+    value: bytes | None
+    """None unless ``kind`` is ``put``."""
+    document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
+    """The JSON object from the response."""
+
+
+@frozen
+class HistoryPage:
+    """A part of a history, the newest version first."""
+
+    versions: tuple[KeyVersion, ...]
+    forgotten: tuple[Mapping[str, Any], ...]
+    """Each ``forget`` that concerns these keys: its ``key`` or ``prefix``, ``revision``, ``time`` and ``by``."""
+    next_cursor: str
+    """Empty on the last page."""
+
+
+@frozen
+class KeyChange:
+    """What an undo or an apply would do to one key. A value is None if the key has none, or if the values are too many to show."""
+
+    key: str
+    action: str
+    """``add``, ``change`` or ``delete``."""
+    value: bytes | None
+    previous_value: bytes | None
+
+
+@frozen
+class RewriteResult:
+    """The result of an undo or an apply, or of its dry run. It is false if nothing changes."""
+
+    written: int
+    deleted: int
+    revision: int
+    changes: tuple[KeyChange, ...] = ()
+    """Only in a dry run: the first 10,000."""
+    plan: str = ""
+    """Only in a dry run. Pass it as ``if_plan``."""
+    skipped: tuple[str, ...] = ()
+    """Keys that an undo leaves alone, because they now expire or are held."""
+    document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
+    """The JSON object from the response."""
+
+    def __bool__(self) -> bool:
+        """Return whether any key changes."""
+        return bool(self.written or self.deleted)
+
+
+@frozen
+class HistoryRule:
+    """How many earlier versions the keys with a prefix keep, and for how many seconds."""
+
+    prefix: str
+    versions: int
+    age_s: float
+
+
+@frozen
+class HistoryRules:
+    """All rules of the history, with its size and its limit in bytes."""
+
+    rules: tuple[HistoryRule, ...]
+    size_bytes: int
+    limit_bytes: int
+    document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
+    """The JSON object from the response."""
 
 
 @frozen

@@ -10,9 +10,10 @@ from typing import BinaryIO
 
 from minicloud.backups import NDJSON_TYPE, BackupReader, BadBackup
 from minicloud.client import responses
+from minicloud.client.arguments import Moment
 from minicloud.client.errors import ClientError, FailedAttempt, Unavailable
-from minicloud.client.keys import Fenced, KeyMethods, fence_text
-from minicloud.client.requests import SLOWEST_UPLOAD, ClientRequest, Upload, query
+from minicloud.client.keys import Fenced, KeyMethods, fence_text, in_past
+from minicloud.client.requests import SLOWEST_UPLOAD, ClientRequest, Upload, note_header, query
 from minicloud.client.results import RestoreResult
 from minicloud.client.transport import BodyStream
 
@@ -24,13 +25,13 @@ class _OnlyPages(ClientError):
 class TransferMethods(KeyMethods):
     """See the module."""
 
-    async def export(self, prefix: str = "") -> AsyncGenerator[bytes, None]:
+    async def export(self, prefix: str = "", *, at: Moment | None = None) -> AsyncGenerator[bytes, None]:
         """Export the keys that begin with ``prefix``, all at one revision. Yields chunks of newline-delimited JSON.
 
         Raises Unavailable if the connection breaks.
         """
         try:
-            async with aclosing(self._download("/kv" + query({"prefix": prefix}))) as pieces:
+            async with aclosing(self._download("/kv" + query({"prefix": prefix}), at=at)) as pieces:
                 async for piece in pieces:
                     yield piece
         except _OnlyPages:
@@ -57,9 +58,11 @@ class TransferMethods(KeyMethods):
             async for piece in pieces:
                 yield piece
 
-    async def _download(self, target: str, backup: BackupReader | None = None) -> AsyncGenerator[bytes, None]:
+    async def _download(
+        self, target: str, backup: BackupReader | None = None, at: Moment | None = None
+    ) -> AsyncGenerator[bytes, None]:
         """Iterate over pieces of a long response, and check them if it is a backup."""
-        stream = await self._send(ClientRequest("GET", target, (("Accept", NDJSON_TYPE),), streams=True))
+        stream = await self._send(in_past(ClientRequest("GET", target, (("Accept", NDJSON_TYPE),), streams=True), at))
         responses.succeed_or_raise(stream)
         if not isinstance(stream, BodyStream):
             raise responses.invalid(stream, "is not a stream of keys")
@@ -80,7 +83,7 @@ class TransferMethods(KeyMethods):
             broken = FailedAttempt(stream.server, "the connection broke before the last key arrived")
             raise Unavailable((broken,), timed_out=False)
 
-    async def import_lines(self, lines: bytes, *, fence: Fenced | str | None = None) -> int:
+    async def import_lines(self, lines: bytes, *, fence: Fenced | str | None = None, note: str = "") -> int:
         """Store the keys in ``lines``, and return how many were written. The format is that of :meth:`export`.
 
         ``fence``: a lock that must stay held. Raises LockLost if the lock is lost; some keys may already be written.
@@ -88,7 +91,7 @@ class TransferMethods(KeyMethods):
         If a line is invalid, raises ErrorResponse. In its ``problem.document``, ``line`` is the line number, and ``written`` is the number
         of keys written before the error.
         """
-        headers = (("Content-Type", NDJSON_TYPE),)
+        headers = (("Content-Type", NDJSON_TYPE), *note_header(note))
         upload_s = len(lines) / SLOWEST_UPLOAD
         request = ClientRequest(
             "POST",

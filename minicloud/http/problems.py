@@ -36,6 +36,7 @@ class Code(enum.StrEnum):
     REQUEST_TIMEOUT = "request_timeout", 408, "Request timeout", True
     CHANGE_IN_PROGRESS = "change_in_progress", 409, "Membership change in progress", *_SOON
     CHANGE_REFUSED = "change_refused", 409, "Membership change refused"
+    CONFLICT = "conflict", 409, "Conflict"
     LOCK_TAKEN = "lock_taken", 409, "Lock is taken"
     NO_AUTH_TOKEN = "no_auth_token", 409, "Nothing to guard"
     NOT_A_NUMBER = "not_a_number", 409, "Not a number"
@@ -46,6 +47,7 @@ class Code(enum.StrEnum):
     TOO_MANY = "too_many", 409, "Too many"
     TRANSFER_FAILED = "transfer_failed", 409, "Leadership was not transferred", True
     COMPACTED = "compacted", 410, "Changes are gone"
+    NOT_KEPT = "not_kept", 410, "Not in the history"
     FENCE_LOST = "fence_lost", 412, "Lock is lost"
     PRECONDITION_FAILED = "precondition_failed", 412, "Precondition failed"
     BODY_TOO_LARGE = "body_too_large", 413, "Body too large"

@@ -55,7 +55,7 @@ def key_at(store: Store, key: str, revision: int) -> Version | None:
 
 def keys_at(store: Store, keys: KeyRange, revision: int, limit: int = MAX_SEARCHED) -> Page:
     """Return the first keys of a range that existed after a revision, or that exist now. Raises NotKept."""
-    limit, since = min(limit, MAX_SEARCHED), _since(store, keys.prefix, is_prefix=True)
+    limit, since = min(limit, MAX_SEARCHED), complete_since(store, keys.prefix, is_prefix=True)
     if revision < since.revision:
         raise NotKept(_incomplete_key(store, keys, revision), since.revision)
     records = dict(islice(store.items(keys), limit + 1))
@@ -81,7 +81,7 @@ def _at(store: Store, key: str, record: Record | None, trail: Trail | None, revi
     for version in reversed(versions):
         if version.revision <= revision:
             return None if version.value is None else version
-    since = _since(store, key, is_prefix=False).revision
+    since = complete_since(store, key, is_prefix=False).revision
     if revision < (known := _gap_end(versions, trail) or min([since, *(each.revision for each in versions[:1])])):
         raise NotKept(key, known)
     return None
@@ -100,7 +100,7 @@ def _gap_end(versions: tuple[Version, ...], trail: Trail | None) -> int:
     return versions[0].revision
 
 
-def _since(store: Store, name: str, is_prefix: bool) -> Moment:
+def complete_since(store: Store, name: str, is_prefix: bool) -> Moment:
     """See ``Groups.since``. A store without a past knows only the present."""
     return store.past.trails.groups.since(name, is_prefix) if store.past.is_on else Moment(store.revision, 0)
 
@@ -109,7 +109,13 @@ def _since(store: Store, name: str, is_prefix: bool) -> Moment:
 
 
 def changes(
-    store: Store, prefix: str, limit: int, since: int = 0, before: tuple[int, str] | None = None, since_ms: int = 0
+    store: Store,
+    prefix: str,
+    limit: int,
+    since: int = 0,
+    before: tuple[int, str] | None = None,
+    since_ms: int = 0,
+    is_prefix: bool = True,
 ) -> Search[list[tuple[str, Version]]]:
     """Return the newest versions of the keys with a prefix, current values included. Those of one revision are in key order.
 
@@ -120,10 +126,11 @@ def changes(
         since: only versions after this revision.
         before: the revision and the key of the last version of the previous page.
         since_ms: only versions from this Unix time on.
+        is_prefix: False if ``prefix`` is one key.
     """
     last, after = min(before or (store.revision, ""), (store.revision + 1, ""))
     found: dict[tuple[int, str], Version | Record] = {}
-    for step in _steps(store, prefix):
+    for step in _steps(store, prefix, is_prefix):
         for key, each in step:
             if since < each.revision <= last and each.time_ms >= since_ms and (each.revision < last or key > after):
                 found[-each.revision, key] = each
@@ -158,11 +165,10 @@ def revision_at(store: Store, name: str, is_prefix: bool, time_ms: int) -> Searc
     it also has lost the state at the result, so reading that state raises NotKept.
     """
     revision = -1
-    steps = _steps(store, name) if is_prefix else iter([[(name, each) for each in versions_of(store, name)]])
-    for step in steps:
+    for step in _steps(store, name, is_prefix):
         revision = max([revision, *(each.revision for _key, each in step if 0 < each.time_ms <= time_ms)])
         yield
-    since = _since(store, name, is_prefix)
+    since = complete_since(store, name, is_prefix)
     if store.past.is_on and since.time_ms <= time_ms:
         revision = max(revision, since.revision)
     if revision < 0:
@@ -170,11 +176,14 @@ def revision_at(store: Store, name: str, is_prefix: bool, time_ms: int) -> Searc
     return revision
 
 
-def _steps(store: Store, prefix: str) -> Iterator[list[tuple[str, Version | Record]]]:
+def _steps(store: Store, prefix: str, is_prefix: bool = True) -> Iterator[list[tuple[str, Version | Record]]]:
     """Yield all versions of the keys with a prefix, some of them twice.
 
     The records come first. A record that is overwritten before its turn is in a trail by then.
     """
+    if not is_prefix:
+        yield [(prefix, version) for version in versions_of(store, prefix)]
+        return
     for records in _slices(store.items, prefix, lambda record: 1):
         yield [item for item in records if is_permanent(item[1])]
     for trails in _slices(lambda keys: store.past.trails.by_key.items(keys), prefix, lambda trail: len(trail.versions)):

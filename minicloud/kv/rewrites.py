@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from minicloud.kv.commands import MAX_DELETED_KEYS, Guard, Rewrite
 from minicloud.kv.outcomes import Conflict, TooMany
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import extras_of, is_permanent
+from minicloud.kv.records import Record, extras_of, is_permanent
 
 if TYPE_CHECKING:
     from minicloud.kv.store import Store
@@ -20,19 +20,21 @@ MAX_GUARDED_KEYS = 100_000
 def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
     """Return why a Rewrite must not be carried out, or None."""
     for edit in command.edits:
-        key = edit.key
-        record = store.get(key)
-        if record is None:
-            if store.leases.is_delayed(key) or store.queues.first(key) is not None:
-                return Conflict(key, "held", None)
-            if edit.revision:
-                return Conflict(key, "changed", None)
-        elif not is_permanent(record):
-            extras = extras_of(record)
-            return Conflict(key, "held" if extras.ticket or extras.hold else "expires", record.revision)
-        elif record.revision != edit.revision:
-            return Conflict(key, "changed", record.revision)
+        if (conflict := obstacle(store, edit.key, store.get(edit.key), edit.revision)) is not None:
+            return conflict
     return None if command.guard is None else _breach(store, command.guard)
+
+
+def obstacle(store: Store, key: str, record: Record | None, revision: int) -> Conflict | None:
+    """Return why a key with this record must not be edited, or None. For ``revision``, see Edit."""
+    if record is None:
+        if store.leases.is_delayed(key) or store.queues.first(key) is not None:
+            return Conflict(key, "held", None)
+        return Conflict(key, "changed", None) if revision else None
+    if not is_permanent(record):
+        extras = extras_of(record)
+        return Conflict(key, "held" if extras.ticket or extras.hold else "expires", record.revision)
+    return None if record.revision == revision else Conflict(key, "changed", record.revision)
 
 
 def _breach(store: Store, guard: Guard) -> Conflict | TooMany | None:

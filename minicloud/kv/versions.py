@@ -11,9 +11,6 @@ from minicloud.kv.records import Author, Record, RecordExtras, extras_of, with_e
 MAX_VERSIONS = 1000
 """Limit on ``Rule.versions``. Each write copies its key's list of versions."""
 
-MAX_NOTE_CHARACTERS = 256
-"""Longest note. It says why, in a line or two."""
-
 
 class Signature(Struct, frozen=True, gc=False):
     """Who asks for a write, and why."""

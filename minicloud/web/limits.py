@@ -66,6 +66,20 @@ MAX_WAITER_SHARE = 1 / 3
 MAX_TRANSACTION_BYTES = 8 * 1024 * 1024
 """Longest body of a transaction. It becomes one log entry."""
 
+# The past
+
+FREE_SEARCH_STEPS = 5
+"""A longer search of the past counts as an export. A step takes a few milliseconds."""
+
+MAX_CLOCK_SKEW_S = 5.0
+"""How far ``at`` may be ahead of a node's clock. A later time is probably in the wrong zone."""
+
+MAX_SHOWN_GROUPS = 20
+"""How many groups ``GET /history-rules`` lists."""
+
+MAX_APPLY_BYTES = 16 * 1024 * 1024
+"""Longest body of ``POST /apply``. It has room for one full Rewrite in base64."""
+
 # Imports
 
 MAX_IMPORTS = 8

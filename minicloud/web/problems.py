@@ -20,6 +20,9 @@ CHANGE_PROBLEMS = (*CLUSTER_PROBLEMS, *_WRITE_PROBLEMS, Code.OUTCOME_UNKNOWN)
 """The errors of any write or membership change."""
 
 
+_OBSTACLES = {"changed": "has changed since", "expires": "has a TTL or a lease", "held": "is a lock or is held"}
+
+
 def token_gone(token: Token) -> Problem:
     """Return a 401 for a request that began while its token was valid."""
     return Code.UNAUTHORIZED(f"The token {token.name!r} was revoked, or has expired.")
@@ -54,6 +57,10 @@ def rejected(outcome: outcomes.Outcome | outcomes.ResultsTooLarge) -> Problem:
             return Code.LEASE_NOT_FOUND(detail, lease=outcome.lease)
         case outcomes.TooMany(limit=limit):
             return Code.TOO_MANY(f"The limit of {limit} {outcome.what} is reached; nothing was changed.", limit=limit)
+        case outcomes.Conflict(key=key):
+            what = f"The key {key!r}" if key else "One of the keys"
+            detail = f"{what} {_OBSTACLES[outcome.reason]}; nothing was changed."
+            return Code.CONFLICT(detail, key=key or None, current_revision=outcome.current_revision)
         case outcomes.RestoreLost():
             detail = "A newer restore replaced this one, or no data arrived for too long; nothing was changed."
             return Code.RESTORE_LOST(detail)

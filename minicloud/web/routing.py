@@ -122,7 +122,10 @@ class Declaration:
     def _defaults(self) -> Any:
         if self.options is None or any(each.default is NOTHING for each in options_of(self.options).values()):
             return None
-        return self.options()
+        try:
+            return self.options()
+        except Problem:  # one of several parameters is required
+            return None
 
     def __call__(self, function: _Function) -> _Function:
         """Register the function for this route, and return it unchanged."""

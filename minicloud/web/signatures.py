@@ -6,7 +6,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from minicloud.http.problems import Code
-from minicloud.kv.versions import MAX_NOTE_CHARACTERS, Signature
+from minicloud.kv.versions import Signature
+from minicloud.limits import MAX_NOTE_CHARACTERS
 from minicloud.web.options import percent_decode
 from minicloud.web.routing import Header
 

@@ -51,8 +51,8 @@ from minicloud.kv.commands import (
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem, prefix_problem
 from minicloud.kv.records import MAX_FLAGS
 from minicloud.kv.ttl_clock import Checkpoint
-from minicloud.kv.versions import MAX_NOTE_CHARACTERS, MAX_VERSIONS
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.kv.versions import MAX_VERSIONS
+from minicloud.limits import MAX_NOTE_CHARACTERS, MAX_VALUE_BYTES_LIMIT
 from minicloud.wire.errors import WireError
 from minicloud.wire.fields import ENCODER, is_id
 from minicloud.wire.handshake import (

@@ -10,6 +10,7 @@ SAME_IDEA = {
     "Conflict": {"client", "kv"},
     "Connection": {"client", "http"},
     "GetOptions": {"client", "web"},
+    "NotKept": {"client", "kv"},
     "Page": {"client", "kv"},
     "StoreFull": {"client", "node"},
     "Watch": {"client", "node"},

@@ -25,6 +25,7 @@ GUIDES = (
     "docs/security.md",
     "docs/monitoring.md",
     "docs/upgrading.md",
+    "docs/history.md",
     "docs/design.md",
     "docs/testing.md",
     "docs/benchmarks.md",

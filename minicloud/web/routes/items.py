@@ -44,11 +44,16 @@ def item(node: Node, key: str, record: Record) -> KeyDocument:
     """Return a key as ``format=json`` shows it."""
     shown = item_without_value(node, key, record)
     shown.size_bytes = UNSET
-    try:
-        shown.value = record.value.decode("utf-8")
-    except UnicodeDecodeError:
-        shown.value_base64 = record.value
+    shown.value, shown.value_base64 = text_or_bytes(record.value)
     return shown
+
+
+def text_or_bytes(value: bytes | None) -> tuple[str | UnsetType, bytes | UnsetType]:
+    """Return the fields ``value`` and ``value_base64``. At most one is set."""
+    try:
+        return UNSET if value is None else value.decode("utf-8"), UNSET
+    except UnicodeDecodeError as error:
+        return UNSET, error.object
 
 
 def item_without_value(node: Node, key: str, record: Record) -> KeyDocument:

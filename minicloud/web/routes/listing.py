@@ -8,15 +8,18 @@ into folders (see ``entries``). These prefixes are sorted among the keys, and co
 from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
+from math import inf
 from typing import Any, TypeAlias
 from zlib import crc32
 
 import msgspec
 from attrs import evolve, frozen
+from twisted.internet.defer import Deferred
 
-from minicloud.http.messages import Result, json_line
+from minicloud.http.messages import NO_STORE, Response, Result, StreamedResponse, json_line
+from minicloud.http.output import PieceSender
 from minicloud.http.problems import Code, Problem
 from minicloud.kv.keys import key_problem
 from minicloud.kv.ranges import KeyRange, end_of_prefix
@@ -32,7 +35,18 @@ from minicloud.web.limits import (
     MAX_SEARCHED_KEYS,
     MAX_SHORT_VALUE_BYTES,
 )
-from minicloud.web.options import FLAG, PART_OF_KEY, TEXT, OptionKind, ReadOptions, integer, option, options_of
+from minicloud.web.moments import PAST_PROBLEMS, WHEN, EarlierKeys, When, admit, finish, resolve
+from minicloud.web.options import (
+    FLAG,
+    PART_OF_KEY,
+    REVISION,
+    TEXT,
+    OptionKind,
+    ReadOptions,
+    integer,
+    option,
+    options_of,
+)
 from minicloud.web.request import KEYS_TEMPLATE, KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routes.bulk import NDJSON_TYPE, export, exported_lines
@@ -112,7 +126,7 @@ Listed: TypeAlias = tuple[str, Record | None]
 """A key and its record, or a rolled-up prefix and None."""
 
 
-def entries(store: Store, keys: KeyRange, delimiter: str) -> Iterator[Listed]:
+def entries(store: Store | EarlierKeys, keys: KeyRange, delimiter: str) -> Iterator[Listed]:
     """Iterate over the entries of a range in order. An empty delimiter rolls up nothing.
 
     After a rolled-up prefix, the search for the next entry takes O(log n), however many keys share the prefix.
@@ -141,7 +155,7 @@ def beyond(keys: KeyRange, rolled_up: str) -> KeyRange | None:
     return None if end is None else evolve(keys, start=max(keys.start, end))
 
 
-def count_below(store: Store, keys: KeyRange, rolled_up: str) -> int:
+def count_below(store: Store | EarlierKeys, keys: KeyRange, rolled_up: str) -> int:
     """Return how many keys of a range share a rolled-up prefix, without iterating over them."""
     return store.count(evolve(keys, prefix=rolled_up))
 
@@ -206,6 +220,7 @@ class ListOptions(ReadOptions):
     delimiter: str = option(
         _DELIMITER, "Group keys like folders. With `/`, the keys `a/b` and `a/c` appear as one prefix, `a/`.", ""
     )
+    at: When | None = option(WHEN, "List the permanent keys as they were at this moment.", None)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
@@ -247,13 +262,19 @@ class ListOptions(ReadOptions):
     Access.READER,
     options=ListOptions,
     returns=(PageDocument, CountDocument, NDJSON_TYPE),
+    otherwise=PAST_PROBLEMS,
     rights=lambda token, request: check_read(token, request.options.prefix, is_prefix=True),
 )
 def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
     """List, count or export keys."""
     options = request.options
-    if prefers(request.headers, NDJSON_TYPE):
+    if is_export := prefers(request.headers, NDJSON_TYPE):
         options.reject("an export", "limit", "cursor", "delimiter", "count", "values_up_to")
+    respond: Callable[[bytes], Result]
+    if options.at is not None:
+        admit(site, request, options.at, options.prefix, is_prefix=True)
+        respond = partial(_list_earlier, site, request, options.at, is_export)
+    elif is_export:
         lines = partial(exported_lines, site.node, contains=options.contains, keys_only=options.keys_only)
         respond = partial(export, site, request, options.keys, lines)
     else:
@@ -261,22 +282,56 @@ def list_keys(site: Site, request: KvRequest[ListOptions]) -> Result:
     return read(site.node, request, options, respond)
 
 
-def _body(site: Site, options: ListOptions, keys: KeyRange) -> bytes:
+def _list_earlier(
+    site: Site, request: KvRequest[ListOptions], at: When, is_export: bool, header_lines: bytes
+) -> Result:
+    """Respond with keys of the past. They are all found first, so that a missing one is an error, not a short export."""
+    options = request.options
+    if options.cursor:  # It ends with the revision of the first page, because an age would mean a later one by now.
+        cursor, _, revision = options.cursor.rpartition(".")
+        if not cursor or REVISION.parse(revision) is None:
+            raise _invalid_cursor()
+        options, at = evolve(options, cursor=cursor), When(int(revision))
+    keys, is_whole = options.keys, is_export or options.counts or options.delimiter
+    enough = inf if is_whole else MAX_SEARCHED_KEYS if options.contains else options.limit or DEFAULT_PAGE_ITEMS
+
+    async def respond() -> Response:
+        earlier = EarlierKeys(await resolve(site, request, at, options.prefix, is_prefix=True))
+        await finish(site, request, earlier.collect(site.node.store, keys, enough))
+        if not is_export:
+            return lazy_json(partial(_body, site, options, keys, earlier), header_lines)
+        site.exports.take(request)
+        lines = exported_lines(site.node, earlier.batches(), options.contains, options.keys_only)
+        return StreamedResponse(
+            200,
+            content_type=NDJSON_TYPE,
+            header_lines=NO_STORE + header_lines,
+            identity_lines=site.identity_lines(earlier.revision),
+            begin=lambda stream: PieceSender(lines, stream, iter(())),
+        )
+
+    return Deferred.fromCoroutine(respond())
+
+
+def _body(site: Site, options: ListOptions, keys: KeyRange, earlier: EarlierKeys | None = None) -> bytes:
     """Build the page. The store may have applied more writes since the consistency check; a newer state is just as valid."""
-    store = site.node.store
+    store = earlier or site.node.store
     if options.counts:
         return json_line(CountDocument(store.count(keys), store.revision))
-    return json_line(_page(site.node, options, keys))
+    page = _page(site.node, store, options, keys)
+    if earlier is not None and page.next_cursor:
+        page.next_cursor += f".{earlier.revision}"
+    return json_line(page)
 
 
-def _page(node: Node, options: ListOptions, keys: KeyRange) -> PageDocument:
+def _page(node: Node, store: Store | EarlierKeys, options: ListOptions, keys: KeyRange) -> PageDocument:
     """Return a page.
 
     A full page gets a cursor only if another entry follows, so the loop looks one entry ahead.
     With ``contains``, a page ends after MAX_SEARCHED_KEYS keys, even if none matched. The page's ``searched`` field counts the keys
     that the page covers, matching or not. It leaves out keys after the cursor, even if the loop has looked at them.
     """
-    store, limit = node.store, options.limit or DEFAULT_PAGE_ITEMS
+    limit = options.limit or DEFAULT_PAGE_ITEMS
     items: list[Any] = []
     prefixes: list[Any] = []
     # Entries are encoded one by one, so that the page can end before it exceeds MAX_PAGE_BYTES.
@@ -290,7 +345,7 @@ def _page(node: Node, options: ListOptions, keys: KeyRange) -> PageDocument:
         # JSON encoding never shrinks a value. So if the raw value does not fit on the page, skip encoding it.
         least_bytes = 0 if record is None or options.keys_only else len(record.value)
         full = len(items) + len(prefixes) == limit or least_bytes > room_bytes
-        encoded = b"" if full and last else _encode_entry(node, options, keys, name, record)
+        encoded = b"" if full and last else _encode_entry(node, store, options, keys, name, record)
         room_bytes -= len(encoded) + len(b",")
         if last and (full or room_bytes < 0):
             end = last
@@ -313,10 +368,12 @@ def _page(node: Node, options: ListOptions, keys: KeyRange) -> PageDocument:
     return page
 
 
-def _encode_entry(node: Node, options: ListOptions, keys: KeyRange, name: str, record: Record | None) -> bytes:
+def _encode_entry(
+    node: Node, store: Store | EarlierKeys, options: ListOptions, keys: KeyRange, name: str, record: Record | None
+) -> bytes:
     """Return an entry of a page as JSON."""
     if record is None:
-        return _encode(PrefixDocument(name, count_below(node.store, keys, name)))
+        return _encode(PrefixDocument(name, count_below(store, keys, name)))
     if not options.keys_only:
         return _encode(item(node, name, record))
     is_short = options.values_up_to is not None and len(record.value) <= options.values_up_to

@@ -15,10 +15,12 @@ from twisted.python.failure import Failure
 from minicloud.durations import format_ttl
 from minicloud.http.messages import NO_STORE, REVALIDATE, LazyResponse, Request, Response, Result, json_line
 from minicloud.http.problems import Code
-from minicloud.kv.records import ExtraRecord
+from minicloud.kv.past_reads import NotKept, key_at
+from minicloud.kv.records import ExtraRecord, Record
 from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.node import Node
 from minicloud.web.headers import CONDITIONS, is_outdated, mismatched, not_modified
+from minicloud.web.moments import PAST_PROBLEMS, WHEN, When, admit, not_kept, resolve
 from minicloud.web.options import (
     REVISION,
     TIMEOUT,
@@ -81,9 +83,12 @@ class GetOptions(ReadOptions):
     after: int | None = option(
         REVISION, "With `wait`: wait for a change after this revision. By default, for the next change.", None
     )
+    at: When | None = option(WHEN, "Read the key as it was at this moment.", None)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
+        if self.at is not None and self.wait_s:
+            raise Code.BAD_PARAMETER("at and wait cannot be combined")
         if self.after is not None and not self.wait_s:
             raise Code.BAD_PARAMETER("after needs wait, such as wait=30s")
 
@@ -100,12 +105,17 @@ So the key may be in an entry that the node has not applied yet."""
     options=GetOptions,
     headers=CONDITIONS,
     returns=(VALUE_TYPE, KeyDocument),
-    otherwise=(304, Code.KEY_NOT_FOUND),
+    otherwise=(304, Code.KEY_NOT_FOUND, *PAST_PROBLEMS),
     rights=reads_key,
 )
 def get_key(site: Site, request: KvRequest[GetOptions]) -> Result:
     """Read a key."""
     options = request.options
+    if (at := options.at) is not None:
+        admit(site, request, at, request.key, is_prefix=False)
+        return read(
+            site.node, request, options, lambda lines: Deferred.fromCoroutine(_earlier(site, request, at, lines))
+        )
     if not options.wait_s:
         return read(site.node, request, options, partial(_respond, site, request, options))
     site.begin_wait(request, options.wait_s)
@@ -113,8 +123,21 @@ def get_key(site: Site, request: KvRequest[GetOptions]) -> Result:
     return read(site.node, request, first, lambda _: Deferred.fromCoroutine(_poll(site, request)))
 
 
-def _respond(site: Site, request: KvRequest, options: GetOptions, header_lines: bytes) -> Response:
-    record, headers = site.node.store.get(request.key), request.headers
+async def _earlier(site: Site, request: KvRequest[GetOptions], at: When, header_lines: bytes) -> Response:
+    revision = await resolve(site, request, at, request.key, is_prefix=False)
+    try:
+        version = key_at(site.node.store, request.key, revision)
+    except NotKept as error:
+        raise not_kept(site.node.store, error) from None
+    if version is None:
+        raise Code.KEY_NOT_FOUND("The key had no permanent value at that moment.", header_lines)
+    return _respond(site, request, request.options, header_lines, version.record)
+
+
+def _respond(
+    site: Site, request: KvRequest, options: GetOptions, header_lines: bytes, earlier: Record | None = None
+) -> Response:
+    record, headers = site.node.store.get(request.key) if earlier is None else earlier, request.headers
     site.operations.gets += 1
     if record is None:
         if mismatched(headers, None):

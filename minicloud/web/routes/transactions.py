@@ -29,7 +29,7 @@ from minicloud.wire.limits import MAX_INT
 _Revision = Annotated[int, msgspec.Meta(ge=0, le=MAX_INT)]
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 _Key = Annotated[str, msgspec.Meta(extra_json_schema=KEY.schema)]
-_Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
+Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
 """Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`text_of`."""
 Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
 _Lease = Annotated[
@@ -45,7 +45,7 @@ class ConditionBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     exists: bool | None = None
     revision: _Revision | None = None
     create_revision: _Revision | None = None
-    value: _Text = msgspec.field(default_factory=msgspec.Raw)
+    value: Text = msgspec.field(default_factory=msgspec.Raw)
     value_base64: bytes | None = None
 
 
@@ -59,7 +59,7 @@ class PutBody(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     """The arguments of ``put``."""
 
     key: _Key
-    value: _Text = msgspec.field(default_factory=msgspec.Raw)
+    value: Text = msgspec.field(default_factory=msgspec.Raw)
     value_base64: bytes | None = None
     ttl: Ttl = msgspec.field(default_factory=msgspec.Raw)
     lease: _Lease = msgspec.field(default_factory=msgspec.Raw)

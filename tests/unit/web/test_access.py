@@ -64,6 +64,14 @@ READS = {
 """Requests that need the token if ``auth_reads`` is set, by their route. Each of them succeeds with the token."""
 
 WRITES = {
+    "GET /history/{key}": [("/history/hidden", {}, None)],
+    "GET /history": [("/history", {}, None)],
+    "GET /history-rules": [("/history-rules", {}, None)],
+    "PUT /history-rules": [("/history-rules?prefix=other/", {}, None)],
+    "DELETE /history-rules": [("/history-rules?prefix=other/", {}, None)],
+    "POST /forget": [("/forget?key=other", {}, None)],
+    "POST /undo": [("/undo?key=hidden&at={revision}", {}, None), ("/undo?key=hidden&at={revision}&dry_run", {}, None)],
+    "POST /apply": [("/apply?prefix=new/", JSON, b'{"values":{"k":"x"}}')],
     "PUT /kv/{key}": [
         ("/kv/new", {}, b"x"),
         ("/kv/new?ttl=5s", {}, b"x"),
