@@ -355,6 +355,16 @@ def _check_size(document: dict[str, Any]) -> None:
     raise BadInput(f"expected at most {MAX_SETTINGS} settings")
 
 
+def check_limits(key: str, value: bytes, line: int) -> None:
+    """Raise BadInput if no node would accept the key or the value. Without a ``line``, the error names the key."""
+    try:
+        check_key(key)
+        if len(value) > MAX_VALUE_BYTES_LIMIT:
+            raise BadInput(f"a value has at most {MAX_VALUE_BYTES_LIMIT} bytes, this one has {len(value)}")
+    except BadInput as error:
+        raise BadInput(error.reason if line else f"the key {key[:60]!r}: {error.reason}", line) from None
+
+
 class PreparedImport:
     """The lines to send. They are kept in a temporary file, because there may be gigabytes of them."""
 
@@ -383,12 +393,7 @@ class PreparedImport:
                 file.warn("The file has locks. They are left out, because nobody would release them.")
                 continue
             key, value = prefix + entry.key, entry.value
-            try:
-                check_key(key)
-                if len(value) > MAX_VALUE_BYTES_LIMIT:
-                    raise BadInput(f"a value has at most {MAX_VALUE_BYTES_LIMIT} bytes, this one has {len(value)}")
-            except BadInput as error:
-                raise BadInput(error.reason if line else f"the key {key[:60]!r}: {error.reason}", line) from None
+            check_limits(key, value, line)
             if len(value) > len(self.largest.value):
                 self.largest = ImportedKey(key, value)
             self.lines.write(_line(key, value, entry.ttl_ms, entry.flags))

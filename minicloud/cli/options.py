@@ -34,7 +34,7 @@ FORMATS = ("plain", "json", "table")
 
 FENCE_VARIABLE = "CLOUDCTL_FENCE"
 """Environment variable with the default for ``--fence``. ``cloudctl lock`` sets it for the program that it runs. If that program
-runs ``cloudctl put``, ``delete``, ``add``, ``txn`` or ``import`` after the lock is lost, the write fails."""
+runs ``cloudctl put``, ``delete``, ``add``, ``txn``, ``import`` or ``apply`` after the lock is lost, the write fails."""
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 

@@ -246,6 +246,51 @@ def test_an_error_names_its_cause_and_nothing_is_written(run, network: Network, 
     assert message in done.err
 
 
+SETTINGS = ["JSON settings", "edited JSON", "YAML", "YAML between markers", "TOML", "env"]
+UNCHANGED = document({"revision": 9, "written": 0, "deleted": 0, "changes": [], "plan": "p"})
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_apply_sends_the_same_keys_however_the_file_was_saved(run, network: Network, name: str) -> None:
+    network.serve(SERVER, always=UNCHANGED)
+    for how, save in SAVED.items():
+        assert run("apply", save(FILES[name]), "--prefix", "app/", "--check").status == 0, how
+        values = json.loads(network.seen.pop().body)["values_base64"]
+        assert {key: b64decode(value) for key, value in values.items()} == KEYS, how
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        *((FILES[name], "expected settings") for name in FILES if name not in SETTINGS),
+        (EXPORT.splitlines()[0], "this is an export"),
+        (EXPORT.splitlines()[1], "this is an export"),
+        (json.dumps(json.loads(EXPORT.splitlines()[0]), indent=2), "this is an export"),
+        ("- key: a\n  value: b\n", "expected settings"),
+        ("A=1\nB='\\\\d'\n", "line 2: in single quotes, python-dotenv reads two backslashes as one"),
+        ("a: 1\n---\na: 2\n", "--document N"),
+        ('{"a\\n": 1}', "control characters"),
+        *((empty, "--allow-empty") for empty in ("", "# nothing\n", "{}", "---\n")),
+    ],
+    ids=lambda each: repr(each[-20:]),
+)
+def test_apply_refuses_what_is_no_file_of_settings(run, network: Network, content: str, message: str) -> None:
+    done = run("apply", content, "--prefix", "app/", "--yes")
+    assert (done.status, network.seen) == (1, [])
+    assert message in done.err
+
+
+def test_apply_needs_a_prefix_that_ends_with_a_slash(run, network: Network) -> None:
+    for prefix in ((), ("--prefix", ""), ("--prefix", "app")):
+        assert (run("apply", "a: 1", "--yes", *prefix).status, network.seen) == (2, [])
+
+
+def test_apply_passes_its_options_on(run, network: Network) -> None:
+    network.serve(SERVER, always=UNCHANGED)
+    assert run("apply", "", "--prefix", "app/", "--allow-empty", "--fence", "k:1").out == b"Nothing to change.\n"
+    assert "allow_empty" in network.seen[-1].uri and "fence=k" in network.seen[-1].uri
+
+
 def test_aliases_cannot_make_a_huge_import(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("minicloud.cli.import_files.MAX_SETTINGS", 1000)
     with pytest.raises(BadInput, match="at most 1000 settings"):
