@@ -34,7 +34,7 @@ class LoopTransport(BaseTransport):
         woken = loop.create_future()
         with signal.calling(partial(_call_from_any_thread, loop, _settle, woken, True)):
             if not is_ready():
-                await _within(woken, seconds)
+                await asyncio.wait((woken,), timeout=None if seconds == inf else seconds)
 
     def start(self, work: Coroutine[Any, Any, None]) -> Callable[[], object]:
         """Run a coroutine in a task."""
@@ -52,6 +52,8 @@ class _LoopConnection(Connection, asyncio.Protocol):
         self._end: Exception | None = None
         self._has_ended = self._is_full = False
         self._woken: asyncio.Future[bool] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._until = 0.0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -71,6 +73,8 @@ class _LoopConnection(Connection, asyncio.Protocol):
             with contextlib.suppress(OSError, AttributeError), self._transport.get_extra_info("socket").dup() as own:
                 self._received.extend(filter(None, [own.recv(PIECE_BYTES)]))
         self._has_ended, self._end = True, error
+        if self._timer is not None:
+            self._timer.cancel()
         self._wake()
 
     def pause_writing(self) -> None:
@@ -85,9 +89,24 @@ class _LoopConnection(Connection, asyncio.Protocol):
             _settle(self._woken, True)
 
     async def _wait(self, silence_s: float) -> None:
-        self._woken = self._loop.create_future()
-        if not await _within(self._woken, silence_s):
+        self._woken, self._until = self._loop.create_future(), self._loop.time() + silence_s
+        # A timer for each wait would cost a tenth of a request. So one is left running, and moves itself.
+        if self._timer is None or self._timer.when() > self._until:
+            self._set_timer()
+        if not await self._woken:
             raise TimeoutError
+
+    def _set_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_at(self._until, self._check_time, self._until)
+
+    def _check_time(self, set_for: float) -> None:
+        self._timer = None
+        if self._until > set_for:
+            self._set_timer()
+        elif self._woken is not None:
+            _settle(self._woken, False)
 
     def is_reusable(self) -> bool:
         return not (self._received or self._transport.is_closing())
@@ -143,17 +162,6 @@ class AsyncioTransport(PooledTransport, LoopTransport):
     async def aclose(self) -> None:
         """Close the connections."""
         self.close()
-
-
-async def _within(woken: asyncio.Future[bool], seconds: float) -> bool:
-    """Wait for a future, and return whether it was settled in time. This costs less than ``asyncio.timeout``."""
-    if seconds == inf:
-        return await woken
-    timer = woken.get_loop().call_later(seconds, _settle, woken, False)
-    try:
-        return await woken
-    finally:
-        timer.cancel()
 
 
 def _settle(woken: asyncio.Future[bool], result: bool) -> None:

@@ -180,6 +180,8 @@ class PooledTransport(BaseTransport):
 async def _send_all(
     connection: Connection, data: bytes, request: ClientRequest, silence_s: float, until: float
 ) -> bool:
+    if len(data) <= PIECE_BYTES and request.upload is None:
+        return await connection.send(data, silence_s)
     pieces = (data[start : start + PIECE_BYTES] for start in range(0, len(data), PIECE_BYTES))
     for piece in chain(pieces, request.upload or ()):
         if not await connection.send(piece, _wait_s(silence_s, until)):

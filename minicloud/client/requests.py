@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
 from secrets import token_hex
 from typing import BinaryIO, Final
 from urllib.parse import quote
 
-from attrs import evolve, frozen
+from attrs import evolve, fields, frozen
 
 from minicloud import __version__
 from minicloud.client.arguments import Duration, duration_text, value_bytes
@@ -109,7 +110,8 @@ class ClientRequest:
 
     def with_query(self, parameter: str) -> ClientRequest:
         """Return the request with another query parameter, which must be percent-encoded."""
-        return evolve(self, target=f"{self.target}{'&' if '?' in self.target else '?'}{parameter}")
+        target = f"{self.target}{'&' if '?' in self.target else '?'}{parameter}"
+        return ClientRequest(self.method, target, *_after_target(self))
 
     def without_idempotency_key(self) -> ClientRequest:
         """Return a copy without the Idempotency-Key header, for older nodes that do not support it."""
@@ -119,6 +121,10 @@ class ClientRequest:
         """Return the headers to send. ``token`` may be empty."""
         headers = [("User-Agent", f"minicloud-client/{__version__}"), *self.headers]
         return [*headers, ("Authorization", f"Bearer {token}")] if token else headers
+
+
+_after_target = attrgetter(*(each.name for each in fields(ClientRequest)[2:]))
+"""Nearly every request is copied once, and ``evolve`` would take several times as long."""
 
 
 def write_request(
