@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from tests.support.document import examples
+
 TESTS = """
 import pathlib, pytest
 from minicloud import Client
@@ -43,10 +45,11 @@ def run_tests(folder, source, *arguments, **variables):
 
 @pytest.mark.parametrize("workers", [0, 2])
 def test_each_test_gets_an_empty_store_on_a_node_that_leaves_nothing_behind(tmp_path, workers):
+    (in_guide,) = (each.block.text for each in examples("docs/python.md") if each.block.mark == "fixture")
     temporary = tmp_path / "temporary"
     temporary.mkdir()
     users_own = {"AUTH_TOKEN": "t" * 32, "MINICLOUD_AUTH_READS": "true", "TMPDIR": str(temporary)}
-    run_tests(tmp_path, TESTS, f"-n{workers}", f"--basetemp={tmp_path / 'base'}", **users_own)
+    run_tests(tmp_path, TESTS + in_guide, f"-n{workers}", f"--basetemp={tmp_path / 'base'}", **users_own)
     ports = [int(file.name.removeprefix("port-")) for file in tmp_path.glob("port-*")]
     assert len(ports) == max(workers, 1)
     for port in ports:

@@ -42,6 +42,8 @@ ELSEWHERE = {
     "production": "tests/shipped/guides/test_production.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
+    "private-ca": "tests/shipped/guides/test_python_programs.py",
+    "fixture": "tests/cluster/test_pytest_plugin.py",
     "cron-job": "tests/shipped/guides/test_python_programs.py",
     "work-queue": "tests/shipped/guides/test_python_programs.py",
     "consul-variables": "tests/tools/store.py",

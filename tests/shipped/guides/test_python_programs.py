@@ -4,15 +4,17 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TextIO
 
 import pytest
 
 from minicloud import Client
+from minicloud.client import Unavailable
+from tests.support.certificates import Authority
 from tests.support.cloudctl_cluster import Cluster
-from tests.support.cluster import TIMEOUT_S, cluster_in
+from tests.support.cluster import TIMEOUT_S, cluster_in, nodes_in, wait_for
 from tests.support.document import examples
 from tests.support.processes import environment
 
@@ -113,3 +115,21 @@ def test_each_job_of_the_queue_is_done_once_even_if_a_worker_has_died(cluster: C
         events = kv.watch("queue/", initial=True)
         while any(key.startswith("queue/") for key in kv):
             next(events)
+
+
+@pytest.mark.thorough
+def test_the_program_for_a_private_ca_writes_over_https(tmp_path: Path) -> None:
+    def count() -> tuple[int] | None:
+        with suppress(Unavailable), Client(f"https://localhost:{port}", ca_file=authority.file) as kv:
+            return (kv.count("color"),)
+
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("localhost")
+    (tmp_path / "ca.pem").write_bytes(authority.file.read_bytes())
+    tls = {"cert": str(cert), "key": str(key), "ca": str(authority.file)}
+    with nodes_in(tmp_path) as nodes:
+        port = nodes.add("node1", bootstrap_expect=1, tls=tls, auth_token="my-secret-token").start().http_port
+        assert wait_for(count, "the node serves") == (0,)
+        program = PROGRAMS["private-ca"].replace(":9001", f":{port}")
+        subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=TIMEOUT_S)
+        assert count() == (1,)
