@@ -18,6 +18,10 @@ from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.support.skips"]
 
+# pytest rewrites the assertions of every package that has a plugin. The tests are to run minicloud as it is shipped.
+for finder in sys.meta_path:
+    getattr(finder, "_must_rewrite", set()).discard("minicloud")
+
 # A busy machine must not fail a test, so there are no deadlines and no checks for slowness.
 for name, examples in (("quick", 25), ("thorough", 500)):
     settings.register_profile(name, max_examples=examples, deadline=None, suppress_health_check=[HealthCheck.too_slow])
