@@ -62,7 +62,8 @@ def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
 def test_the_verdict_on_old_nodes_is_unknown_and_then_mixed_versions(release, source_of, tmp_path):
     with cluster_of(tmp_path, PYTHONPATH=str(source_of(release))) as cluster:
         nodes = cluster.up
-        wait_for(lambda: "Verdict: Partly unknown. The version of node" in status(nodes).stderr, "it is unknown")
+        first = "Partly unknown. The version of node" if release in ("0.1", "0.2") else "Healthy"
+        wait_for(lambda: f"Verdict: {first}" in status(nodes).stderr, f"it says {first}")
         nodes[2].kill()
         nodes[2].start()
         found = expect_verdict("mixed_versions", f"{__version__} on node3", nodes, dashboards=nodes[2:])
