@@ -110,20 +110,7 @@ def write_rows(
         return
     from minicloud.cli import screen
 
-    screen.write_table(columns, texts, styles, optional)
-
-
-def write_page(
-    columns: Sequence[str], rows: Sequence[Sequence[object]], widths: Sequence[int], *, heading: bool
-) -> list[int]:
-    """Write one page of a long table, with columns at least as wide as ``widths``. Returns the new widths."""
-    from minicloud.cli import screen
-
-    texts = cells(rows)
-    needed = screen.widths_of(columns, texts)
-    widest = [max(pair) for pair in zip(needed, widths, strict=True)] if widths else needed
-    screen.write(screen.table(columns, texts, widths=widest, heading=heading))
-    return widest
+    screen.write(screen.fitted(columns, texts, styles, optional))
 
 
 def cells(rows: Iterable[Sequence[object]]) -> list[list[str]]:

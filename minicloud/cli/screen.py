@@ -5,7 +5,8 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
+from math import inf
 from typing import TextIO
 
 import click
@@ -47,35 +48,23 @@ def table(
     return drawn
 
 
-def fitting(columns: Sequence[str], rows: Sequence[Sequence[str]], optional: Sequence[str], width: int) -> list[int]:
-    """Return the positions of the columns to show. Those in ``optional`` are dropped one by one until the others fit."""
+def fitted(
+    columns: Sequence[str], rows: Sequence[Sequence[str]], styles: Sequence[str], optional: Sequence[str]
+) -> Table:
+    """Return a table for stdout. On a terminal, the columns in ``optional`` are dropped one by one until the others fit."""
     needed = dict(zip(columns, widths_of(columns, rows), strict=True))
+    width = _console(sys.stdout).width if sys.stdout.isatty() else inf
     for column in optional:
         if sum(needed.values()) + GAP * (len(needed) - 1) <= width:
             break
         del needed[column]
-    return [position for position, column in enumerate(columns) if column in needed]
-
-
-def _narrowed(
-    columns: Sequence[str], rows: Sequence[Sequence[str]], optional: Sequence[str], width: int
-) -> tuple[list[str], list[list[str]]]:
-    shown = fitting(columns, rows, optional, width)
-    return [columns[position] for position in shown], [[row[position] for position in shown] for row in rows]
+    shown = [position for position, column in enumerate(columns) if column in needed]
+    return table(list(needed), [[row[position] for position in shown] for row in rows], styles)
 
 
 def widths_of(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[int]:
     """Return the width that each column needs."""
     return [max(map(cell_len, column)) for column in zip(columns, *rows, strict=True)]
-
-
-def write_table(
-    columns: Sequence[str], rows: Sequence[Sequence[str]], styles: Sequence[str], optional: Sequence[str]
-) -> None:
-    """Write a table. ``optional``: columns that a narrow terminal drops, in this order."""
-    if sys.stdout.isatty():
-        columns, rows = _narrowed(columns, rows, optional, _console(sys.stdout).width)
-    write(table(columns, rows, styles))
 
 
 def write(drawn: Table) -> None:
@@ -94,36 +83,15 @@ def _console(stream: TextIO, width: int | None = None) -> Console:
     return Console(file=stream, width=width, highlight=False, markup=False, emoji=False)
 
 
-class LiveTable(AbstractContextManager["LiveTable"]):
-    """A table with a line of text below it, updated in place on the terminal."""
+@contextmanager
+def live() -> Iterator[Callable[[Table, str, str], None]]:
+    """Show a table with a line of text below it, updated in place on the terminal. The last table stays there.
 
-    def __init__(self) -> None:
-        # rich starts no thread and redirects nothing: the table is drawn only by ``show``.
-        self._console = _console(sys.stdout)
-        self._live = Live(console=self._console, auto_refresh=False, redirect_stdout=False, redirect_stderr=False)
-
-    def __enter__(self) -> LiveTable:
-        """Start below the current contents of the terminal."""
-        self._live.__enter__()
-        return self
-
-    def __exit__(self, *reason: object) -> None:
-        """Stop updating, and leave the last table on the terminal."""
-        self._live.stop()
-
-    def show(
-        self,
-        columns: Sequence[str],
-        rows: Sequence[Sequence[str]],
-        styles: Sequence[str],
-        optional: Sequence[str],
-        line: str,
-        line_style: str = "",
-    ) -> None:
-        """Replace the table and the line."""
-        drawn = table(*_narrowed(columns, rows, optional, self._console.width), styles)
-        below = Text(line, style=_STYLES[line_style] or "dim")
-        self._live.update(Group(drawn, below), refresh=True)
+    The function replaces the table, the line and the line's style.
+    """
+    # rich starts no thread and redirects nothing: the table is drawn only by that function.
+    with Live(console=_console(sys.stdout), auto_refresh=False, redirect_stdout=False, redirect_stderr=False) as shown:
+        yield lambda drawn, line, style: shown.update(Group(drawn, Text(line, _STYLES[style] or "dim")), refresh=True)
 
 
 @contextmanager
