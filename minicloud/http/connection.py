@@ -385,6 +385,8 @@ class Connection(Protocol):
         self.served += 1
         if request.on_end and self.stream is None:
             request.end()
+        if self._reader.is_heavy:
+            self._reader.headers, self._reader.target = {}, b""  # an idle connection must not keep them
 
     def _begin_stream(self, request: Request, response: StreamedResponse) -> None:
         """Send the head of a streamed response, and start the stream.

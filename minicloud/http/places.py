@@ -18,7 +18,7 @@ class Places:
 
     ``what`` explains a refusal, after the number of requests. ``owner_of`` tells whose request it is: the last places go only to
     owners that have few (see KEPT_FOR_OTHERS), and to the owner None. With ``per_address``, each address has a room of its own.
-    A request also needs a place ``within``.
+    A request also needs a place ``within``. A refusal ``closes`` the connection: a client that leaks requests would keep that, too.
     """
 
     def __init__(
@@ -28,9 +28,11 @@ class Places:
         owner_of: Callable[[Any], Hashable],
         within: Places | None = None,
         per_address: bool = False,
+        closes: bool = True,
     ) -> None:
         self.limit = int(limit)
         self._what, self._owner_of, self._within, self._per_address = what, owner_of, within, per_address
+        self._closes = closes
         self._holders: dict[Request, tuple[str, Hashable]] = {}
         self._counts: dict[Hashable, int] = {}
         """The number of holders, by room, and by room and owner."""
@@ -55,8 +57,7 @@ class Places:
             return
         holder = self._holder(request)
         if not (may_exceed or self._has_room(holder)):
-            # A client that leaks its requests would keep the connection, too.
-            request.is_last = self._within is not None or self._per_address
+            request.is_last = self._closes
             raise self._refusal(holder)
         if self._within is not None:
             self._within.take(request, may_exceed)

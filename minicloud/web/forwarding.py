@@ -81,7 +81,9 @@ class Forwarder:
         self._access = access
         limit, waiting = settings.max_forwards, "requests wait for locks through this node already; ask the leader."
         usual = limit - int(limit * VITAL_FORWARDS_SHARE)
-        self._in_flight = Places(usual, "requests are already being forwarded to the leader.", access.owner_of)
+        self._in_flight = Places(
+            usual, "requests are already being forwarded to the leader.", access.owner_of, closes=False
+        )
         self._waiting = Places(limit * WAITING_FORWARDS_SHARE, waiting, access.owner_of, lasting)
         self._logged: tuple[Member, str] | None = None
         """The last logged failure, as (leader, reason)."""

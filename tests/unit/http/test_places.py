@@ -95,7 +95,7 @@ def test_only_so_many_reads_wait_for_clients_that_may_be_gone(stage, is_seen):
 def test_requests_with_large_heads_are_limited_and_others_are_not(stage, headers):
     stage.server.heavy.limit = 1
     first, second, light = park(stage, headers), park(stage, headers), park(stage)
-    assert second.response().problem == "overloaded"
+    assert (second.response().problem, second.closing, second.protocol._reader.headers) == ("overloaded", True, {})
     first.disconnect()
     assert not any(each.transport.value() for each in (light, park(stage, headers)))
 
