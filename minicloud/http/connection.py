@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from minicloud.http.server import Server
 
 _IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RESPONDING
+_STREAMING = Phase.STREAMING
 _OUTCOMES = (Response, Failure)
 
 
@@ -501,6 +502,8 @@ class Connection(Protocol):
 
     def is_overdue(self, now: float) -> bool:
         """Return whether the deadline of this phase has passed."""
+        if self.phase is _STREAMING and not self.output.is_blocked:
+            return False  # quickly, because there may be thousands
         timeout_s = limits.STALL_TIMEOUT_S if self.output.is_blocked else TIMEOUTS_S[self.phase]
         return self.since + timeout_s <= now
 

@@ -46,6 +46,12 @@ reading. So without this limit, streams could lock out other clients."""
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
+MANY_WATCHERS, SLOW_HEARTBEAT_S = 1000, 5.0
+"""With more streams, the heartbeats are this far apart, because the system call alone takes 10 µs. Clients give up after 10 s."""
+
+HEARTBEATS_AT_ONCE = 200
+"""How many heartbeats are sent before other work gets its turn. They take a few milliseconds."""
+
 MAX_POLL_PARTS = 20
 """If the key of a long poll does not exist, the node searches the history for its deletion. This limits the search steps in one reactor
 turn. One step covers up to 1,000 changes. They take about a millisecond together."""

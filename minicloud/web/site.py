@@ -30,6 +30,7 @@ from minicloud.web.events.rates import Rates
 from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
 from minicloud.web.headers import CHECKED_HEADERS, check_headers
+from minicloud.web.heartbeats import Heartbeats
 from minicloud.web.leader_tolerance import LeaderTolerance
 from minicloud.web.limits import (
     CATCH_UP_TIMEOUT_S,
@@ -113,7 +114,7 @@ class Site:
             MAX_STREAMS, "event streams are open; close a page, or use format=json.", owner, lasting
         )
         self.forwarder = Forwarder(node, sender, settings, self.access_control, rates.forwarded, lasting)
-        self.polls = LongPolls(node, reactor)
+        self.polls, self.heartbeats = LongPolls(node, reactor), Heartbeats(node, reactor)
         self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
         """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
         self._leader: Member | None = None

@@ -24,7 +24,7 @@ from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
 from minicloud.node.node import Node
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.exports import is_many, send_keys
-from minicloud.web.limits import HEARTBEAT_S
+from minicloud.web.heartbeats import event_id, id_block
 from minicloud.web.options import FLAG, KEY, PART_OF_KEY, OptionKind, ReadOptions, convert, matching, option
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
@@ -42,14 +42,6 @@ _ID = re.compile(ID_PATTERN)
 
 _LISTED = {"previous_revision": None, "ends_revision": False}
 """The current keys count as one revision, which ``synced`` ends."""
-
-
-def event_id(position: Position) -> bytes:
-    """Return the event id for a position.
-
-    ``17`` means after all changes of revision 17. ``17.2`` means after its second change; more may follow.
-    """
-    return b"%d" % position.revision if position.ends_revision else b"%d.%d" % position
 
 
 def position_of(text: str) -> Position | None:
@@ -179,14 +171,9 @@ def _begin(site: Site, request: KvRequest[WatchOptions], header_lines: bytes) ->
     return event_stream(partial(_send_current, site, request), header_lines)
 
 
-def _id_block(position: Position) -> bytes:
-    """Return an event that has an ``id`` but no data. A client does not report such an event, but can resume from its id."""
-    return b"id: %b\n\n" % event_id(position)
-
-
 def _send_changes(site: Site, keys: WatchedKeys, after: Position | None, stream: Stream) -> None:
     """Send the changes that follow the position ``after``. If it is None, send only future changes."""
-    stream.write(RETRY_LINE + _id_block(after or Position(site.node.store.revision)))
+    stream.write(RETRY_LINE + id_block(after or Position(site.node.store.revision)))
     _ChangeSender(site, keys, after, stream)
 
 
@@ -203,7 +190,7 @@ class _ChangeSender:
         self._watch.on_snapshot = partial(stream.turns.run, self._send_position)
         stream.on_room = self._continue
         stream.on_end = self._end
-        self._heartbeat = site.reactor.callLater(HEARTBEAT_S, self._beat)
+        site.heartbeats.add(stream, self._watch)
         self._continue()
 
     def _continue(self) -> None:
@@ -234,25 +221,14 @@ class _ChangeSender:
         self._stream.write(f": {error.code}: {error.detail}\n\n".encode())
         self._stream.end()
 
-    def _beat(self) -> None:
-        self._heartbeat = self._site.reactor.callLater(HEARTBEAT_S, self._beat)
-        # Thousands of heartbeats may be due at once. ``turns`` spreads them over several reactor turns.
-        self._stream.turns.run(self._send_heartbeat)
-
-    def _send_heartbeat(self) -> None:
-        """Send a heartbeat. Skip it if this node has no leader or rejects requests, so that the client switches to another node."""
-        node = self._site.node
-        if not self._is_over and self._stream.has_room and node.leader is not None and not node.status().refusal:
-            self._stream.write(b": heartbeat\n" + _id_block(self._watch.position))
-
     def _send_position(self) -> None:
         if not self._is_over and self._stream.has_room:
-            self._stream.write(_id_block(self._watch.position))
+            self._stream.write(id_block(self._watch.position))
 
     def _end(self) -> None:
         self._is_over = True
         self._watch.stop()
-        self._heartbeat.cancel()
+        self._site.heartbeats.remove(self._stream)
 
 
 # The current keys

@@ -1,10 +1,8 @@
 """GET /watch: the changes of keys as server-sent events."""
 
-import itertools
-
 import pytest
 
-from minicloud.http.limits import TURN_BUDGET_S
+from minicloud.client.requests import STREAM_SILENCE_S
 from minicloud.kv import watch_buffer as buffer_module
 from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
@@ -284,10 +282,16 @@ def test_a_large_catch_up_reads_one_part_of_the_history_in_each_turn(world, turn
     assert len(turns) >= 9
 
 
+def test_many_clients_get_fewer_heartbeats_but_enough_to_stay(world, monkeypatch):
+    monkeypatch.setattr("minicloud.web.heartbeats.MANY_WATCHERS", 1)
+    watchers = [Watcher(world) for _ in range(2)]
+    world.pass_time(STREAM_SILENCE_S)
+    assert [watcher.received.count(b": heartbeat") for watcher in watchers] == [2, 2]
+
+
 def test_heartbeats_for_many_clients_are_spread_over_several_turns(world, turns, monkeypatch):
     watchers = [Watcher(world) for _ in range(10)]
-    clock = itertools.count(step=TURN_BUDGET_S)
-    monkeypatch.setattr(world.servers[world.id_of("leader")].turns, "_now", clock.__next__)  # each takes a whole turn
+    monkeypatch.setattr("minicloud.web.heartbeats.HEARTBEATS_AT_ONCE", 1)
     world.pass_time(1.5 * HEARTBEAT_S)
     assert all(": heartbeat" in "".join(watcher.blocks) for watcher in watchers)
     assert len(turns) >= 9
