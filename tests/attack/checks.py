@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from attrs import define, field
@@ -77,7 +78,7 @@ class SteadyClient(threading.Thread):
             if self._connection.is_ending:
                 self._connection.close()
                 self._connection = self._connect()
-            if response.status == 200 or not response.json()["retryable"] or self._node_time_s() > deadline_s:
+            if response.status < 400 or not response.json()["retryable"] or self._node_time_s() > deadline_s:
                 return response
             self.retries += 1
             time.sleep(PAUSE_S)
@@ -116,12 +117,14 @@ class FloodedCluster:
     cluster: Cluster
     memory_mb: dict[str, float]
     """The memory of each node before the first flood."""
+    make_client: Callable[[Node], SteadyClient] = SteadyClient
+    memory_limit_mb: float = MEMORY_LIMIT_MB
     clients: list[SteadyClient] = field(init=False)
     _terms: dict[str, int] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self._terms = terms(self.cluster)
-        self.clients = [SteadyClient(member) for member in self.cluster.up]
+        self.clients = [self.make_client(member) for member in self.cluster.up]
         for client in self.clients:
             client.start()
 
@@ -135,9 +138,9 @@ class FloodedCluster:
         if self.slowest_check_s > LIVEZ_TIMEOUT_S:
             failures.append(f"/livez took {self.slowest_check_s:.2f} s")
         deadline_s = time.monotonic() + MEMORY_TIMEOUT_S
-        while self.growth_mb() > MEMORY_LIMIT_MB and time.monotonic() < deadline_s:
+        while self.growth_mb() > self.memory_limit_mb and time.monotonic() < deadline_s:
             time.sleep(PAUSE_S)
-        if self.growth_mb() > MEMORY_LIMIT_MB:
+        if self.growth_mb() > self.memory_limit_mb:
             failures.append(f"a node still has {self.growth_mb():.0f} MB more than at the start")
         return failures
 

@@ -6,12 +6,14 @@ import multiprocessing
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from attrs import frozen
 
 from tests.attack.checks import FloodedCluster, memory_mb
-from tests.attack.floods import FLOODS, flood
+from tests.attack.floods import FLOODS, GREEDY, flood
+from tests.attack.neighbours import ADMINISTRATOR, GROWTH_LIMIT_MB, STORE_BYTES, Neighbour, new_token, stop_the_greedy
 from tests.support.certificates import Authority
 from tests.support.cluster import Cluster, cluster_in
 from tests.support.plain_http import Connection, Request
@@ -30,12 +32,14 @@ class Setup:
     open_files: int
     floods: tuple[str, ...]
     tls: bool = False
+    has_tokens: bool = False
 
 
 SETUPS = (
-    Setup("1,024 open files", 1024, tuple(FLOODS)),
+    Setup("1,024 open files", 1024, tuple(name for name in FLOODS if name != GREEDY)),
     Setup("256 open files", 256, ("silent connections", "busy clients", "silent peers")),
     Setup("TLS", 1024, ("silent connections", "half headers"), tls=True),
+    Setup("tokens", 1024, (GREEDY,), has_tokens=True),
 )
 
 
@@ -72,8 +76,11 @@ def attack(folder: Path, setup: Setup, floods: Sequence[str], seconds: float) ->
         authority = Authority(folder)
         cert, key = authority.issue("node")
         keys["tls"] = {"cert": str(cert), "key": str(key), "ca": str(authority.file)}
+    if setup.has_tokens:
+        keys |= {"auth_token": ADMINISTRATOR, "auth_reads": True, "max_store_bytes": STORE_BYTES}
     with cluster_in(folder, command=command, **keys) as cluster:
-        fill(cluster)
+        if not setup.has_tokens:
+            fill(cluster)
         before_mb = memory_mb(cluster)
         for name in floods:
             yield run_flood(cluster, setup, name, seconds, before_mb)
@@ -91,15 +98,21 @@ def fill(cluster: Cluster) -> None:
 
 def run_flood(cluster: Cluster, setup: Setup, name: str, seconds: float, before_mb: dict[str, float]) -> Result:
     """Flood a cluster and check it."""
-    flooded = FloodedCluster(cluster, before_mb)
+    token, options = "", {}
+    if setup.has_tokens:
+        token, other = (new_token(cluster, each) for each in ("greedy", "other"))
+        options = {"make_client": partial(Neighbour, other), "memory_limit_mb": GROWTH_LIMIT_MB}
+    flooded = FloodedCluster(cluster, before_mb, **options)
     ports = [member.raft_port if FLOODS[name].is_for_peers else member.http_port for member in cluster.up]
     peak_mb = 0.0
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
-        flooding = pool.submit(flood, name, ports, seconds)
+        flooding = pool.submit(flood, name, ports, seconds, token)
         while not flooding.done():
             peak_mb = max(peak_mb, flooded.growth_mb())
             time.sleep(0.2)
     failures = flooded.finish()
+    if setup.has_tokens:
+        failures += stop_the_greedy(cluster)
     if not flooding.result():
         failures.append("the flood made no connection")
     return Result(

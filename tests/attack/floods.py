@@ -1,10 +1,11 @@
-"""Floods of requests and connections that need no token."""
+"""Floods of requests and connections. Only the greedy application has a token."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import os
+import re
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -26,6 +27,9 @@ START_TIMEOUT_S = 30.0
 RETRY_S = 0.01
 """The delay before a client connects again, in seconds."""
 
+FORGET_S = 5.0
+"""How long an application keeps a connection on which it was refused, in seconds."""
+
 HEADERS = b" HTTP/1.1\r\nHost: 127.0.0.1\r\n"
 END = b"\r\n"
 NEVER = 1 << 62
@@ -35,13 +39,25 @@ NEVER = 1 << 62
 class Client:
     """A connection of a flood."""
 
-    def __init__(self, connection: socket.socket) -> None:
+    def __init__(self, connection: socket.socket, number: int, token: str) -> None:
+        self.number = number
+        self._token = token.encode("ascii")
         self._connection = connection
         self._loop = asyncio.get_running_loop()
 
     async def send(self, data: bytes) -> None:
         """Send these bytes."""
         await self._loop.sock_sendall(self._connection, data)
+
+    async def request(self, line: bytes, body: bytes = b"", headers: bytes = b"") -> None:
+        """Send a request with the token."""
+        own = b"Authorization: Bearer %b\r\nContent-Length: %d\r\n" % (self._token, len(body))
+        await self.send(line + HEADERS + own + headers + END + body)
+
+    async def ask(self, line: bytes, body: bytes = b"", headers: bytes = b"") -> bytes:
+        """Send a request with the token, and return the beginning of its response."""
+        await self.request(line, body, headers)
+        return await self.receive()
 
     async def receive(self) -> bytes:
         """Return the next bytes. Raises ConnectionError at the end."""
@@ -106,6 +122,64 @@ async def _read_and_write(client: Client) -> None:
         await client.receive()
 
 
+# The mistakes of an application, all at once
+
+
+async def _refresh_a_cache(client: Client) -> None:
+    lines = b"".join(b'{"key": "greedy/cache/%d", "value": "x", "ttl": "10m"}\n' % number for number in range(10_000))
+    while True:
+        await client.ask(b"POST /kv", lines, b"Content-Type: application/x-ndjson\r\n")
+
+
+async def _wait_for_a_long_list(client: Client) -> None:
+    index = re.search(rb"Minicloud-Revision: (\d+)", await client.ask(b"GET /kv/greedy/none"))
+    await client.request(b"GET /v1/kv/greedy/cache/?keys&index=%b" % (index[1] if index else b"1"))
+    while True:
+        await client.receive()
+
+
+async def _leak_sessions(client: Client) -> None:
+    while True:
+        await client.ask(b"PUT /v1/session/create", b'{"Name": "%b"}' % (b"n" * 256))
+
+
+async def _leave_lock_delays(client: Client) -> None:
+    while created := re.search(rb'"ID":"(.*)"', await client.ask(b"PUT /v1/session/create", b'{"LockDelay": "60s"}')):
+        await client.ask(b"PUT /v1/kv/greedy/delayed/%b?acquire=%b" % (created[1], created[1]))
+        await client.ask(b"PUT /v1/session/destroy/%b" % created[1])
+
+
+def _leak(line: bytes, headers: bytes = b"") -> Callable[[Client], Awaitable[None]]:
+    """Return a client that leaves a request open, and reads no more than its first bytes. It forgets a refused one only later."""
+
+    async def leak(client: Client) -> None:
+        if (await client.ask(line, headers=headers)).startswith(b"HTTP/1.1 200"):
+            await asyncio.Event().wait()
+        await asyncio.sleep(FORGET_S)
+
+    return leak
+
+
+async def _abandon_a_large_read(client: Client) -> None:
+    line = b"GET /kv/greedy/a?min_revision=%d&timeout=300s" % NEVER
+    await client.request(line, headers=b"Cookie: %b\r\n" % (b"x" * 15_000))
+
+
+MISTAKES = (
+    *[_refresh_a_cache] * 4,
+    *[_wait_for_a_long_list] * 60,
+    *[_leak_sessions] * 30,
+    *[_leave_lock_delays] * 3,
+    *[_abandon_a_large_read] * 6,
+    *[_leak(b"GET /kv?prefix=greedy/", b"Accept: application/x-ndjson\r\n")] * 30,
+    *[_leak(b"POST /locks/greedy/job?ttl=1h")] * 450,
+    *[_leak(b"GET /watch?prefix=greedy/quiet/")] * 1050,
+)
+"""One for each client. The leaks are more than three nodes with 1,024 open files have room for."""
+
+GREEDY = "greedy application"
+
+
 @frozen
 class Flood:
     """A number of clients that connect and do the same again and again."""
@@ -127,18 +201,19 @@ FLOODS = {
     "one-byte chunks": Flood(20, _send_one_byte_chunks),
     "busy clients": Flood(900, _read_and_write),
     "silent peers": Flood(3000, _send_nothing, is_for_peers=True),
+    GREEDY: Flood(len(MISTAKES), lambda client: MISTAKES[client.number](client)),
 }
 
 
-def flood(name: str, ports: Sequence[int], seconds: float) -> int:
-    """Run a flood in a new process. Returns the number of its connections."""
+def flood(name: str, ports: Sequence[int], seconds: float, token: str) -> int:
+    """Run a flood in a new process. Returns the number of its connections. With a token, it has the address of all other clients."""
     if sys.platform != "win32":
         os.nice(NICENESS)
     allowance()  # raises the limit of open files
-    return asyncio.run(_flood(FLOODS[name], ports, seconds))
+    return asyncio.run(_flood(FLOODS[name], ports, seconds, token))
 
 
-async def _flood(wanted: Flood, ports: Sequence[int], seconds: float) -> int:
+async def _flood(wanted: Flood, ports: Sequence[int], seconds: float, token: str) -> int:
     connected = 0
     has_begun = asyncio.Event()
 
@@ -147,12 +222,12 @@ async def _flood(wanted: Flood, ports: Sequence[int], seconds: float) -> int:
         while True:
             with socket.socket() as connection, contextlib.suppress(OSError):
                 connection.setblocking(False)
-                if sys.platform == "linux":
+                if sys.platform == "linux" and not token:
                     connection.bind((f"127.0.0.{2 + number % ADDRESSES}", 0))
                 await asyncio.get_running_loop().sock_connect(connection, ("127.0.0.1", port))
                 connected += 1
                 has_begun.set()
-                await wanted.use(Client(connection))
+                await wanted.use(Client(connection, number, token))
             await asyncio.sleep(RETRY_S)
 
     clients = asyncio.gather(

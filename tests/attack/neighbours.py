@@ -1,0 +1,79 @@
+"""What another application and the administrator do while a greedy application makes all its mistakes."""
+
+from __future__ import annotations
+
+import json
+import time
+
+from tests.attack.checks import PAUSE_S, SteadyClient
+from tests.support.cluster import Cluster, Node
+from tests.support.plain_http import Request, Response
+
+ADMINISTRATOR = "the-token-of-the-administrator"
+
+STORE_BYTES = 8 * 1024 * 1024
+"""So small that the leaked sessions reach their limit within seconds."""
+
+GROWTH_LIMIT_MB = 100
+"""How much a node may have grown afterwards. The application's keys and sessions are still there."""
+
+EXPIRY_LIMIT_S = 3.0
+"""How long a lock or a lease with a TTL of 1 s may last."""
+
+
+def _as_administrator(member: Node, method: str, target: str, body: bytes = b"") -> Response:
+    return member.ask(method, target, body, Authorization=f"Bearer {ADMINISTRATOR}")
+
+
+def new_token(cluster: Cluster, name: str) -> str:
+    """Return the secret of a new token for the prefix with this name."""
+    body = json.dumps({"name": name, "prefixes": [f"{name}/"]}).encode()
+    return _as_administrator(cluster.up[0], "POST", "/tokens", body).json()["token"]
+
+
+def stop_the_greedy(cluster: Cluster) -> list[str]:
+    """Revoke the application's leases and its token, and return the failures."""
+    member = cluster.up[0]
+    ended, revoked = (_as_administrator(member, "DELETE", each) for each in ("/leases?owner=greedy", "/tokens/greedy"))
+    failures = [f"the administrator got {each.body!r}" for each in (ended, revoked) if each.status != 200]
+    return failures or ([] if ended.json()["revoked"] else ["the application has leaked no session"])
+
+
+class Neighbour(SteadyClient):
+    """Writes, locks, leases and administers through a node. Each request has a new connection, for which there must be room."""
+
+    def __init__(self, token: str, member: Node) -> None:
+        super().__init__(member)
+        self._token = token
+
+    def _expect(self, method: str, target: str, body: bytes = b"", token: str = "", or_else: int = 200) -> Response:
+        self._connection.close()
+        self._connection = self._connect()
+        headers = ("Authorization", f"Bearer {token or self._token}"), ("Content-Type", "application/json")
+        response = self._ask(Request(method, target, body, headers))
+        assert response.status in (200, or_else), f"{method} {target}: {response.status} {response.body!r}"
+        return response
+
+    def _write_and_read(self, value: bytes) -> None:
+        name = self._member.name
+        key, lock = f"/kv/other/{name}/key", f"/locks/other/{name}/lock"
+        self._expect("PUT", key, value)
+        assert self._expect("GET", key).body == value
+        lease = self._expect("POST", "/leases?ttl=1m").json()["id"]
+        self._expect("PUT", f"{key}?lease={lease}", value)
+        self._expect("PUT", f"/leases/{lease}")
+        self._expect("DELETE", f"/leases/{lease}")
+
+        # Nobody releases the lock or revokes the lease, so both must expire.
+        lease = self._expect("POST", "/leases?ttl=1s").json()["id"]
+        self._expect("POST", f"{lock}?ttl=1s")
+        deadline_s = self._node_time_s() + EXPIRY_LIMIT_S
+        self._expect("POST", f"{lock}?ttl=1s&wait=20s")
+        while self._expect("GET", f"/leases/{lease}", or_else=404).status == 200 and self._node_time_s() < deadline_s:
+            time.sleep(PAUSE_S)
+        assert self._node_time_s() < deadline_s, "a lock or a lease has expired late"
+
+        self._expect("POST", "/tokens", json.dumps({"name": name}).encode(), ADMINISTRATOR)
+        self._expect("DELETE", f"/tokens/{name}", token=ADMINISTRATOR)
+        for target in ("/cluster/members", "/leases?owner=greedy", "/kv?count", "/raft/backup"):
+            self._expect("GET", target, token=ADMINISTRATOR)
