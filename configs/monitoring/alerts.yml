@@ -199,7 +199,7 @@ groups:
 
       - alert: MinicloudErrors
         expr: >-
-          sum by (job, instance) (rate(http_requests_total{job="minicloud", code=~"5..", route!="/readyz"}[5m]))
+          sum by (job, instance) (rate(http_requests_total{job="minicloud", code=~"5..", code!="501", route!="/readyz"}[5m]))
           / sum by (job, instance) (rate(http_requests_total{job="minicloud", route!="/readyz"}[5m])) > 0.05
         for: 2m
         labels:

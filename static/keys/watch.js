@@ -4,7 +4,7 @@ import { ErrorResponse, forgetFirstCount, isRequestError, request } from "../api
 import { linkedKey } from "./link.js";
 import { scope } from "./scope.js";
 
-/** A stream is closed after this much silence. A node with a leader sends a heartbeat every two seconds. */
+/** A stream is closed after this much silence. A node with a leader sends a heartbeat every two to five seconds. */
 const SILENCE_MS = 10_000;
 const REOPEN_MS = 1000;
 /** Retry delay after a stream was rejected, went silent or sent too many changes. The keys are reloaded in each case. */

@@ -13,7 +13,15 @@ from attrs import frozen
 
 from tests.attack.checks import FloodedCluster, memory_mb
 from tests.attack.floods import FLOODS, GREEDY, flood
-from tests.attack.neighbours import ADMINISTRATOR, GROWTH_LIMIT_MB, STORE_BYTES, Neighbour, new_token, stop_the_greedy
+from tests.attack.neighbours import (
+    ADMINISTRATOR,
+    GROWTH_LIMIT_MB,
+    STORE_BYTES,
+    Neighbour,
+    leak_all_sessions,
+    new_token,
+    stop_the_greedy,
+)
 from tests.support.certificates import Authority
 from tests.support.cluster import Cluster, cluster_in
 from tests.support.plain_http import Connection, Request
@@ -101,6 +109,7 @@ def run_flood(cluster: Cluster, setup: Setup, name: str, seconds: float, before_
     token, options = "", {}
     if setup.has_tokens:
         token, other = (new_token(cluster, each) for each in ("greedy", "other"))
+        leak_all_sessions(cluster, token)
         options = {"make_client": partial(Neighbour, other), "memory_limit_mb": GROWTH_LIMIT_MB}
     flooded = FloodedCluster(cluster, before_mb, **options)
     ports = [member.raft_port if FLOODS[name].is_for_peers else member.http_port for member in cluster.up]

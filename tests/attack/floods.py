@@ -124,11 +124,13 @@ async def _read_and_write(client: Client) -> None:
 
 # The mistakes of an application, all at once
 
+CACHE = b"".join(b'{"key": "greedy/cache/%d", "value": "x", "ttl": "10m"}\n' % number for number in range(10_000))
+SESSION = b'{"Name": "%b"}' % (b"n" * 256)
+
 
 async def _refresh_a_cache(client: Client) -> None:
-    lines = b"".join(b'{"key": "greedy/cache/%d", "value": "x", "ttl": "10m"}\n' % number for number in range(10_000))
     while True:
-        await client.ask(b"POST /kv", lines, b"Content-Type: application/x-ndjson\r\n")
+        await client.ask(b"POST /kv", CACHE, b"Content-Type: application/x-ndjson\r\n")
 
 
 async def _wait_for_a_long_list(client: Client) -> None:
@@ -140,7 +142,7 @@ async def _wait_for_a_long_list(client: Client) -> None:
 
 async def _leak_sessions(client: Client) -> None:
     while True:
-        await client.ask(b"PUT /v1/session/create", b'{"Name": "%b"}' % (b"n" * 256))
+        await client.ask(b"PUT /v1/session/create", SESSION)
 
 
 async def _leave_lock_delays(client: Client) -> None:
@@ -168,7 +170,7 @@ async def _abandon_a_large_read(client: Client) -> None:
 MISTAKES = (
     *[_refresh_a_cache] * 4,
     *[_wait_for_a_long_list] * 60,
-    *[_leak_sessions] * 30,
+    *[_leak_sessions] * 3,
     *[_leave_lock_delays] * 3,
     *[_abandon_a_large_read] * 6,
     *[_leak(b"GET /kv?prefix=greedy/", b"Accept: application/x-ndjson\r\n")] * 30,

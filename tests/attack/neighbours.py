@@ -3,22 +3,31 @@
 from __future__ import annotations
 
 import json
+import re
 import time
+from contextlib import closing
 
 from tests.attack.checks import PAUSE_S, SteadyClient
+from tests.attack.floods import CACHE, SESSION
 from tests.support.cluster import Cluster, Node
-from tests.support.plain_http import Request, Response
+from tests.support.plain_http import Connection, Request, Response
 
 ADMINISTRATOR = "the-token-of-the-administrator"
 
 STORE_BYTES = 8 * 1024 * 1024
-"""So small that the leaked sessions reach their limit within seconds."""
+"""So small that leaked sessions reach their limit within seconds."""
 
 GROWTH_LIMIT_MB = 100
 """How much a node may have grown afterwards. The application's keys and sessions are still there."""
 
 EXPIRY_LIMIT_S = 3.0
 """How long a lock or a lease with a TTL of 1 s may last."""
+
+MAX_RETRIES = 5
+"""Of one request. On a busy machine, the time for retries would outlast the flood."""
+
+LIMITED = ("/watch", "/locks/{key}?wait")
+"""The routes on which the application must have been refused. Otherwise, the flood has shown nothing."""
 
 
 def _as_administrator(member: Node, method: str, target: str, body: bytes = b"") -> Response:
@@ -31,12 +40,29 @@ def new_token(cluster: Cluster, name: str) -> str:
     return _as_administrator(cluster.up[0], "POST", "/tokens", body).json()["token"]
 
 
+def leak_all_sessions(cluster: Cluster, token: str) -> None:
+    """Fill the application's cache, and leak sessions until it gets no more. A flood would take too long for that."""
+    headers = ("Authorization", f"Bearer {token}"), ("Content-Type", "application/x-ndjson")
+    with closing(Connection(cluster.members[cluster.leader()].http_port)) as connection:
+        assert connection.ask(Request("POST", "/kv", CACHE, headers)).status == 200
+        while connection.ask_all([Request("PUT", "/v1/session/create", SESSION, headers)] * 64)[-1].status == 200:
+            pass
+        assert (
+            connection.ask(Request("POST", f"/leases?ttl=1h&name={'n' * 256}", b"", headers)).json()["code"]
+            == "too_many"
+        )
+
+
 def stop_the_greedy(cluster: Cluster) -> list[str]:
     """Revoke the application's leases and its token, and return the failures."""
     member = cluster.up[0]
-    ended, revoked = (_as_administrator(member, "DELETE", each) for each in ("/leases?owner=greedy", "/tokens/greedy"))
-    failures = [f"the administrator got {each.body!r}" for each in (ended, revoked) if each.status != 200]
-    return failures or ([] if ended.json()["revoked"] else ["the application has leaked no session"])
+    responses = [_as_administrator(member, "DELETE", each) for each in ("/leases?owner=greedy", "/tokens/greedy")]
+    failures = [f"the administrator got {each.body!r}" for each in responses if each.status != 200]
+    metrics = b"".join(each.ask("GET", "/metrics").body for each in cluster.up).decode()
+    refusals = "\n".join(re.findall(r'^http_requests_total.*code="503".*', metrics, re.MULTILINE))
+    return failures + [
+        f"the flood has not reached the limit of {each}" for each in LIMITED if f'"{each}"' not in refusals
+    ]
 
 
 class Neighbour(SteadyClient):
@@ -50,7 +76,8 @@ class Neighbour(SteadyClient):
         self._connection.close()
         self._connection = self._connect()
         headers = ("Authorization", f"Bearer {token or self._token}"), ("Content-Type", "application/json")
-        response = self._ask(Request(method, target, body, headers))
+        retries, response = self.retries, self._ask(Request(method, target, body, headers))
+        assert self.retries - retries <= MAX_RETRIES, f"{method} {target} was refused {self.retries - retries} times"
         assert response.status in (200, or_else), f"{method} {target}: {response.status} {response.body!r}"
         return response
 
