@@ -107,7 +107,7 @@ def test_a_silent_name_server_does_not_delay_the_exit(tmp_path: Path) -> None:
     command = (sys.executable, "-m", "minicloud.cli")
     done = run(tmp_path, command, "get", "k", "-s", "silent.invalid:1", "--timeout", "0.5", PYTHONPATH=path)
     assert (done.returncode, (tmp_path / "asked").exists()) == (5, True)
-    assert "no connection within 0." in done.stderr, "the rest of the 0.5 s"
+    assert "the lookup of its name takes more than 0." in done.stderr, "the rest of the 0.5 s"
 
 
 @pytest.mark.thorough
