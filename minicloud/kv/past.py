@@ -24,7 +24,7 @@ from minicloud.kv.outcomes import PastDone, TooMany
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Author, Record, author_of, is_permanent
 from minicloud.kv.trails import VERSION_OVERHEAD_BYTES, Trail, Trails, bytes_of, is_ageing
-from minicloud.kv.versions import DEFAULT_RULE, Forgetting, Moment, PastHead, Rule, Sweep, Version
+from minicloud.kv.versions import DEFAULT_RULE, Forgetting, Moment, PastHead, Rule, Sweep, Version, VersionKind
 from minicloud.kv.views import FrozenPast
 
 MAX_PAST_BYTES = 256 * 1024 * 1024
@@ -184,36 +184,32 @@ class Past:
     def change_together(self, revision: int, changes: list[tuple[str, Record | None, Record | None]]) -> None:
         """Record all changes of a log entry: keys with their old and new records. The entry must have an ``author`` of its own."""
         assert self.author is not None, "the past is on"
-        changes = [
-            (key, old, new) for key, old, new in changes if (is_permanent(old) or is_permanent(new)) and old != new
-        ]
+        changes = [each for each in changes if (is_permanent(each[1]) or is_permanent(each[2])) and each[1] != each[2]]
         self.author.keys = len(changes) or 1
+        deleted, seek = self._gone(revision, "delete"), self.trails.by_key.seek
         for key, old, new in changes:
-            self._change(revision, key, self.trails.by_key.seek(key), old, new)
+            if new is None:  # All deleted keys share one version.
+                self.trails.add(key, seek(key), old, deleted)
+            else:
+                self._change(revision, key, seek(key), old, new)
         self._sign()
         self._shrink(min(MIN_STEP_VERSIONS + len(changes), MAX_DELETED_KEYS))
 
     def _change(self, revision: int, key: str, trail: Trail | None, old: Record | None, new: Record | None) -> None:
-        assert self.author is not None, "the past is on"
-        was_permanent = is_permanent(old)
+        if old is not None and not is_permanent(old):
+            old = None
         if new is not None and is_permanent(new):
-            is_creation = new.create_revision == revision
-            if trail is None and is_creation and not was_permanent and not self._note:
-                return  # the record tells it all
-            if trail is None and not is_creation and not self.trails.groups.of(key).versions:
+            if trail is None and new.create_revision != revision and not self.trails.groups.of(key).versions:
                 return  # the record tells that the time before it is unknown
-            version = Version.of(new, self._note)
-        elif was_permanent:
-            signed = self.author.name, self.author.keys, self._note
-            version = Version(revision, self.time_ms, None, 0, 0, *signed, 0, "delete" if new is None else "expiring")
-        else:
-            return
-        if trail is not None:
-            self.trails.set(key, trail, (*trail.versions, version), trail.is_whole)
-        elif old is not None and was_permanent:
-            self.trails.set(key, None, (Version.of(old), version), old.create_revision == old.revision)
-        else:
-            self.trails.set(key, None, (version,), True)
+            if trail is None and new.create_revision == revision and old is None and not self._note:
+                return  # the record tells it all
+            self.trails.add(key, trail, old, Version.of(new, self._note))
+        elif old is not None:
+            self.trails.add(key, trail, old, self._gone(revision, "delete" if new is None else "expiring"))
+
+    def _gone(self, revision: int, kind: VersionKind) -> Version:
+        assert self.author is not None, "the past is on"
+        return Version(revision, self.time_ms, None, 0, 0, self.author.name, self.author.keys, self._note, 0, kind)
 
     def _shrink(self, budget: int) -> None:
         """While the past is too large, the largest group loses its oldest versions."""

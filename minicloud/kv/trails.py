@@ -10,6 +10,7 @@ from msgspec import Struct
 from minicloud.kv.groups import Group, Groups
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import Record
 from minicloud.kv.versions import Moment, Version
 
 VERSION_OVERHEAD_BYTES = 200
@@ -17,6 +18,8 @@ VERSION_OVERHEAD_BYTES = 200
 
 TRAIL_OVERHEAD_BYTES = 320
 """Memory that a trail needs besides its versions and two copies of its key, in bytes."""
+
+_PAIR_BYTES = TRAIL_OVERHEAD_BYTES + 2 * VERSION_OVERHEAD_BYTES
 
 _AGEING, _RESTING = "a", "n"
 """The two parts of ``Group.queue``. A trail rests if it has only the current value, for its note. That does not age."""
@@ -47,6 +50,22 @@ class Trails:
         self.groups = groups
         self.by_key: OrderedRecords[Trail] = OrderedRecords()
         self.bytes_used = 0
+
+    def add(self, key: str, trail: Trail | None, old: Record | None, version: Version) -> None:
+        """Add the next version of a key. ``old`` is the permanent record that it replaces."""
+        if trail is not None:
+            self.set(key, trail, (*trail.versions, version), trail.is_whole)
+        elif old is None:
+            self.set(key, None, (version,), True)
+        elif not (group := self.groups.of(key)).versions:
+            _lose(group, version, is_whole=False)
+        else:  # ``set`` and ``link`` are inlined for speed: one entry may delete MAX_DELETED_KEYS keys
+            size = _PAIR_BYTES + 2 * _text_bytes(key) + len(old.value) + _text_bytes(version.note)
+            revision, is_whole = version.revision, old.create_revision == old.revision
+            self.by_key.put(key, Trail((Version.of(old), version), group, revision, is_whole, size))
+            group.queue.put(f"{_AGEING}{revision:016x}{key}", key)
+            group.bytes_used += size
+            self.bytes_used += size
 
     def set(self, key: str, old: Trail | None, versions: tuple[Version, ...], is_whole: bool) -> None:
         """Replace the trail of a key by as many of these versions as its rule keeps."""
@@ -79,14 +98,10 @@ class Trails:
         self.bytes_used -= trail.size_bytes
 
     def _remove(self, key: str, trail: Trail | None, last: Version, is_whole: bool) -> None:
-        """Leave a key without a trail. If it would then seem that the key never existed before, the group is no longer complete."""
         if trail is not None:
             self._unlink(key, trail)
             self.by_key.remove(key)
-        if last.value is None or (last.is_creation and not is_whole):
-            group = self.groups.of(key)
-            if last.revision > group.since.revision:
-                group.since = Moment(last.revision, last.time_ms)
+        _lose(self.groups.of(key), last, is_whole)
 
     def age(self, group: Group, through: int, budget: int) -> int:
         """Drop the versions that were replaced up to that revision. Drop at most ``budget``, and return what is left of that."""
@@ -129,6 +144,12 @@ class Trails:
             yield from group.queue.free_in_steps()
 
 
+def _lose(group: Group, last: Version, is_whole: bool) -> None:
+    """A key is left without a trail. If it then seems never to have existed before, its group is no longer complete."""
+    if last.revision > group.since.revision and (last.value is None or (last.is_creation and not is_whole)):
+        group.since = Moment(last.revision, last.time_ms)
+
+
 def is_ageing(group: Group) -> bool:
     """Return whether a group has anything that time will drop."""
     return bool(group.queue.count) and next(group.queue.items(KeyRange(_AGEING)), None) is not None
@@ -136,7 +157,7 @@ def is_ageing(group: Group) -> bool:
 
 def bytes_of(version: Version) -> int:
     """Return the memory that an earlier version needs, in bytes."""
-    return VERSION_OVERHEAD_BYTES + len(version.value or b"") + (_text_bytes(version.note) if version.note else 0)
+    return VERSION_OVERHEAD_BYTES + len(version.value or b"") + _text_bytes(version.note)
 
 
 def _text_bytes(text: str) -> int:

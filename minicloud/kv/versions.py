@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
-from minicloud.kv.records import Author, Record, RecordExtras, extras_of, with_extras
+from minicloud.kv.records import Author, ExtraRecord, Record, RecordExtras, with_extras
 
 MAX_VERSIONS = 1000
 """Limit on ``Rule.versions``. Each write copies its key's list of versions."""
@@ -21,6 +21,8 @@ class Signature(Struct, frozen=True, gc=False):
 
 
 UNSIGNED = Signature()
+
+VersionKind: TypeAlias = Literal["put", "delete", "expiring"]
 
 
 class Version(Struct, frozen=True, gc=False, array_like=True, omit_defaults=True):
@@ -39,15 +41,16 @@ class Version(Struct, frozen=True, gc=False, array_like=True, omit_defaults=True
     """See ``Author.keys``. 0 if it is unknown."""
     note: str = ""
     flags: int = 0
-    kind: Literal["put", "delete", "expiring"] = "put"
+    kind: VersionKind = "put"
     """``expiring`` if the key got a ttl, a lease or a holder. The past does not keep such values, and treats the key as absent."""
 
     @classmethod
     def of(cls, record: Record, note: str = "") -> Version:
         """Return the version that a permanent record is."""
-        author, flags = record.author or _NOBODY, extras_of(record).flags
-        numbers = record.create_revision, record.version
-        return cls(record.revision, record.time_ms, record.value, *numbers, author.name, author.keys, note, flags)
+        author = record.author or _NOBODY
+        flags = record.extras.flags if type(record) is ExtraRecord else 0
+        revision, created, version = record.revision, record.create_revision, record.version
+        return cls(revision, record.time_ms, record.value, created, version, author.name, author.keys, note, flags)
 
     @property
     def record(self) -> Record:

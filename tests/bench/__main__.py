@@ -29,6 +29,7 @@ PARTS = {
     "transfers": streams.measure_transfers,
     "failover": failover.measure_failover,
     "store": growth.measure_store,
+    "history": growth.measure_history,
     "recovery": growth.measure_recovery,
 }
 

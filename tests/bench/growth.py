@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import compileall
 import time
+from collections.abc import Callable
 from functools import partial
 from statistics import median_low
 
@@ -47,6 +48,33 @@ def measure_store(run: Run) -> None:
                 )
             p99_ms = " and ".join(f"{median_low(load.p99_ms or 0.0 for load in own):.0f} ms" for own in loads.values())
             print_row(system.name, f"{bytes_per_key:,.0f} bytes", *run.rate_cells(system.name, loads), p99_ms)
+
+
+def measure_history(run: Run) -> None:
+    """processor time of all nodes for each overwrite, with the past of the keys and with it switched off"""
+    print_head("overwritten keys", "with the past", "switched off", "ratio")
+    for keys in sorted({EMPTY_KEYS, min(run.keys, 100 * EMPTY_KEYS)}):
+        with run.minicloud() as kept, run.minicloud("switched off") as off:
+            off.cluster.members[off.cluster.leader()].succeed("PUT", "/history-rules?prefix=&versions=0")
+            for system in (kept, off):
+                _fill(system, keys)
+            rounds = run.alternate({each.name: _cost_us(each, run.seconds, keys) for each in (kept, off)})
+        kept_us, off_us = map(median_low, rounds.values())
+        print_row(f"{keys:,}", f"{kept_us:.1f} µs", f"{off_us:.1f} µs", f"{kept_us / off_us:.2f}")
+
+
+def _cost_us(system: Minicloud, seconds: int, keys: int) -> Callable[[], float]:
+    """Return a measure of the processor time for each write."""
+
+    def used_s() -> float:
+        return sum(node.metrics()["process_cpu_seconds_total"] for node in system.cluster.up)
+
+    def measure() -> float:
+        before_s, load = used_s(), _write(system, seconds, keys)
+        assert load.succeeded and not load.failed, load
+        return (used_s() - before_s) / load.succeeded * 1e6
+
+    return measure
 
 
 def _write(system: Minicloud, seconds: int, keys: int, first_key: int = 0) -> Load:
