@@ -132,7 +132,7 @@ class StoreBuilder:
             applied_index,
             contents.bytes_used,
             contents.records,
-            self._outcomes,
+            outcomes=self._outcomes,
             ttl_changes=contents.keys_with_ttl,
             ttl_count=len(contents.keys_with_ttl) - len(self._timers),
             staged=self._staged,

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from itertools import islice
-from typing import TypeVar
 
 from attrs import define, field
 from msgspec.structs import replace
 
 from minicloud.kv.commands import (
-    ALWAYS,
     MAX_DELETED_KEYS,
     Abandon,
     Acquire,
@@ -22,7 +20,6 @@ from minicloud.kv.commands import (
     Delete,
     DeletePrefix,
     Expire,
-    Fence,
     Forget,
     Get,
     GrantLease,
@@ -30,7 +27,6 @@ from minicloud.kv.commands import (
     Leave,
     LoggedCommand,
     PastCommand,
-    Precondition,
     Put,
     PutMany,
     RenewLease,
@@ -45,12 +41,11 @@ from minicloud.kv.commands import (
     Write,
 )
 from minicloud.kv.contents import Staged, records_of, restored
+from minicloud.kv.keyspace import Keyspace, session_of
 from minicloud.kv.leases import Lease, Leases
-from minicloud.kv.operations import KeyOutcome, merged, total_of, transact
-from minicloud.kv.ordered import OrderedRecords
+from minicloud.kv.operations import transact
 from minicloud.kv.outcomes import (
     Acquired,
-    AddDone,
     DeleteDone,
     DeletePrefixDone,
     ExpireDone,
@@ -59,10 +54,7 @@ from minicloud.kv.outcomes import (
     LeaseDone,
     NoLease,
     NotAcquired,
-    NotANumber,
     Outcome,
-    PreconditionNotMet,
-    PutDone,
     PutManyDone,
     RestoreDone,
     RestoreLost,
@@ -75,19 +67,14 @@ from minicloud.kv.outcomes import (
     TransactionFailed,
     WriteOutcome,
 )
-from minicloud.kv.past import Past
 from minicloud.kv.queues import Queues, Waiter
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import (
-    NO_EXTRAS,
-    Author,
-    Change,
     ChangeKind,
     ExtraRecord,
     Record,
     RecordExtras,
     extras_of,
-    fence_of,
     is_permanent,
     with_extras,
 )
@@ -98,75 +85,25 @@ from minicloud.kv.tokens import Token, Tokens
 from minicloud.kv.ttl_clock import TtlClock
 from minicloud.kv.views import FrozenView
 
-T = TypeVar("T")
-
 LEASE_TIMER, TOKEN_TIMER = "\x01", "\x02"
 """In ``Store.ttl_changes``, these come before the id of a lease and the name of a token. No key has control characters."""
 
 
 @define(eq=False)
-class Store:
-    """All keys, in the order of their UTF-8 bytes, with the log applied up to ``applied_index``."""
+class Store(Keyspace):
+    """The keys and all that belongs to them, with the log applied up to ``applied_index``."""
 
-    applied_index: int = 0
-    """Index of the newest entry that was applied or skipped. Never decreases."""
-    bytes_used: int = 0
-    """Total size of all keys (as UTF-8) and values, in bytes."""
-    _records: OrderedRecords[Record] = field(factory=OrderedRecords)
     outcomes: RememberedOutcomes = field(factory=RememberedOutcomes)
     """The outcomes of idempotent commands."""
-    changes: list[Change] | None = None
-    """Changes that the node has yet to pass to watchers, in order. A Restore empties the list. None turns recording off."""
-    ttl_changes: list[str] = field(factory=list)
-    """Keys whose ttl may have changed. The node updates their expiry timers and removes them from this list."""
     staged: Staged | None = None
     """The keys of a restore in progress, or None."""
-    revision_offset: int = 0
-    """How far the revision of an entry is ahead of its index. Only a Restore raises it."""
     clock: TtlClock = field(factory=TtlClock)
     """How much time the ttls have used up."""
-    leases: Leases = field(factory=Leases)
-    queues: Queues = field(factory=Queues)
-    """The clients that wait for locks."""
     tokens: Tokens = field(factory=Tokens)
-    past: Past = field(factory=Past)
-    """The earlier versions of the keys."""
     forgets: list[tuple[int, Forget]] = field(factory=list, init=False)
     """Forgets that the node has yet to carry out in its watch buffer, with their revisions. Recorded only together with ``changes``."""
-    ttl_count: int = 0
-    """Number of keys that have a ttl."""
-    restored_at: int = field(default=0, init=False)
-    """Revision of the newest Restore that this object applied, or 0. The node detects a Restore by it, because a Restore adds
-    nothing to ``changes``."""
     discarded: list[Iterator[None]] = field(factory=list, init=False)
     """Pending cleanups, for example after a Restore. Each iterator frees old data in steps. The node runs them and empties this list."""
-    _next_number: int = field(default=0, init=False)
-    """The next ``Change.number`` during a command that may change several keys; 0 at other times."""
-    _before: dict[str, Record | None] = field(factory=dict, init=False)
-    """During such a command: the records that it has replaced so far, as they were before it."""
-
-    def __len__(self) -> int:
-        """Return the number of keys."""
-        return self._records.count
-
-    @property
-    def revision(self) -> int:
-        """The revision of the newest entry that was applied or skipped. Never decreases."""
-        return self.applied_index + self.revision_offset
-
-    def get(self, key: str) -> Record | None:
-        """Return the record of that key, or None."""
-        record = self._records.get(key)
-        return record if record is None or record.revision else restored(record, self.restored_at)
-
-    def items(self, keys: KeyRange) -> Iterator[tuple[str, Record]]:
-        """Iterate over a range in key order. The store must not change before the iteration ends."""
-        items, at = self._records.items(keys), self.restored_at
-        return ((key, restored(record, at)) for key, record in items) if at else items
-
-    def count(self, keys: KeyRange) -> int:
-        """Return the number of keys in a range, without iterating."""
-        return self._records.count_in(keys)
 
     def timed(self, name: str) -> Record | Lease | Token | None:
         """Return what a name in ``ttl_changes`` stands for, or None if it no longer exists."""
@@ -261,130 +198,6 @@ class Store:
         view.revision_offset = self.revision_offset
         return view
 
-    # Commands for a single key
-
-    def _write_key(self, revision: int, command: Put | Delete | Add) -> KeyOutcome:
-        if not isinstance(command, Add):
-            return self._put_or_delete(revision, command)
-        lost = None if command.fence is None else self._lost(command.fence)
-        return lost or self._add(revision, command, self.get(command.key))
-
-    def _put_or_delete(self, revision: int, command: Put | Delete) -> KeyOutcome:
-        if command.fence is not None and (lost := self._lost(command.fence)) is not None:
-            return lost
-        key = command.key
-        old = self._records.seek(key)
-        if old is not None and not old.revision:
-            old = restored(old, self.restored_at)
-        current = None if old is None else old.revision
-        if command.precondition is not ALWAYS and not _holds(command.precondition, current):
-            return PreconditionNotMet(current)
-        if type(command) is not Put:
-            return self._delete(revision, key, old)
-        if command.lease or type(old) is ExtraRecord:
-            return self._put_with_extras(revision, command, old)
-        value, ttl_ms, past = command.value, command.ttl_ms, self.past
-        ttl_revision = revision if ttl_ms else 0
-        if old is None:
-            record = Record(value, revision, revision, 1, ttl_ms, ttl_revision, past.time_ms, past.author)
-            self.bytes_used += len(key.encode("utf-8")) + len(value)
-        else:
-            created, version = old.create_revision, old.version + 1
-            record = Record(value, revision, created, version, ttl_ms, ttl_revision, past.time_ms, past.author)
-            self.bytes_used += len(value) - len(old.value)
-        self._records.put(key, record)
-        if ttl_ms or self._next_number or (old is not None and old.ttl_ms):
-            self._report("put", key, old, record)
-        else:  # the common case: ``_report`` is inlined for speed
-            if self.changes is not None:
-                self.changes.append(Change(revision, 0, key, "put", record, current))
-            if past.author is not None:
-                past.change(revision, key, old, record)
-        return PutDone(revision, old is None)
-
-    def _delete(self, revision: int, key: str, old: Record | None) -> DeleteDone:
-        if old is not None:
-            self._replace("delete", key, old, None)
-        return DeleteDone(revision, old is not None)
-
-    def _put_with_extras(self, revision: int, command: Put, old: Record | None) -> PutDone | NoLease | TooMany:
-        """A Put replaces the extras, with two exceptions: a session keeps its key, and a renewed lock keeps its ticket."""
-        key, lease = command.key, command.lease
-        if lease and (refusal := self.leases.refusal(lease, key)) is not None:
-            return refusal
-        is_renewal = command.ttl_ms and command.fence is not None and command.fence.key == key
-        extras = RecordExtras(lease, self.leases.hold_of(lease)) if lease else _session_of(old)
-        self._set(
-            key, old, command.value, command.ttl_ms, replace(extras, ticket=extras_of(old).ticket if is_renewal else "")
-        )
-        return PutDone(revision, old is None)
-
-    def _set(self, key: str, old: Record | None, value: bytes, ttl_ms: int, extras: RecordExtras) -> Record:
-        """Write a key at the current revision, and return its new record."""
-        revision = self.revision
-        created, version = (revision, 1) if old is None else (old.create_revision, old.version + 1)
-        stamp = self.past.time_ms, self.past.author
-        record = Record(value, revision, created, version, ttl_ms, revision if ttl_ms else 0, *stamp)
-        had = extras_of(old)
-        if had.held_since or self.leases.fences(extras):
-            is_new_holder = extras.lease not in (0, had.lease) or not had.held_since
-            extras = replace(extras, held_since=revision if is_new_holder else had.held_since)
-        if extras != NO_EXTRAS:
-            record = with_extras(record, extras)
-        self._replace("put", key, old, record)
-        return record
-
-    def _lost(self, fence: Fence) -> FenceLost | None:
-        """Return FenceLost if the client no longer holds the lock, otherwise None."""
-        lock = self.get(fence.key)
-        create_revision = None if lock is None else lock.create_revision
-        return None if fence_of(lock) == fence.create_revision else FenceLost(fence.key, create_revision)
-
-    def _add(self, revision: int, command: Add, old: Record | None) -> AddDone | NotANumber:
-        total = total_of(command, old)
-        if isinstance(total, NotANumber):
-            return total
-        if old is None:
-            self._put_or_delete(revision, Put(command.key, b"%d" % total, ttl_ms=command.ttl_ms))
-        else:
-            self._replace("put", command.key, old, self._next_version(old, b"%d" % total))
-        return AddDone(revision, total, created=old is None)
-
-    def _next_version(self, old: Record, value: bytes) -> Record:
-        """Return a record for the current revision that keeps the ttl and the extras."""
-        time_ms, author = self.past.time_ms, self.past.author
-        return replace(
-            old, value=value, revision=self.revision, version=old.version + 1, time_ms=time_ms, author=author
-        )
-
-    def _replace(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
-        """Replace the record of a key. None stands for no record."""
-        if new is None:
-            self._records.remove(key)
-        else:
-            self._records.put(key, new)
-        self.bytes_used += _byte_size(key, new) - _byte_size(key, old)
-        if type(old) is ExtraRecord or type(new) is ExtraRecord:
-            self.leases.move(key, extras_of(old).lease, extras_of(new).lease)
-            self.queues.note_holder(key, extras_of(new))
-        self._report(kind, key, old, new)
-
-    def _report(self, kind: ChangeKind, key: str, old: Record | None, new: Record | None) -> None:
-        """Record a change for watchers and for the past. If the key has or had a ttl, also add the key to ``ttl_changes``."""
-        if (old is not None and old.ttl_ms) or (new is not None and new.ttl_ms):
-            self.ttl_changes.append(key)
-            self.ttl_count += bool(new and new.ttl_ms) - bool(old and old.ttl_ms)
-        if self.changes is not None:
-            number, previous_revision = self._next_number, None if old is None else old.revision
-            self.changes.append(Change(self.revision, number, key, kind, new, previous_revision))
-        if self._next_number:
-            self._next_number += 1
-            self._before.setdefault(key, old)
-        elif self.past.is_on:
-            self.past.change(self.revision, key, old, new)
-
-    # Other commands
-
     def _apply_once(self, revision: int, command: IdempotentRequest) -> WriteOutcome | KeyReused:
         first = self.outcomes.get(command.id)
         if first is not None:
@@ -408,20 +221,6 @@ class Store:
             return lost
         return self._together(lambda: self._write_many(revision, command))
 
-    def _together(self, change: Callable[[], T]) -> T:
-        """Call a function that may change several keys. Each changed key gets one Change, see ``Change.number``."""
-        begin, self._next_number = len(self.changes or ()), 1
-        if self.past.author is not None:
-            self.past.author = Author(self.past.author.name)
-        result = change()
-        may_repeat = isinstance(result, TransactionDone | TransactionFailed | StepsDone)
-        if self.changes is not None and (self._next_number == 2 or may_repeat):
-            self.changes[begin:] = merged(self.changes[begin:])
-        before, self._before, self._next_number = self._before, {}, 0
-        if self.past.is_on:
-            self.past.change_together(self.revision, [(key, old, self.get(key)) for key, old in before.items()])
-        return result
-
     def _write_many(self, revision: int, command: DeletePrefix | PutMany | Transaction | Rewrite) -> WriteOutcome:
         if isinstance(command, Rewrite):
             return conflict_of(self, command) or self._rewrite(revision, command)
@@ -432,7 +231,7 @@ class Store:
             for key, value, ttl_ms in {put[0]: put for put in command.puts}.values():
                 if flags.get(key):
                     old = self.get(key)
-                    self._set(key, old, value, ttl_ms, replace(_session_of(old), flags=flags[key]))
+                    self._set(key, old, value, ttl_ms, replace(session_of(old), flags=flags[key]))
                 else:
                     self._put_or_delete(revision, Put(key, value, ttl_ms=ttl_ms))
             return PutManyDone(revision, len(command.puts))
@@ -483,12 +282,6 @@ class Store:
         if outcome.failures:
             self._roll_back()
         return outcome
-
-    def _roll_back(self) -> None:
-        for key, old in self._before.items():
-            current = self.get(key)
-            if current != old:
-                self._replace("put", key, current, old)
 
     def _expire(self, revision: int, command: Expire) -> ExpireDone:
         if command.checkpoint is not None:
@@ -619,20 +412,3 @@ def lease_timer(lease_id: int) -> str:
 def token_timer(name: str) -> str:
     """Return the name of a token in ``Store.ttl_changes``."""
     return TOKEN_TIMER + name
-
-
-def _session_of(record: Record | None) -> RecordExtras:
-    """Return the extras that say which session holds a key."""
-    extras = extras_of(record)
-    return RecordExtras(extras.lease, extras.hold) if extras.hold else NO_EXTRAS
-
-
-def _holds(precondition: Precondition, revision: int | None) -> bool:
-    """Return whether a precondition holds for a key at that revision; None stands for a key that does not exist."""
-    if precondition.exists is not None and precondition.exists != (revision is not None):
-        return False
-    return precondition.revisions is None or revision in precondition.revisions
-
-
-def _byte_size(key: str, record: Record | None) -> int:
-    return 0 if record is None else len(key.encode("utf-8")) + len(record.value)

@@ -97,6 +97,9 @@ VITAL_OUTCOMES = 1.1
 MAX_TRIED_KEYS = 5000
 """Limit on the keys that one drain tries out. That takes about 20 ms. Further commands wait for the next drain."""
 
+MIN_PAST_BYTES = 8 * 1024 * 1024
+"""A low ``max_store_bytes`` does not take the limit on the past below this, so that a delete of the whole store can be undone."""
+
 WARNING_INTERVAL_S = 60.0
 """Shortest time between two warnings that the store is full."""
 
@@ -148,9 +151,11 @@ class Quota:
         return smallest
 
     def past_limit(self) -> int:
-        """Return the limit on the size of the past, in bytes. All nodes keep it, so with ``auto`` the smallest voter decides."""
-        own = evolve(self.budget, configured_bytes=None)
-        share_bytes = own.max_store_bytes if self.budget.configured_bytes else self.limit()[0]
+        """Return the limit on the size of the past, in bytes. All nodes keep it, so the smallest voter decides."""
+        share_bytes = self.limit()[0]
+        if self.budget.configured_bytes:  # It says little about the memory, so this node's own counts, too.
+            automatic = evolve(self.budget, configured_bytes=None).max_store_bytes
+            share_bytes = min(filter(None, (automatic, max(share_bytes, MIN_PAST_BYTES * PAST_SHARE))))
         return min(MAX_PAST_BYTES, 1 + share_bytes // PAST_SHARE) if share_bytes else MAX_PAST_BYTES
 
     @property

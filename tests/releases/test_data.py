@@ -13,6 +13,7 @@ from tests.support.processes import CLOUDCTL, run
 
 # ``kept/format-4`` is a folder in log format 4, with the keys that its node listed. Its snapshot and its log each have a restore
 # of another cluster's backup, and checkpoints of the TTLs. In ``kept/format-5``, each has leases, sessions, a queue, flags and a token.
+# In ``kept/format-6``, each has versions with notes, a rule, an undo, an apply, a Forget, owners and a replaced token.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 
@@ -40,7 +41,9 @@ def unpack(release, nodes):
         archive.extractall(nodes.data("node1"))
 
 
-@pytest.mark.parametrize("release", [*RELEASES, "format-4", pytest.param("format-5", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize(
+    "release", [*RELEASES, "format-4", *(pytest.param(f"format-{each}", marks=pytest.mark.thorough) for each in (5, 6))]
+)
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)
@@ -56,6 +59,22 @@ def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
         node.succeed("DELETE", "/kv/new")
         assert_has_keys(node, release, "revision", "create_revision", "version", "lease", "flags", "lock")
         nodes.check_logs()
+
+
+def test_the_past_opens_whole(tmp_path):
+    kept = json.loads((KEPT / "format-6" / "past.json").read_text(encoding="ascii"))
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-6", nodes)
+        node = nodes.add("node1", bootstrap=True).start().wait_ready()
+        assert node.json("/history?prefix=&limit=1000&keys_only")["versions"] == kept["versions"]
+        assert node.json("/history-rules")["rules"] == kept["rules"]
+        assert [lease["owner"] for lease in node.json("/leases")["leases"]] == kept["owners"]
+        for place, revision in kept["revisions"].items():
+            assert node.ask("GET", f"/kv/{place}/noted?at={revision}").body == b"first"
+            assert node.ask("GET", f"/kv/{place}/off/key?at={revision}").status == 410
+            node.succeed("POST", f"/undo?key={place}/gone")
+            assert node.get(f"{place}/gone") == b"1"
+        assert list(kept["revisions"]) == ["snapshot", "log"]
 
 
 def test_leases_queues_and_tokens_go_on_working(tmp_path):

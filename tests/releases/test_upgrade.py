@@ -58,6 +58,29 @@ def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
         assert_no_node_was_rebuilt(cluster)
 
 
+def test_an_upgraded_cluster_keeps_the_past_once_it_has_a_rule_and_undoes_a_delete(source_of, tmp_path):
+    with cluster_of(tmp_path, PYTHONPATH=str(source_of("0.3")), **SNAPSHOTS) as cluster, load_on(cluster) as load:
+        first = cluster.members["node1"]
+        with Client([url_of(node) for node in cluster.up]) as kv:
+            kv.put("app/old", "written by 0.3")
+            restart(cluster, load, "node1")
+            kv.put("app/lost", "1", note="dropped, because two members could not read it")
+            assert first.ask("PUT", "/history-rules?prefix=").json()["code"] == "upgrade_needed"
+            restart(cluster, load, "node2")
+            restart(cluster, load, "node3")
+            kv.delete("app/lost")
+            first.wait_until(lambda: first.ask("PUT", "/history-rules?prefix=&forward").status == 200, "rules work")
+            assert first.json("/history/app/lost")["versions"] == [], "it was deleted before the rule"
+            kv.delete("app/old", note="by mistake")
+            restart(cluster, load, "node1", kill=True)
+            found = [(each["kind"], each["by"], each["note"]) for each in first.json("/history/app/old")["versions"]]
+            assert found == [("delete", "(anonymous)", "by mistake"), ("put", None, None)]
+            kv.undo("app/old")
+        assert [node.get("app/old") for node in cluster.up] == [b"written by 0.3"] * 3
+        assert_nothing_lost(cluster, load.finish().written)
+        assert_no_node_was_rebuilt(cluster)
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_verdict_on_old_nodes_is_unknown_and_then_mixed_versions(release, source_of, tmp_path):
     with cluster_of(tmp_path, PYTHONPATH=str(source_of(release))) as cluster:

@@ -6,7 +6,7 @@ import functools
 
 from msgspec.structs import replace
 
-from minicloud.kv import operations, store
+from minicloud.kv import keyspace, operations, store
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.outcomes import DeletePrefixDone, FenceLost
 from minicloud.kv.store import Store
@@ -72,7 +72,7 @@ def fence_of_any_client(patcher: Patcher) -> None:
     def lost(self, fence):
         return None if self.get(fence.key) is not None else FenceLost(fence.key, None)
 
-    patcher.set(Store, "_lost", lost)
+    patcher.set(keyspace.Keyspace, "_lost", lost)
 
 
 @bug("A fence is compared with the revision of the lock, which changes when the lock is renewed.")
@@ -82,7 +82,7 @@ def renewing_loses_the_lock(patcher: Patcher) -> None:
         revision = None if lock is None else lock.revision
         return None if revision == fence.create_revision else FenceLost(fence.key, revision)
 
-    patcher.set(Store, "_lost", lost)
+    patcher.set(keyspace.Keyspace, "_lost", lost)
 
 
 @bug("Only writes to a single key check their fence.")
@@ -119,7 +119,7 @@ def adding_renews(patcher: Patcher) -> None:
             new = replace(new, ttl_revision=new.revision)
         original(self, kind, key, old, new)
 
-    patcher.set(Store, "_replace", replace_record)
+    patcher.set(keyspace.Keyspace, "_replace", replace_record)
 
 
 @bug("A snapshot makes all keys permanent.")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
-from minicloud.kv import store
+from minicloud.kv import keyspace
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.outcomes import DeleteDone, PutDone
@@ -24,7 +24,7 @@ from tests.sim.planted.patcher import Patcher, bug
 
 @bug("Preconditions are ignored.")
 def conditions_ignored(patcher: Patcher) -> None:
-    patcher.set(store, "_holds", lambda precondition, revision: True)
+    patcher.set(keyspace, "_holds", lambda precondition, revision: True)
 
 
 @bug("A condition on the revision only checks that the key exists.")
@@ -33,7 +33,7 @@ def revisions_not_compared(patcher: Patcher) -> None:
         wanted = precondition.exists if precondition.revisions is None else True
         return wanted is None or wanted == (revision is not None)
 
-    patcher.set(store, "_holds", holds)
+    patcher.set(keyspace, "_holds", holds)
 
 
 @bug("A condition is compared with the revision that created the key.")

@@ -203,6 +203,13 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "snapshot_reverses_queues": (30, "state machine safety"),
     "dead_waiters_stay": (2, "liveness"),
     "failed_steps_change_keys": (0, "stores match the model"),
+    "lost_versions_count_as_absent": (0, "the past is true"),
+    "snapshot_forgets_notes": (0, "state machine safety"),
+    "batch_has_one_signature": (3, "the past is true"),
+    "versions_age_at_once": (1, "the past keeps its promise"),
+    "forgotten_versions_stay": (1, "forgotten versions are gone"),
+    "guard_ignored": (6, "an undo restores the keys"),
+    "undo_deletes_nothing": (0, "stores match the model"),
 }
 """For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.

@@ -35,6 +35,7 @@ QUICK = (
     "dropped_changes_not_reported",
     "watchers_never_resume",
     "watchers_miss_restores",
+    "lost_versions_count_as_absent",
 )
 """Bugs that are caught quickly. ``python -m tests.sim.planted`` hunts all bugs of the table."""
 

@@ -6,7 +6,7 @@ import functools
 
 from twisted.internet.defer import succeed
 
-from minicloud.kv import store
+from minicloud.kv import keyspace, store
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Change
 from minicloud.kv.watch_buffer import Position, WatchBuffer, _end_of, _position_of
@@ -38,7 +38,7 @@ def snapshot_reported_as_changes(patcher: Patcher) -> None:
 
 @bug("A transaction that writes a key twice gives two changes (etcd 17247).")
 def changes_of_a_transaction_repeated(patcher: Patcher) -> None:
-    patcher.set(store, "merged", lambda changes: changes)
+    patcher.set(keyspace, "merged", lambda changes: changes)
 
 
 @bug("A busy watcher loses older changes when new ones arrive (etcd 17529).")
@@ -135,7 +135,7 @@ def expired_keys_reported_as_deleted(patcher: Patcher) -> None:
     def replace(self, kind, key, old, new):
         original(self, "delete" if kind == "expire" else kind, key, old, new)
 
-    patcher.set(store.Store, "_replace", replace)
+    patcher.set(keyspace.Keyspace, "_replace", replace)
 
 
 @bug("If there are many changes at once, watchers are not notified.")
