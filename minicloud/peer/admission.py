@@ -21,6 +21,7 @@ from minicloud.raft.messages import (
     InstallSnapshotReply,
     Message,
     PreVoteReply,
+    ReadIndexRequest,
     VoteReply,
 )
 from minicloud.wire.handshake import MemberList
@@ -32,16 +33,17 @@ class Standing(enum.Enum):
     MEMBER = "member"
     GUEST = "guest"
     """A peer that is not in our configuration. It may still be the leader: our configuration may be outdated, or the leader may be
-    removing itself. So we process its messages, except those in ``_REPLIES``: a guest's votes and acknowledgements must not count."""
+    removing itself. So we process its messages, except those in ``_COUNTED``: a guest's votes and acknowledgements must not count."""
 
 
-_REPLIES = (PreVoteReply, VoteReply, AppendReply, HeartbeatReply, InstallSnapshotReply)
-"""Replies that voters send. A ReadIndexReply is not among them: it comes from a leader."""
+_COUNTED = (PreVoteReply, VoteReply, AppendReply, HeartbeatReply, InstallSnapshotReply, ReadIndexRequest)
+"""Replies that voters send, and the request that counts like one (``raft.reads.confirms_itself``). A guest may have a voter's id, but
+not its memory of votes. A ReadIndexReply is not among them: it comes from a leader."""
 
 
 def is_accepted_from_guest(message: Message) -> bool:
     """Return whether to process a message from a guest, see Standing.GUEST."""
-    return not isinstance(message, _REPLIES)
+    return not isinstance(message, _COUNTED)
 
 
 @define

@@ -150,7 +150,7 @@ class ReadIndexReply:
     term: int
     request_id: int
     read_index: int
-    """The leader's commit index when the round began; 0 if the sender does not lead."""
+    """The leader's commit index at some time after the request arrived; 0 if the sender does not lead."""
 
 
 Message: TypeAlias = (

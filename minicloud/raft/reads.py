@@ -1,7 +1,8 @@
 """Linearizable reads without writing to the log: ReadIndex (thesis, section 6.4).
 
 The leader records its commit index, and confirms with one round of heartbeats that it still leads. Any store that has
-applied that index may then serve the read. All waiting reads share the next round.
+applied that index may then serve the read. All waiting reads share the next round. A follower's read needs no round if the
+follower and the leader are a majority, see ``confirms_itself``.
 """
 
 from __future__ import annotations
@@ -37,12 +38,38 @@ def await_commits(raft: State) -> None:
 
 
 def on_request(raft: State, sender: str, message: ReadIndexRequest) -> None:
-    """On the leader: queue a follower's read."""
+    """On the leader: respond to a follower's read at once, or queue it for the next round."""
     progress = raft.progress.get(sender)
     if progress is not None:
         progress.awaits_commits_until_tick = raft.tick_count + AWAITING_TICKS
-    if message.request_id != NO_READ:
+    if message.request_id == NO_READ:
+        return
+    if confirms_itself(raft, sender):
+        raft.send(sender, ReadIndexReply(raft.current_term, message.request_id, raft.commit_index))
+    else:
         raft.leading.reads.append(PendingRead(sender, message.request_id))
+
+
+def confirms_itself(raft: State, sender: str) -> bool:
+    """Return whether a follower's request proves as much as a round: that our commit index covers every write before the read.
+
+    Our commit index covers our own term, and all earlier terms once our no-op is committed. So it is enough to show that no leader of
+    a later term was elected before the read began. Suppose that some were, and take the one with the lowest term:
+
+    1. Its log has all that we have committed, and nothing of a later term. So it was elected in our newest configuration, or in the
+       one before if the newest is uncommitted. These differ by at most one voter, so its majority overlaps with any of ours.
+    2. If we and the sender are a majority, one of us has therefore saved a vote in that later term before the read began.
+    3. But we are still in our term, and so was the sender when it made the request: ``terms.accept_term`` passes no other. It made the
+       request after the read began, because a request is never shared with later reads. And a saved term never decreases.
+
+    That is a contradiction. No step needs a clock, or more from the sender than every release does. What the sender does afterwards,
+    such as voting in a leadership transfer, is concurrent with the read.
+
+    Learners do not count in step 2, nor does a leader that is removing itself. Step 3 needs the sender to be the data folder that
+    has voted, so the links drop the requests of any other (``peer.admission``).
+    """
+    has_committed = raft.commit_index >= raft.leading.term_start_index
+    return has_committed and raft.configuration.has_quorum((raft.node_id, sender))
 
 
 def reject(raft: State, sender: str, message: ReadIndexRequest) -> None:

@@ -15,6 +15,7 @@ from minicloud.raft.messages import (
     ReadIndexRequest,
 )
 from minicloud.raft.role import Role
+from tests.sim.scenarios import reading
 from tests.sim.scenarios.reading import read_after_a_pause, read_from_a_deposed_leader
 from tests.sim.stage import (
     ELECTION_S,
@@ -169,6 +170,21 @@ def test_a_round_does_not_confirm_later_reads():
     check(world)
 
 
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        reading.read_on_a_learner_of_a_deposed_leader,
+        reading.read_in_a_minority_of_two,
+        reading.read_beside_a_leader_that_removes_itself,
+        reading.read_before_the_no_op,
+        reading.read_on_a_follower_that_votes_later,
+        reading.read_behind_a_request_under_way,
+    ],
+)
+def test_a_followers_request_confirms_no_stale_read(scenario):
+    scenario()
+
+
 def test_a_restarted_node_serves_reads_after_applying_its_log():
     """A restarted follower has its log, but has not applied it, because it does not know the commit index yet. Reads wait."""
     world = world_of(snapshot_entries=1000)
@@ -195,7 +211,7 @@ def test_a_restarted_node_serves_reads_after_applying_its_log():
 @pytest.mark.parametrize("end", [World.kill, World.cut_power])
 def test_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     """n3 requests a read, and restarts. Meanwhile a write succeeds, which n3 does not get. The new process requests a read, and only
-    then does the leader get the confirmations for the first one. If the machine has restarted, too, its clock began again."""
+    then does it get the response to the first one. If the machine has restarted, too, its clock began again."""
     world = world_of(snapshot_entries=1000)
     elect(world, "n1")
     write(world)
@@ -205,9 +221,9 @@ def test_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     entries = traffic.hold(AppendEntries, target="n2")
     newer = world.clients.put("k", "n1")
     world.until(lambda: entries.held, 0.1, "the entry is on its way")
-    confirmations = traffic.hold(HeartbeatReply, target="n1")
+    replies = traffic.hold(ReadIndexReply)
     world.clients.get("k", "n3")
-    world.until(lambda: confirmations.held, 0.1, "a follower confirms the read")
+    world.until(lambda: replies.held, 0.1, "the response to the first request")
     entries.end()
     traffic.deliver(entries.held[0])
     succeeded(world, newer)
@@ -217,10 +233,10 @@ def test_a_response_to_a_read_of_an_earlier_process_does_not_count(end):
     late = world.clients.get("k", "n3")
     world.until(lambda: len(traffic.messages(ReadIndexRequest)) == 2, 0.1, "the second request")
     world.run(0.002)
-    traffic.deliver(confirmations.held[0])
-    world.until(lambda: traffic.messages(ReadIndexReply), 0.1, "the response to the first request")
+    assert replies.held[0].message.read_index < newer.revision
+    traffic.deliver(replies.held[0])
     world.run(0.002)
-    traffic.release(missing, confirmations)
+    traffic.release(missing, replies)
     assert succeeded(world, late).value == newer.number
     check(world)
 

@@ -8,7 +8,7 @@ from twisted.internet.protocol import Protocol
 from minicloud.peer.interface import PeerAddress
 from minicloud.peer.link import HANDSHAKE_TIMEOUT_S
 from minicloud.peer.links import BAR_S, MAX_HANDSHAKES
-from minicloud.raft.messages import Heartbeat, TimeoutNow
+from minicloud.raft.messages import Heartbeat, HeartbeatReply, ReadIndexRequest, TimeoutNow
 from minicloud.wire.handshake import PROTOCOL_VERSION, Hello, decode_handshake, encode_handshake, rejection
 from minicloud.wire.limits import MAX_HANDSHAKE_LINE_BYTES, MAX_LINE_BYTES
 from minicloud.wire.messages import encode_message
@@ -324,6 +324,20 @@ def test_a_leader_with_a_new_data_folder_gets_a_link_once_a_member_confirms_it(w
     world.advance(0.1)
     assert late.driver.received == [("n2", HEARTBEAT)]
     assert late.driver.count("up", "n2") == 0
+
+
+@pytest.mark.parametrize("message", [HeartbeatReply(3, 7), ReadIndexRequest(3, 7)])
+def test_a_new_data_folder_confirms_no_read_in_the_name_of_the_old_one(world, message):
+    """The old folder may have voted in a later term."""
+    deposed, replaced = world.node("n1", index=4), world.node("n2", instance_id="new-disk", index=9)
+    third = world.node("n3", index=9)
+    deposed.knows(third, committed=4, n2=PeerAddress("nowhere:1", "old-disk"))
+    replaced.knows(deposed, committed=9)
+    third.knows(deposed, replaced, committed=9)
+    world.advance(3)
+    assert replaced.send("n1", message) and third.send("n1", message)
+    world.advance(0.1)
+    assert deposed.driver.received == [("n3", message)]
 
 
 def test_a_removed_node_learns_that_and_the_index_of_the_configuration(world):

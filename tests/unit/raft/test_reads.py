@@ -13,7 +13,7 @@ from minicloud.raft.messages import (
     ReadIndexRequest,
 )
 from minicloud.raft.role import Role
-from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, learner
+from tests.unit.raft.network import ELECTION_TICKS, LONG_ELECTION_TICKS, Network, Packet, learner, voters
 
 
 def led(node_ids: str = "abc", spare: str = "") -> Network:
@@ -273,3 +273,55 @@ def test_reads_are_served_if_a_majority_of_the_remaining_voters_had_confirmed() 
     assert not network.servers["a"].reads_done
     network.change(network["a"].configuration.without("d"))
     assert read in network.servers["a"].reads_done
+
+
+def needs_a_round(network: Network, node_id: str) -> bool:
+    """Read on a follower, and return whether the leader has asked anybody else."""
+    before = network["a"].reads.round
+    read = network.read(node_id)
+    network.settle()
+    assert read in network.servers[node_id].reads_done
+    return network["a"].reads.round > before
+
+
+@pytest.mark.parametrize(("node_ids", "expected"), [("ab", False), ("abc", False), ("abcd", True), ("abcde", True)])
+def test_a_followers_read_needs_no_round_if_it_is_a_majority_with_the_leader(node_ids: str, expected: bool) -> None:
+    assert needs_a_round(led(node_ids), "b") == expected
+
+
+@pytest.mark.parametrize(("node_ids", "expected"), [("a", False), ("ab", True), ("abc", True)])
+def test_a_learners_read_needs_a_round_unless_the_leader_is_the_only_voter(node_ids: str, expected: bool) -> None:
+    network = led(node_ids, spare="x")
+    network.change(network["a"].configuration.with_member(learner("x")))
+    network.heartbeat()
+    assert needs_a_round(network, "x") == expected
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "short"),
+    [
+        ("ab", "abc", "bc"),
+        ("abc", "abcd", ""),
+        ("abcd", "abc", "bc"),
+        ("abc", "ab", "b"),
+        ("abc", "bc", ""),
+        ("abcd", "bcd", ""),
+        ("ab", "b", "b"),
+    ],
+)
+def test_an_uncommitted_change_decides_who_is_a_majority_with_the_leader(before: str, after: str, short: str) -> None:
+    network = led(before)
+    network.holding = lambda packet: True
+    network.change(voters(after))
+    leader = network["a"]
+    assert leader.commit_index < leader.configuration_index
+    for number, node_id in enumerate("bcd", 1):
+        sent = network.step("a", node_id, ReadIndexRequest(leader.current_term, number))
+        assert (ReadIndexReply(leader.current_term, number, leader.commit_index) in sent) == (node_id in short)
+
+
+def test_a_request_of_another_term_gets_no_read_index() -> None:
+    network = led()
+    term = network["a"].current_term
+    assert network.step("a", "b", ReadIndexRequest(term - 1, 1)) == []
+    assert network.step("a", "b", ReadIndexRequest(term + 1, 2)) == [ReadIndexReply(term + 1, 2, 0)]
