@@ -322,6 +322,8 @@ class Node:
             rejection, on_outcome = (admitted, on_outcome) if isinstance(admitted, NodeError) else (None, admitted)
         if rejection is None:
             driver.proposals.propose(command, timeout_s, on_outcome, signature)
+            if type(command) is not Put:
+                self._waiters.proposed(command)
             driver.wake()
         elif self.lobby.is_open:
             waiting = self.lobby.wait(timeout_s, partial(self.propose, command, signature=signature))

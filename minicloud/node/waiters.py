@@ -2,6 +2,9 @@
 
 The queues are in the store (:mod:`minicloud.kv.queues`), so their order outlasts elections. Only the leader knows which tickets have a
 request waiting. It removes those that have had none for a while: their clients have died, or have given up without a word.
+
+The first waiter's Acquire is proposed *early*, right behind the holder's release, so that both commit in one round trip. It is an
+ordinary entry: the store checks the order of the queue, and if the release has failed, the waiter goes on waiting.
 """
 
 from __future__ import annotations
@@ -16,12 +19,23 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from minicloud.durations import DEFAULT_TIMEOUT_S
-from minicloud.kv.commands import MAX_OPERATIONS, Acquire, Command, Leave
-from minicloud.kv.outcomes import NotAcquired, Outcome
+from minicloud.kv.commands import (
+    ALWAYS,
+    MAX_OPERATIONS,
+    Acquire,
+    Command,
+    Delete,
+    Fence,
+    IdempotentRequest,
+    Leave,
+    Precondition,
+)
+from minicloud.kv.outcomes import Acquired, NotAcquired, Outcome
 from minicloud.kv.queues import Waiter
+from minicloud.kv.records import Record, extras_of
 from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.driver import Driver
-from minicloud.node.errors import NodeError, NotLeader, fire
+from minicloud.node.errors import NodeError, NotLeader, ProposalUnresolved, fire
 from minicloud.node.proposals import OnOutcome
 from minicloud.node.watches import Watch
 from minicloud.raft.role import Role
@@ -37,6 +51,9 @@ ABSENCE_S = 60.0
 SWEEP_S = 0.25
 """Time between two looks at all queues. A change of a lock's key is noticed at once."""
 
+STRANDED_S = GRACE_S / 4
+"""A former leader waits this long for the outcome of an early Acquire. Then its client must look for the new leader, or lose its place."""
+
 
 @define(eq=False)
 class _Acquisition:
@@ -48,6 +65,8 @@ class _Acquisition:
     done: Deferred[Outcome] = field(init=False)
     timer: IDelayedCall | None = None
     """Runs while the request waits for its turn; None while its command is under way."""
+    early_since_s: float | None = None
+    """When the Acquire that is under way was proposed, if that was early."""
 
 
 @define(eq=False)
@@ -72,6 +91,8 @@ class Waiters:
         self._leaving: set[str] = set()
         """The keys for which a Leave is under way."""
         self._swept_s = 0.0
+        self._unclaimed: dict[Delete, float] = {}
+        """What takes back each lock that an early Acquire has taken for a request that had ended, and when it is due."""
 
     def acquire(self, command: Acquire, wait_s: float, timeout_s: float) -> Deferred[Outcome]:
         """See Node.acquire."""
@@ -96,6 +117,12 @@ class Waiters:
         return self._driver.raft.role is Role.LEADER and self._driver.rejection() is None
 
     def _applied(self, request: _Acquisition, outcome: Outcome | NodeError) -> None:
+        was_early, request.early_since_s = request.early_since_s is not None, None
+        is_unheard = was_early and request.done.called
+        if is_unheard and isinstance(outcome, Acquired) and outcome.revision == outcome.create_revision:
+            # Nobody has heard of this lock. Whoever does, through another Acquire with this ticket, changes its revision.
+            undo = Delete(request.command.key, Precondition(revisions=(outcome.revision,)))
+            self._unclaimed[undo] = self._reactor.seconds() + GRACE_S
         is_queued = isinstance(outcome, NotAcquired) and outcome.is_queued
         if is_queued and not request.done.called and self._reactor.seconds() < request.until_s:
             self._wait(request)
@@ -116,6 +143,18 @@ class Waiters:
         if lock is not None and store.is_free(key):
             for request in list(lock.requests.get(store.queues.first(key) or "", ())):
                 self._resume(request)
+
+    def proposed(self, command: Command) -> None:
+        """If a command that was just proposed releases a lock, propose the turn of its first waiter, if that has a request here."""
+        write = command.command if type(command) is IdempotentRequest else command
+        if not self._locks or not isinstance(write, Delete | Leave) or write.key not in self._locks:
+            return
+        store = self._driver.store
+        if self._leads and _releases(write, store.get(write.key)):
+            for request in list(self._locks[write.key].requests.get(store.queues.first(write.key) or "", ())):
+                if request.timer is not None:
+                    request.early_since_s = self._reactor.seconds()
+                    self._resume(request)
 
     def _resume(self, request: _Acquisition) -> None:
         if request.timer is not None:
@@ -143,9 +182,11 @@ class Waiters:
         if not lock.requests:
             self._locks.pop(key).watch.stop()
 
+    def _requests(self) -> list[_Acquisition]:
+        return [each for lock in self._locks.values() for of_ticket in lock.requests.values() for each in of_ticket]
+
     def _waiting(self) -> list[_Acquisition]:
-        requests = (each for lock in self._locks.values() for of_ticket in lock.requests.values() for each in of_ticket)
-        return [request for request in requests if request.timer is not None]
+        return [request for request in self._requests() if request.timer is not None]
 
     def fail_all(self, error: NodeError) -> None:
         """End the requests that wait for their turn. The others end with their proposals."""
@@ -166,13 +207,19 @@ class Waiters:
     def tick(self) -> None:
         """Send the requests to a new leader, or remove absent waiters. Called at each tick."""
         store, now = self._driver.store, self._reactor.seconds()
-        if not (self._locks or store.queues or self._absent_since_s):
+        if not (self._locks or store.queues or self._absent_since_s or self._unclaimed):
             return
         if not self._leads:
-            self._absent_since_s = {}
+            self._absent_since_s, self._unclaimed = {}, {}
             self.fail_all(self._driver.rejection() or NotLeader(self._driver.leader()))
+            for request in self._requests():
+                if request.early_since_s is not None and now >= request.early_since_s + STRANDED_S:
+                    self._end(request, ProposalUnresolved())
         elif now >= self._swept_s + SWEEP_S:
             self._swept_s = now
+            for undo in [undo for undo, due_s in self._unclaimed.items() if due_s <= now]:
+                del self._unclaimed[undo]
+                self._submit(undo, DEFAULT_TIMEOUT_S, lambda _outcome: None)  # If this fails, the lock expires.
             for request in self._waiting():
                 if not store.queues.has(request.command.key, request.command.ticket):
                     self._resume(request)  # It has left, a restore has dropped it, or its other request holds the lock.
@@ -199,3 +246,12 @@ class Waiters:
     def _removed(self, key: str, _outcome: Outcome | NodeError) -> None:
         self._leaving.discard(key)
         self._serve(key)
+
+
+def _releases(command: Delete | Leave, lock: Record | None) -> bool:
+    """Return whether a command will most likely delete that lock. A wrong guess costs a log entry or a round trip, and nothing else."""
+    if lock is None:
+        return False
+    if isinstance(command, Leave):
+        return command.releases and extras_of(lock).ticket in command.tickets
+    return command.precondition == ALWAYS and command.fence in (None, Fence(command.key, lock.create_revision))

@@ -1,13 +1,16 @@
 """Requests that wait for a lock, and the expiry of leases and tokens. The simulated clocks are up to 3 % off."""
 
 import pytest
+from twisted.internet.defer import CancelledError
 
 from minicloud.kv.commands import (
     Acquire,
     ConsulSteps,
     CreateToken,
     Delete,
+    Fence,
     GrantLease,
+    IdempotentRequest,
     Leave,
     Put,
     RenewLease,
@@ -15,9 +18,10 @@ from minicloud.kv.commands import (
     Step,
 )
 from minicloud.kv.outcomes import Acquired, NotAcquired
-from minicloud.node.errors import NodeStopping, NotLeader, StoreFull
+from minicloud.node.errors import NodeStopping, NotLeader, ProposalUnresolved, StoreFull
 from minicloud.node.waiters import ABSENCE_S, GRACE_S
-from tests.sim.stage import ask, elect, leader_of, result, world_of
+from minicloud.raft.messages import AppendReply
+from tests.sim.stage import Traffic, ask, elect, isolate, leader_of, result, world_of
 
 
 @pytest.fixture
@@ -161,3 +165,104 @@ def test_the_queue_of_a_lock_is_no_way_into_a_full_store():
     assert isinstance(bulky.error, StoreFull)
     world.until(lambda: small.is_there, 2 * GRACE_S, "the next waiter gets the lock")
     assert isinstance(small.result, Acquired)
+
+
+# The hand-over
+
+
+def begin(world, command):
+    leader = leader_of(world)
+    return ask(leader, lambda: leader.node.propose(command, 5.0))
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        lambda fence: Delete("k"),
+        lambda fence: Delete("k", fence=fence),
+        lambda fence: IdempotentRequest("id", b"f" * 16, Delete("k", fence=fence)),
+        lambda fence: Leave("k", ("holder",), releases=True),
+    ],
+)
+def test_a_release_and_the_next_turn_commit_together(world, release):
+    holder, first, second = [wait(world, ticket) for ticket in ("holder", "first", "second")]
+    released = begin(world, release(Fence("k", holder.result.create_revision)))
+    world.until(lambda: released.is_there, 0.1)
+    assert first.result == Acquired(released.result.revision + 1, released.result.revision + 1)
+    world.run(2 * GRACE_S)
+    assert not second.is_there
+
+
+@pytest.mark.parametrize(
+    "command", [Delete("k", fence=Fence("k", 1)), Leave("k", ("other",), releases=True), Leave("k", ("holder",))]
+)
+def test_what_releases_nothing_costs_the_waiter_no_entry(world, command):
+    _holder, first = wait(world, "holder"), wait(world, "first")
+    index = store(world).applied_index
+    run(world, command)
+    world.run(0.1)
+    assert (first.is_there, store(world).applied_index) == (False, index + 1)
+
+
+def test_a_waiter_keeps_its_place_if_the_release_fails_after_all(world):
+    holder, first, second = [wait(world, ticket) for ticket in ("holder", "first", "second")]
+    fence = Fence("k", holder.result.create_revision)
+    run(world, IdempotentRequest("id", b"f" * 16, Put("other", b"")))
+    run(world, IdempotentRequest("id", b"g" * 16, Delete("k", fence=fence)))
+    world.run(2 * GRACE_S)
+    assert (first.is_there, store(world).get("k").create_revision) == (False, fence.create_revision)
+    run(world, Delete("k", fence=fence))
+    assert isinstance(first.result, Acquired) and not second.is_there
+
+
+def test_a_release_gives_nothing_to_a_waiter_without_a_request_or_to_the_one_behind_it(world):
+    wait(world, "holder")
+    wait(world, "away", wait_s=0)
+    second = wait(world, "second")
+    run(world, Delete("k"))
+    world.run(0.2)
+    assert store(world).is_free("k") and not second.is_there
+
+
+def test_a_release_gives_nothing_to_a_waiter_that_is_leaving(world):
+    _holder, first, second = [wait(world, ticket) for ticket in ("holder", "first", "second")]
+    begin(world, Leave("k", ("first",), releases=True))
+    begin(world, Delete("k"))
+    world.run(0.1)
+    assert isinstance(first.result, NotAcquired) and isinstance(second.result, Acquired)
+
+
+@pytest.mark.parametrize("comes_back", ["never", "at once", "later"])
+def test_a_waiter_that_goes_during_the_release_delays_the_lock_like_any_dead_waiter(world, comes_back):
+    wait(world, "holder")
+    leader = leader_of(world)
+    request = leader.node.acquire(Acquire("k", b"", 500_000, "first", "queue"), 200.0, 5.0)
+    request.addErrback(lambda failure: failure.trap(CancelledError))
+    second, traffic = wait(world, "second"), Traffic(world)
+    replies = traffic.hold(AppendReply)
+    begin(world, Delete("k"))
+    world.run(0.02)
+    request.cancel()
+    again = wait(world, "first") if comes_back == "at once" else None
+    replies.end()
+    for sent in replies.held:
+        traffic.deliver(sent)
+    world.run(0.5 * GRACE_S)
+    again = wait(world, "first") if comes_back == "later" else again
+    assert not second.is_there
+    world.run(GRACE_S)
+    holder = again or second
+    assert store(world).get("k").create_revision == holder.result.create_revision
+    assert second.is_there == (comes_back == "never")
+
+
+def test_a_waiter_keeps_its_place_if_the_release_reaches_a_leader_that_is_cut_off(world):
+    _holder, first, _second = [wait(world, ticket) for ticket in ("holder", "first", "second")]
+    isolate(world, "n1")
+    begin(world, Delete("k"))
+    world.until(lambda: first.is_there, GRACE_S / 2, "the waiter can look for the new leader")
+    assert isinstance(first.error, ProposalUnresolved)
+    world.until(lambda: world.leader is not None and world.leader.node_id != "n1", 2.0)
+    run(world, Delete("k"))
+    second, first = wait(world, "second"), wait(world, "first")
+    assert (first.is_there, second.is_there) == (True, False)
