@@ -128,3 +128,45 @@ def read_index_wins_against_a_change_of_leader(patcher: Patcher) -> None:
         original(raft)
 
     patcher.set(reads, "abort_all", abort_all)
+
+
+def _confirm_if(patcher: Patcher, is_majority) -> None:
+    def confirms_itself(raft, sender):
+        return raft.commit_index >= raft.leading.term_start_index and is_majority(
+            raft.configuration, raft.node_id, sender
+        )
+
+    patcher.set(reads, "confirms_itself", confirms_itself)
+
+
+@bug("A learner's request confirms its read, like a voter's.")
+def learner_confirms_its_read(patcher: Patcher) -> None:
+    _confirm_if(patcher, lambda members, leader, sender: members.is_voter(leader) and members.quorum <= 2)
+
+
+@bug("A follower's request confirms its read, however many voters there are.")
+def any_two_voters_confirm_a_read(patcher: Patcher) -> None:
+    _confirm_if(patcher, lambda members, leader, sender: members.is_voter(leader) and members.is_voter(sender))
+
+
+@bug("A leader that is removing itself counts itself when a follower asks for a read.")
+def removed_leader_confirms_a_read(patcher: Patcher) -> None:
+    _confirm_if(patcher, lambda members, leader, sender: members.is_voter(sender) and members.quorum <= 2)
+
+
+@bug("A follower's request confirms its read before an entry of the leader's term is committed.")
+def follower_reads_before_the_first_commit(patcher: Patcher) -> None:
+    patcher.set(reads, "confirms_itself", lambda raft, sender: raft.configuration.has_quorum((raft.node_id, sender)))
+
+
+@bug("A follower's new read shares a request that is already under way.")
+def read_joins_an_earlier_request(patcher: Patcher) -> None:
+    original = NodeReads.request_confirmation
+
+    def request_confirmation(self):
+        if self._requests and self._raft.lead is None:
+            next(iter(self._requests.values())).reads.update(self._new)
+            self._new = {}
+        original(self)
+
+    patcher.set(NodeReads, "request_confirmation", request_confirmation)

@@ -219,5 +219,10 @@ RARE: dict[str, Callable[[], None]] = {
     "new_leaders_restart_ttls": expiring.expire_despite_elections,
     "reads_stay_valid_across_a_pause": reading.read_after_a_pause,
     "read_index_wins_against_a_change_of_leader": reading.read_from_a_deposed_leader,
+    "learner_confirms_its_read": reading.read_on_a_learner_of_a_deposed_leader,
+    "any_two_voters_confirm_a_read": reading.read_in_a_minority_of_two,
+    "removed_leader_confirms_a_read": reading.read_beside_a_leader_that_removes_itself,
+    "follower_reads_before_the_first_commit": reading.read_before_the_no_op,
+    "read_joins_an_earlier_request": reading.read_behind_a_request_under_way,
 }
 """Bugs that need a rare order of events, with the scenario that catches each."""
