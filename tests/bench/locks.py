@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import itertools
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from functools import partial
 from math import inf
 from statistics import median_low
@@ -19,6 +21,8 @@ LOCK = "bench/lock"
 
 QUEUEING_S = (0.2, 0.005)
 """How long the first holder waits for the others to ask for the lock: in any case, and for each of them."""
+
+Lock = Callable[[], AbstractContextManager[object]]
 
 
 @frozen(order=True)
@@ -58,21 +62,31 @@ def measure_locks(run: Run) -> None:
 
 
 def contend(system: Minicloud, waiters: int, seconds: float) -> Contention:
-    """Let one more thread than ``waiters`` take the lock again and again. Each releases it at once."""
+    """Contend for a lock of the Python client, and count the log entries."""
     leader = system.cluster.members[system.cluster.leader()]
+    first_index = leader.status()["commit_index"]
+    with Client(f"127.0.0.1:{leader.http_port}") as kv:
+        rate, median_ms, p99_ms, count = contend_for(partial(kv.lock, LOCK, timeout_s=60), waiters, seconds)
+    return Contention(rate, median_ms, p99_ms, (leader.status()["commit_index"] - first_index) / count)
+
+
+def contend_for(lock: Lock, waiters: int, seconds: float) -> tuple[float, float, float, int]:
+    """Let one more thread than ``waiters`` take the lock again and again. Each releases it at once.
+
+    Returns the first three fields of Contention, and the number of acquisitions.
+    """
     holds: list[_Hold] = []
     end = inf
 
     def take_turns(thread: int) -> None:
         while time.perf_counter() < end:
-            with kv.lock(LOCK, timeout_s=60):
+            with lock():
                 began = time.perf_counter()
                 time.sleep(0)  # lets a second holder run, if there is one
                 holds.append(_Hold(began, time.perf_counter(), thread))
 
-    first_index = leader.status()["commit_index"]
-    with Client(f"127.0.0.1:{leader.http_port}") as kv, ThreadPoolExecutor(waiters + 1) as threads:
-        with kv.lock(LOCK):
+    with ThreadPoolExecutor(waiters + 1) as threads:
+        with lock():
             try:
                 running = [threads.submit(take_turns, thread) for thread in range(waiters + 1)]
                 time.sleep(QUEUEING_S[0] + QUEUEING_S[1] * waiters)
@@ -80,11 +94,10 @@ def contend(system: Minicloud, waiters: int, seconds: float) -> Contention:
                 end = time.perf_counter() + seconds
         for thread in running:
             thread.result()
-    entries = leader.status()["commit_index"] - first_index
     pairs = list(itertools.pairwise(sorted(holds)))
     assert all(one.ended <= other.began for one, other in pairs), "two threads held the lock at the same time"
     # After the end, the queue gets shorter.
     pairs = [(one, other) for one, other in pairs if one.ended < end] or pairs[:1]
     gaps_ms = sorted((other.began - one.ended) * 1000 for one, other in pairs if one.thread != other.thread) or [inf]
     rate = len(pairs) / (pairs[-1][1].began - pairs[0][0].began)
-    return Contention(rate, percentile(gaps_ms, 0.5), percentile(gaps_ms, 0.99), entries / (len(holds) + 1))
+    return rate, percentile(gaps_ms, 0.5), percentile(gaps_ms, 0.99), len(holds) + 1

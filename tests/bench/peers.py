@@ -7,7 +7,7 @@ import json
 import re
 import struct
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from attrs import frozen
@@ -71,17 +71,22 @@ def _count_ok(port: int, call: str) -> int:
 
 
 @contextlib.contextmanager
-def etcd_in(folder: Path) -> Iterator[Etcd]:
-    """Run the etcd on PATH with default settings, except for a larger quota for the data."""
+def etcd_in(folder: Path, relay: Callable[[int], int] = lambda port: port) -> Iterator[Etcd]:
+    """Run the etcd on PATH with default settings, except for a larger quota for the data.
+
+    ``relay`` returns the port at which the peers reach a node's port.
+    """
     etcd = program("etcd", "Debian's etcd-server")
     ports = {name: free_ports(2) for name in NAMES}
     urls = {name: [f"http://127.0.0.1:{port}" for port in own] for name, own in ports.items()}
-    members = ",".join(f"{name}={peer}" for name, (_, peer) in urls.items())
+    dialled = {name: f"http://127.0.0.1:{relay(peer)}" for name, (_, peer) in ports.items()}
+    members = ",".join(f"{name}={url}" for name, url in dialled.items())
     commands = [
         [
             *(etcd, "--name", name, "--data-dir", name, "--quota-backend-bytes", str(2**33)),
             *("--listen-client-urls", client, "--advertise-client-urls", client),
-            *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", members),
+            *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", dialled[name]),
+            *("--initial-cluster", members),
             *("--logger", "zap", "--log-level", "error"),
         ]
         for name, (client, peer) in urls.items()
