@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 from minicloud import __version__
-from tests.bench import clients, failover, growth, locks, rates, streams
+from tests.bench import clients, distance, failover, growth, locks, rates, streams
 from tests.bench.load import Missing
 from tests.bench.run import Run
 
@@ -25,6 +25,7 @@ PARTS = {
     "tokens": rates.measure_tokens,
     "clients": clients.measure_clients,
     "locks": locks.measure_locks,
+    "distance": distance.measure_distance,
     "watches": streams.measure_watches,
     "transfers": streams.measure_transfers,
     "failover": failover.measure_failover,
