@@ -78,6 +78,8 @@ class Put(_Command, frozen=True, tag="put"):
     fence: Fence | None = None
     lease: int = 0
     """The lease that the key ends with; 0 for none."""
+    keep: Literal["", "flags", "all"] = ""
+    """What an existing key keeps. With ``all``, only its value changes, as with an Add."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""

@@ -125,7 +125,7 @@ class Keyspace:
             return PreconditionNotMet(current)
         if type(command) is not Put:
             return self._delete(revision, key, old)
-        if command.lease or type(old) is ExtraRecord:
+        if command.lease or command.keep or type(old) is ExtraRecord:
             return self._put_with_extras(revision, command, old)
         value, ttl_ms, past = command.value, command.ttl_ms, self.past
         ttl_revision = revision if ttl_ms else 0
@@ -154,10 +154,15 @@ class Keyspace:
     def _put_with_extras(self, revision: int, command: Put, old: Record | None) -> PutDone | NoLease | TooMany:
         """A Put replaces the extras, with two exceptions: a session keeps its key, and a renewed lock keeps its ticket."""
         key, lease = command.key, command.lease
+        if command.keep == "all" and old is not None:
+            self._replace("put", key, old, self._next_version(old, command.value))
+            return PutDone(revision, created=False)
         if lease and (refusal := self.leases.refusal(lease, key)) is not None:
             return refusal
         is_renewal = command.ttl_ms and command.fence is not None and command.fence.key == key
         extras = RecordExtras(lease, self.leases.hold_of(lease)) if lease else session_of(old)
+        if command.keep:
+            extras = replace(extras, flags=extras_of(old).flags)
         self._set(
             key, old, command.value, command.ttl_ms, replace(extras, ticket=extras_of(old).ticket if is_renewal else "")
         )

@@ -117,7 +117,11 @@ def format_of(command: Command) -> int:
     return FIRST_FORMAT if isinstance(command, Delete) and command.fence is None else COMMANDS_FORMAT
 
 
-def _needs_past_format(command: Command) -> bool:
+def _needs_past_format(command: Command | Get) -> bool:
+    if isinstance(command, Put):
+        return bool(command.keep)
+    if isinstance(command, Transaction):
+        return any(map(_needs_past_format, (*command.then, *command.otherwise)))
     if isinstance(command, IdempotentRequest):
         return _needs_past_format(command.command)
     if isinstance(command, GrantLease):

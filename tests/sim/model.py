@@ -322,11 +322,16 @@ class Model:
             return PreconditionNotMet(None if old is None else old.revision)
         if isinstance(operation, Put):
             key, lease, fence = operation.key, operation.lease, operation.fence
+            if operation.keep == "all" and old is not None:
+                self._set(key, replace(old, value=operation.value, revision=revision, version=old.version + 1))
+                return PutDone(revision, created=False)
             if lease and not self._is_live(lease):
                 return NoLease(lease)
             extras = self._attached(lease) if lease else self._session(key)
             if operation.ttl_ms and fence is not None and fence.key == key:
                 extras = replace(extras, ticket=extras_of(old).ticket)
+            if operation.keep:
+                extras = replace(extras, flags=extras_of(old).flags)
             self._put(revision, key, operation.value, operation.ttl_ms, extras)
             return PutDone(revision, created=old is None)
         self._set(operation.key, None)

@@ -1,9 +1,9 @@
-"""``/tokens``: the administrator creates, lists and revokes the tokens of applications."""
+"""``/tokens``: the administrator creates, lists and revokes the tokens of applications. ``/rights`` describes the caller's own."""
 
 from __future__ import annotations
 
 import re
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
 from attrs import frozen
@@ -15,6 +15,7 @@ from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import CreateToken, Expire, RevokeToken
 from minicloud.kv.keys import prefix_problem
 from minicloud.kv.outcomes import TokenDone
+from minicloud.kv.owners import Owners
 from minicloud.kv.tokens import Token
 from minicloud.web.access import digest_of, new_secret
 from minicloud.web.options import FLAG, KEY, ClusterOptions, ReadOptions, option, percent_decode
@@ -85,6 +86,31 @@ class RevokedTokenDocument(msgspec.Struct):
 
     name: str
     revision: int
+
+
+class RightsDocument(msgspec.Struct):
+    """Body of the response to GET /rights."""
+
+    role: Literal["admin", "application", "none"]
+    """``none`` if the cluster has a token and the request has none. In a cluster without a token, everybody is ``admin``."""
+    name: str | None = None
+    read_only: bool = False
+    prefixes: list[str] = []
+    owner: str | None = None
+    """The ``owner`` of the leases that an application may use."""
+
+
+@route("GET", "/rights", Access.OPEN, returns=RightsDocument, otherwise=(Code.UNAUTHORIZED,))
+def show_rights(site: Site, request: KvRequest) -> Response:
+    """Say what the token of this request may do."""
+    if site.settings.auth_token and b"authorization" not in request.headers:
+        rights = RightsDocument("none", read_only=True)
+    elif (token := site.access_control.check_access(Access.WRITER, request.headers, request.is_confirmed)) is None:
+        rights = RightsDocument("admin")
+    else:
+        owner = Owners(site.node.store).name_of(token.owner_id)
+        rights = RightsDocument("application", token.name, token.read_only, list(token.prefixes), owner)
+    return json_response(rights, header_lines=NO_STORE)
 
 
 def _begin(site: Site, request: KvRequest) -> None:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Coroutine
 from functools import partial, wraps
 from hashlib import blake2b
-from typing import Any, ClassVar, TypeAlias, TypeVar
+from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 import msgspec
 from attrs import frozen
@@ -30,6 +30,7 @@ from minicloud.web.options import (
     OptionKind,
     integer,
     matching,
+    one_of,
     option,
 )
 from minicloud.web.problems import rejected
@@ -192,11 +193,16 @@ class PutOptions(WriteOptions):
 
     ttl_ms: int = option(TTL, "The key expires after this time.", 0, name="ttl")
     lease: int | str = option(LEASE, "The key is deleted when this lease ends.", 0)
+    keep: Literal["", "flags", "all"] = option(
+        one_of(all="all", flags="flags"), "What the key keeps. `all`: its timer, lease, lock and flags.", ""
+    )
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
         if self.ttl_ms and self.lease:
             raise Code.BAD_PARAMETER(TTL_WITH_LEASE)
+        if self.keep == "all" and (self.ttl_ms or self.lease):
+            raise Code.BAD_PARAMETER("keep=all keeps the expiry, so it takes no ttl or lease; use keep=flags")
 
 
 @route(
@@ -216,7 +222,7 @@ def put_key(site: Site, request: KvRequest[PutOptions]) -> Result:
     options = request.options
     precondition = write_precondition(request.headers)
     lease = lease_number(site.node, options.lease) if options.lease else 0
-    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence, lease)
+    command = Put(request.key, request.body, precondition, options.ttl_ms, options.fence, lease, options.keep)
     return propose(site, request, command, _respond)
 
 

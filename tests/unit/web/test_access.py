@@ -22,6 +22,7 @@ OPEN = {
     "GET /raft/config",
     "GET /raft/status",
     "GET /readyz",
+    "GET /rights",
     "GET /static/{name}",
 }
 """Routes for everybody. They show nothing about single keys, and change nothing."""
