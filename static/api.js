@@ -3,12 +3,15 @@
 import { keyPath } from "./text.js";
 
 /** Exceeds the node's own timeout (10 s), so that we still receive its error response. */
-const READ_TIMEOUT_MS = 12_000;
+export const READ_TIMEOUT_MS = 12_000;
 /** Exceeds the 12 s that a follower waits for the leader. */
 const WRITE_TIMEOUT_MS = 15_000;
 const TOKEN_ITEM = "minicloud.token";
 /** A listing includes the values up to this size, for the rows of the tree. */
 const SHORT_VALUE_BYTES = 128;
+const CHANGES_PER_PAGE = 50;
+/** The most that a node sends in one page. */
+const VERSIONS_PER_PAGE = 1000;
 
 /** The node rejected the request. `code` and `document` come from its problem document (RFC 9457). */
 export class ErrorResponse extends Error {
@@ -89,14 +92,55 @@ export async function countKeys(prefix, signal) {
 }
 
 /**
- * Returns a key with its bytes and revisions. `expiresAt` is null for a permanent key.
+ * Returns a key with its bytes and revisions. `expiresAt` is null unless it has a TTL. `lease`, `lock` and `flags` may be undefined.
  * The expiry uses Date.now(), because performance.now() may stop while the machine sleeps.
  */
 export async function readKey(key) {
   const item = await read(keyPath(key), new URLSearchParams({ format: "json" }));
-  const bytes = item.value_base64 === undefined ? new TextEncoder().encode(item.value) : fromBase64(item.value_base64);
-  const expiresAt = item.expires_in ? Date.now() + parseFloat(item.expires_in) * 1000 : null;
-  return { key, bytes, revision: item.revision, created: item.create_revision, version: item.version, expiresAt };
+  const { revision, version, lease, lock, flags } = item;
+  const expiresAt = item.expires_in && !lease ? Date.now() + parseFloat(item.expires_in) * 1000 : null;
+  return { key, bytes: bytesOf(item), revision, created: item.create_revision, version, expiresAt, lease, lock, flags };
+}
+
+/** Returns the value in a response, which has it as text or in base64. Null if it has none. */
+export function bytesOf(item, field = "value") {
+  const [text, encoded] = [item[field], item[`${field}_base64`]];
+  if (encoded !== undefined) return fromBase64(encoded);
+  return typeof text === "string" ? new TextEncoder().encode(text) : null;
+}
+
+/** Returns a page of a key's versions, without their values. */
+export async function readHistory(key, cursor) {
+  return read(historyPath(key), new URLSearchParams({ keys_only: true, limit: VERSIONS_PER_PAGE, ...(cursor && { cursor }) }));
+}
+
+/** Returns one version with its `bytes`, or undefined if it is not kept. A version never changes, so the leader is not asked. */
+export async function readVersion(key, revision, options = {}) {
+  const ask = (more) => getJson(`${historyPath(key)}?${new URLSearchParams({ revision, ...options, ...more })}`, AbortSignal.timeout(READ_TIMEOUT_MS));
+  let page = await ask({ stale: true });
+  if (page.revision < revision) page = await ask({ min_revision: revision });
+  const version = page.versions.find((each) => each.revision === revision);
+  return version && { ...version, bytes: bytesOf(version) };
+}
+
+function historyPath(key) {
+  return keyPath(key).replace("kv", "history");
+}
+
+export async function listChanges(prefix, cursor) {
+  return read("history", new URLSearchParams({ prefix, limit: CHANGES_PER_PAGE, ...(cursor && { cursor }) }));
+}
+
+export async function listLocks(query, signal) {
+  return read("locks", new URLSearchParams(query), signal);
+}
+
+export async function listLeases(query, signal) {
+  return read("leases", new URLSearchParams(query), signal);
+}
+
+export async function readLease(id) {
+  return read(`leases/${id}`, new URLSearchParams());
 }
 
 async function read(path, query, signal) {
@@ -106,15 +150,36 @@ async function read(path, query, signal) {
   return getJson(`${path}?${query}`, signal ? AbortSignal.any([signal, timeout]) : timeout);
 }
 
-/** Stores bytes if the key is still at `revision`. If `revision` is null, the key must not exist. `ttlMs` is null for a permanent key. */
-export async function putKey(key, bytes, revision, ttlMs) {
+/**
+ * Stores bytes if the key is still at `revision`. If `revision` is null, the key must not exist.
+ * `ttlMs` is null for a permanent key. `keep` and `lease` are the parameters of a PUT, or undefined.
+ */
+export async function putKey(key, bytes, revision, { ttlMs = null, keep, lease }, note) {
   const condition = revision === null ? { "If-None-Match": "*" } : ifMatch(revision);
-  const ttl = ttlMs === null ? "" : `&ttl=${(ttlMs / 1000).toFixed(3)}s`;
-  return write("PUT", key, { ...condition, "Content-Type": "application/octet-stream" }, bytes, ttl);
+  const query = { ...(ttlMs !== null && { ttl: `${(ttlMs / 1000).toFixed(3)}s` }), ...(keep && { keep }), ...(lease && { lease }) };
+  return write("PUT", keyPath(key), query, { ...condition, ...noted(note), "Content-Type": "application/octet-stream" }, bytes);
 }
 
-export async function deleteKey(key, revision) {
-  return write("DELETE", key, ifMatch(revision), undefined);
+export async function deleteKey(key, revision, note) {
+  return write("DELETE", keyPath(key), {}, { ...ifMatch(revision), ...noted(note) });
+}
+
+/** `query` has the other parameters of POST /undo. */
+export async function undoKey(key, query, note) {
+  return write("POST", "undo", { key, ...query }, noted(note));
+}
+
+/** Releases a lock, unless it has another holder by now. */
+export async function releaseLock({ key, fence }) {
+  return write("DELETE", keyPath(key), { fence });
+}
+
+export async function endLease(id) {
+  return write("DELETE", `leases/${id}`, {});
+}
+
+function noted(note) {
+  return note ? { "Minicloud-Note": encodeURIComponent(note.toWellFormed()) } : {};
 }
 
 /** Builds the ETag from the revision. A proxy may weaken the node's ETag, and `If-Match` needs a strong one. */
@@ -122,10 +187,11 @@ function ifMatch(revision) {
   return { "If-Match": `"${revision}"` };
 }
 
-async function write(method, key, headers, body, ttl = "") {
+async function write(method, path, query, headers, body) {
   // Asks the node to forward the write. We could not follow a redirect: the leader is another origin.
   const options = { method, headers, body, signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) };
-  return jsonOf(await request(`${keyPath(key)}?forward${ttl}`, options));
+  const more = String(new URLSearchParams(query));
+  return jsonOf(await request(`${path}?forward${more && "&"}${more}`, options));
 }
 
 function fromBase64(text) {
@@ -158,10 +224,16 @@ export async function request(path, options) {
 
 async function jsonOf(response) {
   try {
-    return await response.json();
+    const text = await response.text();
+    return JSON.parse(text, text.includes('"flags":') ? flagsAsText : undefined);
   } catch (error) {
     throw noResponse(error, "The node's response was incomplete.");
   }
+}
+
+/** Flags have 64 bits, and a number has only 53. */
+function flagsAsText(name, value, context) {
+  return name === "flags" ? (context?.source ?? String(value)) : value;
 }
 
 function noResponse(error, message) {

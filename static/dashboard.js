@@ -4,14 +4,20 @@ import { startCluster } from "./cluster/view.js";
 import { $ } from "./dom.js";
 import { startFeed } from "./feed.js";
 import { startKeys } from "./keys/view.js";
+import { startLocks } from "./lists/locks.js";
+import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
+import { startRights } from "./rights.js";
 import { startToken } from "./token.js";
 
-const VIEWS = ["cluster", "keys"];
+const VIEWS = ["cluster", "keys", "recent", "locks"];
 
 startToken();
+startRights();
 const keys = startKeys();
 startViews();
+startRecent();
+startLocks();
 const cluster = startCluster();
 const live = startLive((state) => cluster.onStale(state === "stale" ? live.lastHeard() : null));
 startFeed({
@@ -26,7 +32,7 @@ startFeed({
   onResume: live.resume,
 });
 
-/** Shows the view named in the URL's hash: "#cluster", "#keys" or "#keys/…". */
+/** Shows the view named in the URL's hash: "#cluster", "#keys", "#keys/…", "#recent" or "#locks". */
 function startViews() {
   const show = () => {
     const hash = location.hash.slice(1);

@@ -62,6 +62,11 @@ export function moment(seconds) {
   return date.toDateString() === new Date().toDateString() ? time : `${date.toLocaleDateString("en-CA")} ${time}`;
 }
 
+/** The time of a version from /history, like `moment`. */
+export function timeOf({ time }) {
+  return time === null ? DASH : moment(Date.parse(time) / 1000);
+}
+
 /** "12 bytes", "3.4 KiB (3,482 bytes)" */
 export function size(bytes) {
   if (bytes < 1024) return bytes === 1 ? "1 byte" : `${bytes} bytes`;

@@ -73,7 +73,7 @@ function makeCard(nodeId, actions) {
 }
 
 function button(text, label, act) {
-  const made = element("button", "quiet small", text);
+  const made = element("button", "quiet small for-admin", text);
   made.type = "button";
   made.setAttribute("aria-label", label);
   made.addEventListener("click", act);

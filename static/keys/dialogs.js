@@ -1,21 +1,65 @@
-// The dialog that confirms deleting a key or discarding edits. Cancelling is the default.
+// The dialog that confirms a change, or discarding edits. Cancelling is the default.
 
 import { $, setText } from "../dom.js";
-import { showKey } from "./names.js";
+import { showKey, showText } from "./names.js";
+import { warningFor } from "./ties.js";
+import { count } from "../text.js";
 
-export function confirmDelete(key, revision) {
-  return ask("Delete this key?", key, `It is deleted only if it is still at revision ${revision}.`, "Cancel", "Delete");
+/** How many keys of a lease the question names. */
+const NAMED_KEYS = 5;
+
+const PUT_BACK = { add: ["Bring this key back?", "Bring back"], change: ["Put this value back?", "Put back"], delete: ["Delete this key again?", "Delete"] };
+
+export function startDialogs() {
+  $("question-note").addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" || event.isComposing) return;
+    event.preventDefault(); // It would press the first button, which cancels.
+    $("answer-yes").click();
+  });
+}
+
+export function confirmDelete(item) {
+  const more = { warning: warningFor(item, true), hasNote: !item.lease && !item.expiresAt };
+  return ask("Delete this key?", item.key, `It is deleted only if it is still at revision ${item.revision}.`, "Cancel", "Delete", more);
+}
+
+/** `action` is that of the undo's dry run. The caller fills the table "question-diff". */
+export function confirmPutBack(key, action, summary) {
+  const [title, verb] = PUT_BACK[action];
+  return ask(title, key, `${summary} Nothing is written if the key changes meanwhile.`, "Cancel", verb, { hasNote: true, hasDiff: true });
+}
+
+export function confirmRelease(key, holder) {
+  const warning = "Another client can then take it, while the holder may still be working. This cannot be undone.";
+  return ask("Release this lock?", key, `It is held by ${holder}.`, "Cancel", "Release", { warning });
+}
+
+export function confirmEndLease({ id, name, keys, key_count: total }) {
+  const named = keys.slice(0, NAMED_KEYS);
+  const all = [...named, ...(total > named.length ? [`${count(total - named.length)} more`] : [])].join(", ");
+  const warning = "Its keys are deleted, or released if a session holds them. Its program may still be working. This cannot be undone.";
+  return ask("End this lease?", `${id} ${name}`.trim(), total ? `Its keys: ${all}.` : "It has no keys.", "Cancel", "End lease", { warning });
+}
+
+/** Returns the note that came with the last answer. */
+export function enteredNote() {
+  return $("question-note").value.trim();
 }
 
 export function confirmDiscard(key) {
   return ask("Discard your changes?", key || "a new key", "They are not saved.", "Keep editing", "Discard");
 }
 
-function ask(title, key, text, no, yes) {
+function ask(title, key, text, no, yes, { warning = "", hasNote = false, hasDiff = false } = {}) {
   const dialog = $("question");
+  if (dialog.open) return Promise.resolve(false); // One click must not answer two questions.
   setText("question-title", title);
   showKey($("question-key"), key);
-  setText("question-text", text);
+  showText($("question-text"), text);
+  showText($("question-warning"), warning);
+  $("question-note").value = "";
+  $("question-note").parentNode.hidden = !hasNote;
+  $("question-diff").parentNode.hidden = !hasDiff;
   setText("answer-no", no);
   setText("answer-yes", yes);
   const listeners = new AbortController();

@@ -4,12 +4,13 @@ import { $, onClick, setText } from "../dom.js";
 import { chosenExpiry, offerExpiry, startExpiry } from "./expiry.js";
 import { AS_TYPED, editableText, formatsOf } from "./formats.js";
 import { isJson } from "./json.js";
-import { showKey } from "./names.js";
+import { showKey, showText } from "./names.js";
 import { showAtValue } from "./messages.js";
 import { showPart } from "./panel.js";
+import { warningFor } from "./ties.js";
 import { keyPath } from "../text.js";
 
-const FIELDS = ["key", "value", "expiry", "ttl"];
+const FIELDS = ["key", "value", "expiry", "ttl", "note"];
 
 const NOT_EDITABLE = { ...AS_TYPED, note: "The stored value is kept unless you enter another one." };
 
@@ -58,6 +59,8 @@ function openWith(state, key, text) {
   open = { ...state, text };
   $("key").value = key;
   $("value").value = text;
+  $("note").value = "";
+  showText($("editor-warning"), state.base === null ? "" : warningFor(state.base, false));
   offerExpiry(state.base);
   open.start = content();
   $("editor-key").hidden = state.base !== null;
@@ -104,7 +107,7 @@ export function editedItem() {
   const text = $("value").value;
   const isKept = open.base !== null && text === open.text;
   const bytes = isKept ? open.base.bytes : new TextEncoder().encode(open.form.restore(text));
-  return { key, text, bytes, base: open.base, content: content(), ...chosenExpiry() };
+  return { key, text, bytes, note: $("note").value.trim(), base: open.base, content: content(), ...chosenExpiry() };
 }
 
 export function isUnchanged(edited) {

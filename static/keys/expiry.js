@@ -1,6 +1,7 @@
 // Shows a key's expiry, and lets the user change it.
 
 import { $, setText } from "../dom.js";
+import { isLock } from "./ties.js";
 import { age } from "../text.js";
 
 const TICK_MS = 1000;
@@ -25,20 +26,30 @@ export function showExpiry(item) {
 
 export function offerExpiry(item) {
   edited = item;
-  $("keep-expiry").hidden = $("keep-expiry").disabled = !item?.expiresAt;
+  $("keep-expiry").hidden = $("keep-expiry").disabled = !expires(item);
+  $("expiry").disabled = item !== null && isLock(item); // The holder decides how long it needs the lock.
   $("expiry").value = unchanged();
   $("ttl").value = "";
   showTimes();
 }
 
+/** Whether a key has a TTL or a lease. `item` may be null. */
+export function expires(item) {
+  return Boolean(item?.expiresAt || item?.lease);
+}
+
 function unchanged() {
-  return edited?.expiresAt ? "keep" : "never";
+  return expires(edited) ? "keep" : "never";
 }
 
 function showTimes() {
-  const hints = { keep: `in ${timeLeft(edited)}`, never: edited?.expiresAt ? "It becomes permanent." : "" };
+  const leaves = "It leaves its lease.";
+  const hints = edited?.lease
+    ? { keep: `with lease ${edited.lease}`, never: leaves, after: leaves }
+    : { keep: `in ${timeLeft(edited)}`, never: edited?.expiresAt ? "It becomes permanent." : "" };
   setText("expiry-hint", hints[$("expiry").value] ?? "");
   $("ttl").hidden = $("expiry").value !== "after";
+  $("note").parentNode.hidden = $("expiry").value !== "never"; // The history has no values that expire.
   $("expires-in").parentNode.hidden = !shown?.expiresAt;
   setText("expires-in", timeLeft(shown));
 }
@@ -69,7 +80,8 @@ function durationMs(text) {
   return [...text.matchAll(DURATION_PART)].reduce((sum, [, number, unit]) => sum + number * UNITS_MS[unit], 0);
 }
 
-/** Returns the ttl for a write. `stored` is the key being overwritten, or null. */
-export function ttlFor({ keepsExpiry, ttlMs }, stored) {
-  return keepsExpiry && stored?.expiresAt ? leftMs(stored) : ttlMs;
+/** Returns what a key has besides its value after a write: {ttlMs, lease, lock, flags}. `stored` is the key being overwritten, or null. */
+export function extrasFor({ keepsExpiry, ttlMs }, stored) {
+  if (!keepsExpiry || stored === null) return { ttlMs, flags: stored?.flags };
+  return { ttlMs: stored.expiresAt ? leftMs(stored) : null, lease: stored.lease, lock: stored.lock, flags: stored.flags };
 }

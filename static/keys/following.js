@@ -2,6 +2,7 @@
 
 import { onClick } from "../dom.js";
 import { showOutdated } from "./editor.js";
+import { reloadHistory } from "./history.js";
 import { showAtValue } from "./messages.js";
 import { isLocked } from "./panel.js";
 import { openKey, readAgain } from "./reading.js";
@@ -36,6 +37,7 @@ export function startFollowing() {
 export function readAll() {
   refreshAll();
   readAgain();
+  reloadHistory();
 }
 
 function collect(change) {
@@ -71,6 +73,7 @@ async function showChange({ key, revision, name }) {
   if (!isCurrentVisible()) {
     readAgain();
     showOutdated(key, TEXTS[name]);
+    await reloadHistory();
   } else if (name === "put") {
     await readAgain();
     if (isCurrentVisible() && isShown()) showAtValue("none", `${TEXTS.put} This is its new value.`);

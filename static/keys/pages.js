@@ -131,7 +131,8 @@ async function search({ folder, refreshes }, list) {
 }
 
 function entriesOf(response) {
-  const items = response.items.map((item) => ({ name: item.key, isFolder: false, size: item.size_bytes, value: item.value }));
+  const tieOf = ({ lock, lease }) => (lock ? "lock" : lease ? "leased" : "");
+  const items = response.items.map((item) => ({ name: item.key, isFolder: false, size: item.size_bytes, value: item.value, tie: tieOf(item) }));
   const folders = (response.prefixes ?? []).map(({ prefix, count }) => ({ name: prefix, isFolder: true, count }));
   return [...items, ...folders].sort((one, other) => compareKeys(one.name, other.name));
 }

@@ -37,7 +37,7 @@ export function showRow(row, { page, entry, position }, state) {
   const [, name, value, note] = row.children;
   showName(name, entry, folder);
   showText(value, shortValue(entry));
-  setText(note, entry.isFolder ? count(entry.count) : shortSize(entry.size));
+  setText(note, entry.isFolder ? count(entry.count) : keyNote(entry));
   row.setAttribute("aria-level", folder.depth + 1);
   row.setAttribute("aria-posinset", position);
   row.setAttribute("aria-setsize", folder.complete ? folder.size : -1);
@@ -64,8 +64,12 @@ function shortValue({ value = "" }) {
   return value.replace(/\s*[\n\t]\s*/g, " ");
 }
 
+function keyNote({ tie, size }) {
+  return tie ? `${tie} · ${shortSize(size)}` : shortSize(size);
+}
+
 function description(entry, folder) {
   const label = spelledOut(rowLabel(entry, folder).text);
-  const note = entry.isFolder ? `folder, ${entry.count === 1 ? "1 key" : `${count(entry.count)} keys`}` : shortSize(entry.size);
+  const note = entry.isFolder ? `folder, ${entry.count === 1 ? "1 key" : `${count(entry.count)} keys`}` : keyNote(entry);
   return `${label}, ${note}`;
 }

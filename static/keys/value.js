@@ -4,8 +4,11 @@ import { $, onClick, setText } from "../dom.js";
 import { copyText, download, toBase64 } from "./copy.js";
 import { showExpiry } from "./expiry.js";
 import { editableText, formatsOf, present } from "./formats.js";
+import { showLastChange } from "./history.js";
 import { showKey, showText } from "./names.js";
 import { showPart } from "./panel.js";
+import { showTies } from "./ties.js";
+import { mayWrite, onRights, reaches } from "../rights.js";
 import { count, size } from "../text.js";
 
 const FORMATS = ["text", "json", "hex"];
@@ -33,6 +36,15 @@ export function startValue(showMessage) {
     else copy(formats.text, "Value copied.");
   });
   onClick("download", () => download(current.key, current.bytes));
+  onRights(offerActions);
+}
+
+/** Hides the buttons for what the token may not do with the current key. */
+function offerActions() {
+  if (current === null) return;
+  for (const id of ["edit", "delete", "edit-hint"]) $(id).hidden = !mayWrite(current.key);
+  for (const id of ["to-history", "no-value-history"]) $(id).hidden = !reaches(current.key);
+  $("no-value-action").hidden = $("no-value-action").textContent === "Create it" && !mayWrite(current.key);
 }
 
 export function currentItem() {
@@ -51,6 +63,11 @@ export function showValue(found) {
   setText("meta-created", count(found.created));
   setText("meta-version", count(found.version));
   setText("meta-size", size(found.bytes.length));
+  setText("meta-flags", found.flags ?? "");
+  $("meta-flags").parentNode.hidden = !found.flags;
+  showLastChange(found);
+  showTies(found);
+  offerActions();
   const isPossible = { text: formats.text !== null, json: formats.isJson, hex: true };
   for (const format of FORMATS) $(`as-${format}`).disabled = !isPossible[format];
   const format = keepsFormat && isPossible[chosen] ? chosen : formats.best;
@@ -80,6 +97,7 @@ export function showNoValue(key, text, action) {
   showKey($("no-value-title"), key);
   setText("no-value-text", text);
   setText("no-value-action", action);
+  offerActions();
   showPart("no-value");
 }
 

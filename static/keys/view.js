@@ -2,18 +2,22 @@
 
 import { setStaleReads } from "../api.js";
 import { $, onClick, setText } from "../dom.js";
-import { confirmDiscard } from "./dialogs.js";
+import { confirmDiscard, startDialogs } from "./dialogs.js";
 import { closeEditor, editedKey, editNew, editValue, isDirty, showEditor, startEditor } from "./editor.js";
 import { readAll, startFollowing } from "./following.js";
+import { showHistory, startHistory } from "./history.js";
 import { linkedKey, linkTo } from "./link.js";
 import { showAtValue, startMessages } from "./messages.js";
 import { isLocked, showSide, startPanel } from "./panel.js";
-import { openKey, read, readIfOutdated, stopReading } from "./reading.js";
+import { openKey, read, readAgain, readIfOutdated, stopReading } from "./reading.js";
 import { moveScopeTo } from "./scope.js";
 import { search, showAge, showResult, showTreeError, startSearch } from "./search.js";
+import { startTies } from "./ties.js";
 import { activePrefix, focusTree, reveal, startTree } from "./tree.js";
+import { refreshFor } from "./updates.js";
 import { currentItem, showCurrent, showNoKey, startValue } from "./value.js";
 import { save, startWriting } from "./writing.js";
+import { ownPrefixes, reaches } from "../rights.js";
 
 export function startKeys() {
   startMessages();
@@ -23,7 +27,12 @@ export function startKeys() {
   startValue(showAtValue);
   startEditor({ onSave: save, onCancel: cancel });
   startWriting();
+  startDialogs();
+  startTies();
+  startHistory({ onBack: leaveHistory, onWritten: onPutBack });
   startFollowing();
+  onClick("to-history", openHistory);
+  onClick("no-value-history", openHistory);
   onClick("new-key", () => create(activePrefix()));
   onClick("create-first", () => create(""));
   onClick("edit", edit);
@@ -96,7 +105,24 @@ async function create(prefix) {
   stopReading();
   showAtValue("none", "");
   showSide("panel");
-  editNew(prefix);
+  editNew(reaches(prefix) ? prefix : ownPrefixes()[0]);
+}
+
+function openHistory() {
+  stopReading();
+  showHistory(currentItem().key);
+}
+
+function leaveHistory() {
+  showAtValue("none", "");
+  showCurrent();
+  readIfOutdated();
+  $(currentItem().bytes === undefined ? "no-value-history" : "to-history").focus();
+}
+
+function onPutBack(key) {
+  refreshFor(key);
+  readAgain();
 }
 
 function edit() {

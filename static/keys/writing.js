@@ -3,9 +3,9 @@
 import { deleteKey, isOutcomeUnknown, isRequestError, putKey, readKey } from "../api.js";
 import { $, onClick } from "../dom.js";
 import { showConflict, startConflict } from "./conflict.js";
-import { confirmDelete } from "./dialogs.js";
+import { confirmDelete, enteredNote } from "./dialogs.js";
 import { closeEditor, editedItem, editedKey, isUnchanged, showEditor } from "./editor.js";
-import { ttlFor } from "./expiry.js";
+import { expires, extrasFor } from "./expiry.js";
 import { linkTo } from "./link.js";
 import { isConflict, isNotFound, readFailure, showAtValue, writeFailure } from "./messages.js";
 import { currentStep, focusInPanel, inThisStep, isLocked, lockDuring, nextStep } from "./panel.js";
@@ -86,22 +86,35 @@ async function put(mine, base) {
   };
   await write({ ...mine, advice: "It is safe to save again. Nothing is written twice.", repeat }, async () => {
     showAtValue("none", "Saving…");
-    const ttlMs = ttlFor(mine, base);
-    const expiresAt = ttlMs === null ? null : Date.now() + ttlMs;
+    const extras = extrasFor(mine, base);
+    const expiresAt = extras.ttlMs === null ? null : Date.now() + extras.ttlMs;
     let result;
     try {
-      result = await putKey(mine.key, mine.bytes, base === null ? null : base.revision, ttlMs);
+      result = await send(mine, base, extras);
     } catch (error) {
       if (!isConflict(error)) throw error;
       return handleConflict(mine, "Not saved: nothing was overwritten.");
     }
-    onSaved({ ...mine, expiresAt }, base, result);
+    onSaved({ ...mine, ...extras, expiresAt }, base, result);
   });
 }
 
-function onSaved({ key, bytes, expiresAt }, base, { revision, created }) {
+/** Writes a key with these `extrasFor`. */
+async function send({ key, bytes, note, keepsExpiry }, base, { ttlMs, lease, lock, flags }) {
+  const sendWith = (options) => putKey(key, bytes, base === null ? null : base.revision, options, note);
+  if (!keepsExpiry || !expires(base)) return sendWith({ ttlMs, keep: flags && "flags" });
+  try {
+    return await sendWith({ keep: "all" });
+  } catch (error) {
+    // During an upgrade, the cluster does not know `keep` yet. A TTL or a lease can be given again, but a lock or flags would be lost.
+    if (error.code !== "upgrade_needed" || lock || flags) throw error;
+    return sendWith({ ttlMs, lease });
+  }
+}
+
+function onSaved({ key, bytes, expiresAt, lease, lock, flags }, base, { revision, created }) {
   const history = created ? { created: revision, version: 1 } : { created: base.created, version: base.version + 1 };
-  const saved = { key, bytes, revision, expiresAt, ...history };
+  const saved = { key, bytes, revision, expiresAt, lease, lock, flags, ...history };
   unknownWrites.delete(key);
   refreshAfter([{ key, revision, isUpdate: !created }]);
   showStored(saved);
@@ -130,7 +143,7 @@ async function handleConflict(mine, message) {
   const stored = await readStored(mine.key, "Not saved");
   if (stored === undefined) return;
   // There is no conflict if the node already has our value, with the expiry that we chose.
-  const expiresAsChosen = mine.ttlMs === null ? stored?.expiresAt === null : stored?.expiresAt && mayBeOwn(mine.key, stored);
+  const expiresAsChosen = mine.ttlMs === null ? !expires(stored) : stored?.expiresAt && mayBeOwn(mine.key, stored);
   if (stored !== null && isEqual(stored.bytes, mine.bytes) && (mine.keepsExpiry || expiresAsChosen)) {
     showStored(stored);
     return showAtValue("ok", `This value is already stored, at revision ${count(stored.revision)}.`);
@@ -158,7 +171,7 @@ function isEqual(one, other) {
 
 async function overwrite() {
   await withEdited((mine) => {
-    if (theirs !== null || !mine.keepsExpiry || !mine.base?.expiresAt) return put(mine, theirs);
+    if (theirs !== null || !mine.keepsExpiry || !expires(mine.base)) return put(mine, theirs);
     showEditor();
     $("expiry").focus();
     showAtValue("warn", "This key is gone, so it has no expiry to keep. Choose when the new one expires.");
@@ -185,7 +198,7 @@ async function remove(item) {
   const { key, revision } = item;
   stopReading();
   const isCurrent = currentStep();
-  if (!(await confirmDelete(key, revision))) {
+  if (!(await confirmDelete(item))) {
     if (isCurrent()) showAtValue("none", "Not deleted.");
     return readIfOutdated();
   }
@@ -193,7 +206,7 @@ async function remove(item) {
     showAtValue("none", "Deleting…");
     let result;
     try {
-      result = await deleteKey(key, revision);
+      result = await deleteKey(key, revision, enteredNote());
     } catch (error) {
       if (!isConflict(error)) throw error;
       return handleFailedDelete(key);

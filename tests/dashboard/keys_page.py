@@ -190,6 +190,20 @@ class KeysPage:
     async def value(self) -> str:
         return await self.page.text("value-text")
 
+    async def choose_expiry(self, choice: str, time: str = "") -> None:
+        await self.page.evaluate(
+            f"""(() => {{
+                document.getElementById("expiry").value = {json.dumps(choice)};
+                document.getElementById("expiry").dispatchEvent(new Event("change"));
+            }})()"""
+        )
+        await self.page.fill("ttl", time)
+
+    async def enter_token(self, token: str) -> None:
+        await self.page.evaluate("document.getElementById('token-box').open = true")
+        await self.page.fill("token", token)
+        await self.page.press("Enter")
+
     async def forget_token(self) -> None:
         await self.page.click_on("document.querySelector('#token-box summary')")
         await self.page.click("token-forget")

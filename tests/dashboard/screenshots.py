@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import tempfile
 from pathlib import Path
+from urllib.parse import quote
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, ensureDeferred
@@ -31,8 +32,8 @@ TRAFFIC_S = 300
 SETTLE_S = 0.5
 """After a change of colours: transitions take 0.2 s, and the plots are drawn again."""
 
-SHOWN_KEY = "users/ada"
-SHOWN_NAME = "grace"
+SHOWN_KEY = "config/database"
+SHOWN_NAME = "checkout"
 """Another key in the same folder. The tree opens the folder by itself."""
 VALUES = {
     "config/checkout/currency": "EUR",
@@ -43,10 +44,17 @@ VALUES = {
     "locks/nightly-backup": "node2",
     "queues/mail/last-sent": "2026-03-14T09:26:53Z",
     "queues/mail/pending": "17",
-    SHOWN_KEY: '{"name": "Ada Lovelace", "email": "ada@example.org", "roles": ["admin", "editor"], "logins": 42}',
+    "users/ada": '{"name": "Ada Lovelace", "email": "ada@example.org", "roles": ["admin", "editor"], "logins": 42}',
     "users/edsger": '{"name": "Edsger Dijkstra", "email": "edsger@example.org", "roles": ["reader"], "logins": 7}',
     "users/grace": '{"name": "Grace Hopper", "email": "grace@example.org", "roles": ["editor"], "logins": 128}',
 }
+CHANGES = (
+    ('{"host": "db1", "port": 5432, "pool": 10, "tls": false}', "first settings"),
+    ('{"host": "db1", "port": 5432, "pool": 10, "tls": true}', "encrypt connections"),
+    ('{"host": "db2", "port": 5432, "pool": 25, "tls": true}', "db1 is full"),
+    ('{"host": "db2", "port": 5432, "pool": 250, "tls": true}', "more connections for the sale"),
+)
+"""The versions of SHOWN_KEY, with their notes."""
 
 
 def shipped_cluster(cluster: Cluster) -> None:
@@ -84,11 +92,16 @@ async def take_all(browser: Browser, cluster: Cluster) -> None:
         cluster.admin(leader, "/raft/transfer", node_id=successor)  # The plots mark the election.
         await pause(TRAFFIC_S * 0.4)
         await take(page, "cluster", await page.evaluate(CLUSTER_END))
+    for value, note in CHANGES:
+        cluster.members[successor].ask("PUT", f"/kv/{SHOWN_KEY}", value.encode(), Minicloud_Note=quote(note))
     keys = KeysPage(page)
     await keys.select(SHOWN_KEY)
     await page.until(f"document.getElementById('tree').innerText.includes({SHOWN_NAME!r})")
     await keys.tree_loaded()
     await page.until(FOLLOWING)
+    await page.click("to-history")
+    await page.click_on("document.getElementById('versions').children[1]")
+    await page.until("!document.getElementById('put-back').hidden")
     await take(page, "keys", KEYS_HEIGHT_PX)
 
 

@@ -31,19 +31,13 @@ def send(cluster: Cluster, method: str, path: str, body: bytes = b"") -> dict:
     return json.loads(response.body)
 
 
-async def enter(keys: KeysPage, token: str) -> None:
-    await keys.page.evaluate("document.getElementById('token-box').open = true")
-    await keys.page.fill("token", token)
-    await keys.page.press("Enter")
-
-
 async def open_with(browser: Browser, cluster: Cluster, **fields: object) -> KeysPage:
     token = send(cluster, "POST", "/tokens", json.dumps(fields).encode())["token"]
     url = dashboard_url(cluster, cluster.others(cluster.leader())[0]).removesuffix("#cluster")
     keys = await KeysPage.open_at(browser, url)
-    keys.page.expect_errors("status of 401", "status of 403")
+    keys.page.expect_errors("status of 401")
     await keys.page.until_text("tree-message", "needs the cluster's token")
-    await enter(keys, token)
+    await keys.enter_token(token)
     return keys
 
 
@@ -57,6 +51,7 @@ async def test_a_prefix_token_browses_searches_and_follows_each_of_its_prefixes(
 ) -> None:
     keys = await open_with(browser, cluster, name="shop", prefixes=["shop/", "<b>/"])
     page = keys.page
+    page.expect_errors("status of 403")
     await until_rows(keys, "apple", "pear")
     await page.until(FOLLOWING)
     assert await page.text("keys-scope-text") == "The token “shop” may read and write only keys that begin with"
@@ -84,18 +79,18 @@ async def test_a_prefix_token_browses_searches_and_follows_each_of_its_prefixes(
     await page.until_text("tree-count", "1 key begins with")
     await page.fill("search", "")
 
-    await enter(keys, TOKEN)
+    await keys.enter_token(TOKEN)
     await until_rows(keys, "<b>/", "bank/", "shop/")
     assert await page.evaluate("document.getElementById('keys-scope').hidden")
 
 
 @pytest_twisted.ensureDeferred
-async def test_a_read_only_token_is_told_what_it_may_not_do_and_that_it_was_revoked(
+async def test_a_read_only_token_cannot_create_keys_and_is_told_that_it_was_revoked(
     browser: Browser, cluster: Cluster
 ) -> None:
     keys = await open_with(browser, cluster, name="audit", read_only=True)
     await until_rows(keys, "<b>/", "bank/", "shop/")
     await keys.page.until(FOLLOWING)
-    await keys.create("new", "v", "The token 'audit' may not write the key 'new': it is read-only.")
+    await keys.page.until("!document.getElementById('new-key').checkVisibility()")
     send(cluster, "DELETE", "/tokens/audit")
     await keys.page.until_text("tree-message", "The node rejected this token")

@@ -23,7 +23,7 @@ FOCUS = """((one) => {
 })(document.activeElement)"""
 """The name of the focused element, whether the focus is visible, and whether the element is. A transparent field counts as its label."""
 
-HEAD = ["skip", "to-cluster", "to-keys", "summary"]
+HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "summary"]
 DETAILS = ["Details of node1", "Details of node2", "Details of node3"]
 CARDS = [
     DETAILS[0],
@@ -41,7 +41,7 @@ CARDS = [
 CLUSTER = [*HEAD, "add", *DETAILS, "changes-box"]
 CLUSTER_WITH_DETAILS = [*HEAD, "add", *CARDS, "changes-box"]
 TREE = ["new-key", "search", "anywhere", "refresh", "k1, 1 B"]
-VALUE = ["copy-key", "as-text", "copy-value", "download", "value-text", "edit", "delete"]
+VALUE = ["copy-key", "as-text", "copy-value", "download", "value-text", "edit", "delete", "to-history"]
 SIZES = [(1280, 900), (390, 700), (320, 700)]
 """In CSS pixels: a desktop, a phone, and the smallest required size (WCAG 2, section 1.4.10)."""
 

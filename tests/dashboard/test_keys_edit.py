@@ -114,6 +114,8 @@ async def test_an_empty_value_can_be_saved_with_the_keyboard(browser: Browser, n
     await keys.page.press("Tab")
     assert await keys.page.focused() == "expiry"
     await keys.page.press("Tab")
+    assert await keys.page.focused() == "note"
+    await keys.page.press("Tab")
     assert await keys.page.focused() == "save"
     await keys.page.press("Enter")
     await keys.message("Created")

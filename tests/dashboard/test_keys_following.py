@@ -1,6 +1,5 @@
 """The Keys view follows changes by itself, and never loses what the user has typed."""
 
-import json
 from collections.abc import Callable
 
 import pytest
@@ -8,6 +7,7 @@ import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.task import deferLater
 
+from minicloud.node.errors import UpgradeNeeded
 from tests.dashboard.browser import GONE, Browser
 from tests.dashboard.cluster_page import LIVE, hide
 from tests.dashboard.fake_nodes import FakeNodes
@@ -168,7 +168,7 @@ async def test_a_late_failure_is_not_shown_if_the_tree_is_loaded_again(browser: 
     await keys.page.click("refresh")
     await requests.replace("path.includes('keys_only') && !window.once ? (window.once = Response.error()) : null")
     await requests.release()
-    assert len(await requests.sent("keys_only")) == 2
+    assert len(await requests.sent("values_up_to")) == 2
     assert await keys.page.text("tree-message") == ""
 
 
@@ -219,35 +219,26 @@ async def test_saving_keeps_the_time_that_a_key_has_left(browser: Browser, nodes
     nodes.put("session", b"ann", ttl_ms=30_000)
     keys = await KeysPage.open_key(browser, nodes, "session")
     await keys.page.until(f"/^2\\d s$/.test({TIME_LEFT})")
+    started = nodes.record("session").ttl_revision
     await keys.edit("bob")
-    assert 20_000 < nodes.record("session").ttl_ms < 30_000
+    assert (nodes.record("session").ttl_ms, nodes.record("session").ttl_revision) == (30_000, started)
     await keys.page.until(f"/^2\\d s$/.test({TIME_LEFT})")
     await keys.page.click("edit")
-    await choose_expiry(keys, "never")
+    await keys.choose_expiry("never")
     assert await keys.page.text("expiry-hint") == "It becomes permanent."
     await keys.click("save", "Saved")
     assert nodes.record("session").ttl_ms == 0
     assert not await keys.page.evaluate("document.getElementById('expires-in').checkVisibility()")
 
 
-async def choose_expiry(keys: KeysPage, choice: str, time: str = "") -> None:
-    await keys.page.evaluate(
-        f"""(() => {{
-            document.getElementById("expiry").value = {json.dumps(choice)};
-            document.getElementById("expiry").dispatchEvent(new Event("change"));
-        }})()"""
-    )
-    await keys.page.fill("ttl", time)
-
-
 @pytest_twisted.ensureDeferred
 async def test_a_new_key_can_expire(browser: Browser, nodes: FakeNodes) -> None:
     keys = await KeysPage.open(browser, nodes)
     await keys.begin_new("session", "ann")
-    await choose_expiry(keys, "after", "soon")
+    await keys.choose_expiry("after", "soon")
     await keys.click("save", "Enter the time until the key expires, such as 30s, 5m or 2h.")
     assert await keys.page.focused() == "ttl"
-    await choose_expiry(keys, "after", "1d5m30S")
+    await keys.choose_expiry("after", "1d5m30S")
     await keys.click("save", "Created")
     assert nodes.record("session").ttl_ms == 86_730_000
 
@@ -262,7 +253,7 @@ async def test_an_expired_key_is_not_created_again_as_a_permanent_one(browser: B
     await keys.click("save", "Not saved")
     await keys.click("overwrite", "This key is gone, so it has no expiry to keep.")
     assert nodes.record("session") is None
-    await choose_expiry(keys, "after", "10s")
+    await keys.choose_expiry("after", "10s")
     await keys.click("save", "Not saved")
     await keys.click("overwrite", "Created")
     assert nodes.record("session").ttl_ms == 10_000
@@ -274,7 +265,7 @@ async def test_a_chosen_expiry_is_not_lost_if_another_client_renews_the_key(brow
     keys = await KeysPage.open_key(browser, nodes, "session")
     keys.page.expect_errors("status of 412")
     await keys.page.click("edit")
-    await choose_expiry(keys, "after", "5m")
+    await keys.choose_expiry("after", "5m")
     nodes.put("session", b"ann", ttl_ms=30_000)
     await keys.click("save", "Not saved")
     await keys.click("overwrite", "Saved")
@@ -288,5 +279,7 @@ async def test_the_time_that_a_key_has_left_passes_while_the_machine_sleeps(brow
     await keys.page.click("edit")
     await keys.page.evaluate("Date.now = ((now) => () => now() + 240_000)(Date.now)")  # performance.now() stands still.
     await keys.page.fill("value", "bob")
+    nodes.cluster.nodes["node1"].script.append(UpgradeNeeded())  # So the page must send the time that is left.
+    keys.page.expect_errors("status of 503")
     await keys.click("save", "Saved")
-    assert nodes.record("session").ttl_ms < 60_000
+    assert 0 < nodes.record("session").ttl_ms < 60_000

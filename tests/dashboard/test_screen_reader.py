@@ -101,5 +101,12 @@ async def test_keys_work_with_a_screen_reader(browser: Browser, nodes: FakeNodes
     await page.click("delete")
     await assert_dialog(page, "question", "Delete this key?", "Cancel", "Delete")
     await keys.answer("no")
+    await page.click("to-history")
+    await page.until("!document.getElementById('version-box').hidden")
+    await assert_readable(page, "What this version changed", "Download")
     await keys.begin_new("", "")
-    await assert_readable(page, "Key", "Value")
+    await assert_readable(page, "Key", "Value", "Note")
+    for view in ("recent", "locks"):
+        await page.click(f"to-{view}")
+        await page.until(f"!document.getElementById('{view}').hidden")
+        await assert_readable(page, "Prefix", announced=(f"{view}-message",))

@@ -1,0 +1,64 @@
+// Says that a key is a lock or has a lease, who holds it, and who waits.
+
+import { isRequestError, listLocks } from "../api.js";
+import { $ } from "../dom.js";
+import { showText } from "./names.js";
+import { count } from "../text.js";
+
+/** A watch does not report waiters, so they are read again at this interval. */
+const WAITERS_MS = 3000;
+
+/** The key in the value view. Its `queue` is its item of /locks, if it has one. */
+let shown = null;
+
+export function startTies() {
+  setInterval(() => shown !== null && isLock(shown) && !document.hidden && $("ties").offsetParent && readQueue(shown), WAITERS_MS);
+}
+
+export function showTies(item) {
+  shown = item;
+  showText($("ties"), tiesOf(item));
+  if (item.lease || item.expiresAt) readQueue(item);
+}
+
+async function readQueue(item) {
+  try {
+    const [first] = (await listLocks({ prefix: item.key, limit: 1, stale: true })).locks;
+    item.queue = first?.key === item.key ? first : undefined;
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+  }
+  if (item === shown) showText($("ties"), tiesOf(item));
+}
+
+export function isLock(item) {
+  return Boolean(item.lock || item.queue);
+}
+
+function tiesOf(item) {
+  if (!isLock(item)) return item.lease ? `This key is on lease ${item.lease}. It is deleted when that lease ends.` : "";
+  const holder = item.queue ? `, held by ${holderOf(item.queue)}` : "";
+  return `This key is a lock${holder}.${item.queue?.waiter_count ? ` Waiting: ${waitersOf(item.queue)}.` : ""}`;
+}
+
+/** Returns what the user must know before saving or deleting a key. Empty for an ordinary key. */
+export function warningFor(item, isDelete) {
+  if (isLock(item)) {
+    const effect = isDelete ? "Another client can then take it, while the holder may still be working." : "The holder keeps it, but may rely on its value.";
+    return `${tiesOf(item)} ${effect}`;
+  }
+  return item.lease ? `This key is on lease ${item.lease}. The program that renews the lease may rely on it, or write it again.` : "";
+}
+
+/** `lock` is an item of /locks. */
+export function holderOf({ holder, lease, owner }) {
+  if (holder === null) return "nobody";
+  const session = lease === null ? [] : [`session ${lease}${owner === null ? "" : ` of ${owner}`}`];
+  return [...(holder === "" ? [] : [`“${holder}”`]), ...session].join(", ") || "a client";
+}
+
+/** "3 (shop, billing)". The names are those of tokens. */
+export function waitersOf({ waiter_count: total, waiters }) {
+  const names = [...new Set(waiters.map(({ owner }) => owner ?? "(admin)"))];
+  return waiters.some(({ owner }) => owner !== null) ? `${count(total)} (${names.join(", ")})` : count(total);
+}

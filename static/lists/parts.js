@@ -1,0 +1,66 @@
+// What the lists share: the prefix field with a button for each prefix of the token, and the parts of rows.
+
+import { $, element } from "../dom.js";
+import { showKey, showText, spelledOut } from "../keys/names.js";
+import { onRights, ownPrefixes, reaches } from "../rights.js";
+
+/**
+ * Calls `onChange()` when the view appears or disappears, and when its prefix or the token changes. The first call waits for the rights.
+ * Returns a function that returns the prefix.
+ */
+export function startPrefix(view, onChange) {
+  const field = $(`${view}-prefix`);
+  let [prefix, typed] = [null, ""];
+  let wasHidden = $(view).hidden;
+  const use = (text) => {
+    prefix = field.value = text;
+    onChange();
+  };
+  field.form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    if (field.value !== prefix) typed = field.value;
+    use(field.value);
+  });
+  addEventListener("hashchange", () => {
+    if (prefix !== null && wasHidden !== $(view).hidden) onChange();
+    wasHidden = $(view).hidden;
+  });
+  onRights(() => {
+    const buttons = ownPrefixes().map((each) => smallButton(spelledOut(each), () => use(each)));
+    $(`${view}-prefixes`).replaceChildren(...(buttons.length > 0 ? ["The token reaches", ...buttons] : []));
+    use(reaches(typed) ? typed : ownPrefixes()[0]);
+  });
+  return () => prefix;
+}
+
+export function smallButton(text, act) {
+  const button = Object.assign(element("button", "quiet small", text), { type: "button" });
+  button.addEventListener("click", act);
+  return button;
+}
+
+/** A button in a row. Screen readers also get `name`, which tells the rows apart. */
+export function rowButton(text, name, act) {
+  const button = smallButton(`${text}…`, act);
+  button.setAttribute("aria-label", `${text}: ${spelledOut(name)}`);
+  return button;
+}
+
+export function keyLink(key) {
+  const link = Object.assign(element("a", "key-link"), { href: `#keys/${encodeURIComponent(key)}` });
+  showKey(link, key);
+  return link;
+}
+
+/** Returns a row for the table with this body. Each cell is an element or a text. On a small screen, a cell shows its column's name. */
+export function tableRow(body, ...cells) {
+  const heads = body.parentNode.tHead.rows[0].cells;
+  const cell = (content, index) => {
+    const made = element("td", heads[index].className);
+    made.dataset.label = heads[index].textContent;
+    if (typeof content === "string") showText(made, content);
+    else made.append(content);
+    return made;
+  };
+  return element("tr", "", ...cells.map(cell));
+}

@@ -1,0 +1,68 @@
+// What the token may do, so that the page offers nothing else. Without a valid token it offers everything, and asks for one when needed.
+
+import { getJson, isRequestError, READ_TIMEOUT_MS, token } from "./api.js";
+import { $, onClick } from "./dom.js";
+
+const RETRY_MS = 5000;
+const UNKNOWN = { role: "none", prefixes: [] };
+
+/** The response of /rights. */
+let current = UNKNOWN;
+let retryTimer = 0;
+const listeners = [];
+
+export function startRights() {
+  // Deferred, so that the listeners in token.js store the token first.
+  const reload = () => queueMicrotask(load);
+  $("token-form").addEventListener("submit", reload);
+  onClick("token-forget", reload);
+  load();
+}
+
+async function load() {
+  const sent = token.get();
+  let found = UNKNOWN;
+  clearTimeout(retryTimer);
+  try {
+    found = await getJson("rights", AbortSignal.timeout(READ_TIMEOUT_MS));
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    if (!(error.status < 500)) retryTimer = setTimeout(load, RETRY_MS);
+  }
+  if (token.get() !== sent) return;
+  current = found;
+  // base.css hides the classes "for-admin" and "for-writers" accordingly.
+  document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";
+  listeners.forEach((listener) => listener());
+}
+
+/** Calls `listener()` whenever the rights were read. */
+export function onRights(listener) {
+  listeners.push(listener);
+}
+
+function isLimited() {
+  return current.role === "application";
+}
+
+/** Returns the prefixes of the token; none if it reaches all keys. */
+export function ownPrefixes() {
+  return current.prefixes;
+}
+
+export function reaches(key) {
+  return current.prefixes.length === 0 || current.prefixes.some((prefix) => key.startsWith(prefix));
+}
+
+export function mayWrite(key) {
+  return !isLimited() || (!current.read_only && reaches(key));
+}
+
+export function mayEndLease(owner) {
+  return !isLimited() || (!current.read_only && owner === current.owner);
+}
+
+/** Whether the node will show the past of a key without asking for a token. */
+export function knowsPastOf(key) {
+  return current.role !== "none" && reaches(key);
+}

@@ -1,0 +1,222 @@
+"""The past of keys, locks and leases, and what a token is offered. One real node with a token serves all tests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+import pytest_twisted
+
+from tests.dashboard.browser import Browser, Page
+from tests.dashboard.keys_page import KeysPage
+from tests.support.cluster import Node, nodes_in
+
+TOKEN = "a-secret-of-this-test"
+MARKUP = "<img src=x> 100% ü"
+FLAGS = 2**64 - 1
+
+
+@pytest.fixture(scope="module")
+def node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with nodes_in(tmp_path_factory.mktemp("node")) as nodes:
+        yield nodes.add("solo", bootstrap_expect=1, auth_token=TOKEN).start().wait_ready()
+
+
+def send(node: Node, method: str, path: str, body: bytes = b"", token: str = TOKEN, **headers: str) -> Any:
+    return json.loads(node.ask(method, path, body, Authorization=f"Bearer {token}", **headers).body)
+
+
+def stored(node: Node, key: str) -> dict:
+    return send(node, "GET", f"/kv/{key}?format=json")
+
+
+def new_token(node: Node, **fields: object) -> str:
+    return send(node, "POST", "/tokens", json.dumps(fields).encode(), Content_Type="application/json")["token"]
+
+
+async def open_view(browser: Browser, node: Node, view: str, token: str = TOKEN) -> KeysPage:
+    keys = KeysPage(await browser.open(f"http://127.0.0.1:{node.http_port}/dashboard#cluster", height=760))
+    if token:
+        await keys.enter_token(token)
+    await keys.page.evaluate(f"location.hash = {json.dumps(view)}")
+    return keys
+
+
+def labelled(label: str) -> str:
+    return f"[...document.querySelectorAll('button')].find((one) => one.ariaLabel === {json.dumps(label)})"
+
+
+async def until_diff(page: Page, table: str, *lines: str) -> None:
+    cells = f"[...document.querySelectorAll('#{table} .differs .line')].map((cell) => cell.textContent)"
+    await page.until(f"JSON.stringify({cells}) === JSON.stringify({json.dumps(lines)})")
+
+
+async def choose_version(page: Page, index: int) -> None:
+    await page.click_on(f"document.getElementById('versions').children[{index}]")
+
+
+async def offered(page: Page, *ids: str) -> list[str]:
+    return await page.evaluate(f"{json.dumps(ids)}.filter((id) => document.getElementById(id).checkVisibility())")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_version_is_compared_and_put_back_unless_the_key_changes_meanwhile(
+    browser: Browser, node: Node
+) -> None:
+    for value in (b"\xff\x00", b"x" * 300_000, b"one"):
+        send(node, "PUT", "/kv/db", value)
+    keys = await open_view(browser, node, "keys/db")
+    page = keys.page
+    await keys.begin_edit("two")
+    await page.fill("note", MARKUP)
+    await keys.click("save", "Saved")
+    await page.until_text("last-change", f"“{MARKUP}”")
+    assert "by (admin) at" in await page.text("last-change")
+    await page.click("to-history")
+    await until_diff(page, "version-diff", "one", "two")
+    assert await offered(page, "put-back") == []
+    await choose_version(page, 2)
+    await until_diff(page, "version-diff", "2 bytes", "293.0 KiB (300,000 bytes)")
+
+    await choose_version(page, 3)
+    await until_diff(page, "version-diff", "", "2 bytes")
+    await page.click("put-back")
+    await until_diff(page, "question-diff", "3 bytes", "2 bytes")
+    send(node, "PUT", "/kv/db", b"three")
+    page.expect_errors("status of 409")
+    await keys.answer("yes")
+    await page.until("document.getElementById('value-message').dataset.level === 'bad'")
+    assert stored(node, "db")["value"] == "three"
+
+    await page.until("document.getElementById('versions').children.length === 5")
+    await page.click("put-back")
+    await until_diff(page, "question-diff", "5 bytes", "2 bytes")
+    await page.fill("question-note", "back")
+    await page.press("Enter")
+    await keys.message("Put back at revision")
+    newest = send(node, "GET", "/history/db")["versions"][0]
+    assert (newest["value_base64"], newest["note"]) == ("/wA=", "back")
+    await page.click("history-back")
+    await page.until_text("value-text", "ff 00")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_changes_need_a_token_and_bring_a_deleted_key_back(browser: Browser, node: Node) -> None:
+    path = f"/kv/{quote(MARKUP)}"
+    send(node, "PUT", path, MARKUP.encode())
+    send(node, "DELETE", path, Minicloud_Note=quote(f"by mistake {MARKUP}"))
+    keys = await open_view(browser, node, "recent", token="")
+    page = keys.page
+    page.expect_errors("status of 401")
+    await keys.message("This needs the cluster's token", "recent-message")
+    await keys.enter_token(TOKEN)
+    await page.until_text("recent-rows", f"(admin){MARKUP}deletedby mistake {MARKUP}")
+    await page.click_on(labelled(f"Bring back: {MARKUP}"))
+    await until_diff(page, "question-diff", "", MARKUP)
+    await keys.answer("yes")
+    await page.until(labelled(f"Undo: {MARKUP}"))
+    assert stored(node, quote(MARKUP))["value"] == MARKUP
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_past_that_is_not_kept_is_said_to_be_so(browser: Browser, node: Node) -> None:
+    send(node, "PUT", "/history-rules?prefix=logs/&versions=0")
+    for value in (b"one", b"two"):
+        send(node, "PUT", "/kv/logs/a", value)
+    keys = await open_view(browser, node, "keys/logs/a")
+    await keys.page.click("to-history")
+    await keys.page.until("/^No .* kept/.test(document.getElementById('history-hint').textContent)")
+    await keys.page.click("to-recent")
+    keys.page.expect_errors("status of 410")
+    await keys.page.click_on(labelled("Undo: logs/a"))
+    await keys.page.until_text("recent-message", "is not known")
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_edit_keeps_the_lease_and_the_flags(browser: Browser, node: Node) -> None:
+    lease = send(node, "POST", "/leases?ttl=1h&name=web")["id"]
+    for key in ("web1", "web2"):
+        send(node, "PUT", f"/kv/{key}?lease={lease}", b"old")
+    send(node, "PUT", f"/v1/kv/web1?flags={FLAGS}", b"old")
+    keys = await open_view(browser, node, "keys/web1")
+    page = keys.page
+    for value in ("new", "newer"):
+        await keys.begin_edit(value)
+        assert f"on lease {lease}" in await page.text("editor-warning")
+        await keys.click("save", "Saved")
+        assert [stored(node, "web1").get(field) for field in ("value", "lease", "flags")] == [value, lease, FLAGS]
+    assert await page.text("meta-flags") == str(FLAGS)
+    await page.until_text("tree", "leased")
+    await page.click("edit")
+    await keys.choose_expiry("never")
+    await keys.click("save", "Saved")
+
+    await page.click("to-locks")
+    await page.click_on(labelled(f"End: lease {lease}"))
+    await page.until_text("question-text", "Its keys: web2.")
+    await keys.answer("yes")
+    await keys.message(f"Lease {lease} has ended", "locks-message")
+    assert (stored(node, "web1")["flags"], stored(node, "web2")["code"]) == (FLAGS, "key_not_found")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_lock_is_shown_survives_an_edit_and_is_released_only_from_its_holder(
+    browser: Browser, node: Node
+) -> None:
+    fence = send(node, "POST", "/locks/job?ttl=1h", MARKUP.encode())["fence"]
+    worker = new_token(node, name="worker")
+    assert send(node, "POST", "/locks/job?ttl=1h&ticket=a&wait=0", b"bob", worker)["queued"]
+    keys = await open_view(browser, node, "keys/job")
+    page = keys.page
+    await page.until_text("ties", f"held by “{MARKUP}”. Waiting: 1 (worker).")
+    await keys.delete("Not deleted", answer="no")
+    assert "the holder may still be working" in await page.text("question-warning")
+    await keys.edit("ann")
+    assert stored(node, "job")["lock"]
+    send(node, "DELETE", "/locks/job?ticket=a")
+
+    await page.click("to-locks")
+    await page.click_on(labelled("Release: job"))
+    assert send(node, "DELETE", f"/kv/job?fence={fence}")["deleted"]
+    send(node, "POST", "/locks/job?ttl=1h", b"bob")
+    page.expect_errors("status of 412")
+    await keys.answer("yes")
+    await keys.message("Nothing was changed", "locks-message")
+    await page.until_text("locks-rows", "“bob”")
+    await page.click_on(labelled("Release: job"))
+    await keys.answer("yes")
+    await keys.message("The lock is released", "locks-message")
+    assert stored(node, "job")["code"] == "key_not_found"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: Node) -> None:
+    shop, audit = new_token(node, name="shop", prefixes=["shop/"]), new_token(node, name="audit", read_only=True)
+    for key in ("shop/a", "bank/a"):
+        send(node, "PUT", f"/kv/{key}", b"v")
+    own, other = (send(node, "POST", "/leases?ttl=1h", token=token)["id"] for token in (shop, TOKEN))
+    keys = await open_view(browser, node, "cluster", shop)
+    page, actions = keys.page, ("new-key", "edit", "delete", "to-history")
+    await page.until("!document.getElementById('add').checkVisibility()")
+    await keys.select("shop/a")
+    assert await offered(page, *actions) == list(actions)
+    await keys.select("bank/a")
+    assert await offered(page, *actions) == ["new-key"]
+    await page.click("to-recent")
+    await page.until(labelled("Undo: shop/a"))
+    assert "bank/a" not in await page.text("recent-rows")
+    await page.click("to-locks")
+    await page.until(labelled(f"End: lease {own}"))
+    assert str(other) in await page.text("leases-rows")
+    assert await page.evaluate("document.querySelectorAll('#leases-rows button').length") == 1
+
+    await keys.enter_token(audit)
+    await page.until("document.querySelector('#leases-rows button') === null")
+    await page.click("to-recent")
+    await page.until_text("recent-rows", "bank/a")
+    assert await page.evaluate("document.querySelector('#recent-rows button')") is None
+    await keys.select("shop/a")
+    assert await offered(page, *actions) == ["to-history"]
