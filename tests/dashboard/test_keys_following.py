@@ -162,11 +162,11 @@ async def test_a_late_failure_is_not_shown_if_the_tree_is_loaded_again(browser: 
     nodes.put("a")
     keys = await open_following(browser, nodes, "a")
     requests = await Requests.intercept(keys)
-    await requests.hold("path.includes('keys_only')")
+    await requests.hold("path.includes('values_up_to')")
     await keys.page.click("refresh")
     await requests.until_held()
     await keys.page.click("refresh")
-    await requests.replace("path.includes('keys_only') && !window.once ? (window.once = Response.error()) : null")
+    await requests.replace("path.includes('values_up_to') && !window.once ? (window.once = Response.error()) : null")
     await requests.release()
     assert len(await requests.sent("values_up_to")) == 2
     assert await keys.page.text("tree-message") == ""
