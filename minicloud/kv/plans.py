@@ -64,8 +64,13 @@ class EditPlan:
 
     @property
     def digest(self) -> str:
-        """The same for two plans of one step if they have the same edits. Empty for a longer plan."""
-        return self._digest.hexdigest() if self.is_one_step else ""
+        """The same for two plans of one step if they have the same edits. For a longer plan, it is ``skipped_digest``."""
+        return self._digest.hexdigest() if self.is_one_step else self.skipped_digest
+
+    @property
+    def skipped_digest(self) -> str:
+        """The same for two plans if they skip the same keys. ``newest`` does not notice that such a key has expired."""
+        return blake2b(encode(self.skipped), digest_size=_DIGEST_BYTES, person=b"skipped").hexdigest()
 
     def steps(self) -> Iterator[tuple[Edit, ...]]:
         """Yield the edits of each Rewrite."""

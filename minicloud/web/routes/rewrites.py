@@ -176,7 +176,7 @@ def _compare(site: Site, plan: EditPlan, shown: _Shown | None) -> None:
     if revision > shown.revision:
         record = site.node.store.get(key)
         raise Obstructed(Conflict(key, "changed", None if record is None else record.revision))
-    if shown.digest and shown.digest != plan.digest:
+    if shown.digest not in (plan.digest, plan.skipped_digest):
         raise Obstructed(Conflict("", "changed", None))
 
 

@@ -173,6 +173,18 @@ def test_a_large_undo_works_in_steps_and_can_be_repeated(world, monkeypatch, by_
     assert state(world) == dict.fromkeys(keys, b"v")
 
 
+@pytest.mark.parametrize("meanwhile", [Delete("app/changed"), Put("app/deleted", b"brief", ttl_ms=60_000)])
+def test_a_large_undo_leaves_alone_exactly_the_keys_that_were_shown_so(world, accident, monkeypatch, meanwhile):
+    monkeypatch.setattr(plans, "MAX_EDITS", 1)
+    world.put("app/changed?ttl=1h")
+    shown = undo(world, f"prefix=app/&at={accident}&dry_run").json
+    assert shown["skipped"] == ["app/changed"]
+    world.apply(meanwhile)
+    before = state(world)
+    assert undo(world, f"prefix=app/&at={accident}&if_plan={shown['plan']}").problem == "conflict"
+    assert state(world) == before
+
+
 @pytest.mark.parametrize("query", ["", "key=a&revision=1", "prefix=a", "revision=1&at=1", "key=a&if_plan=1", "key="])
 def test_an_undo_must_say_what_to_take_back(make_world, query):
     assert undo(make_world(), query).problem == "bad_parameter"
