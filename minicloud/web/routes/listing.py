@@ -293,7 +293,7 @@ def _list_earlier(
             raise _invalid_cursor()
         options, at = evolve(options, cursor=cursor), When(int(revision))
     keys, is_whole = options.keys, is_export or options.counts or options.delimiter
-    enough = inf if is_whole else MAX_SEARCHED_KEYS if options.contains else options.limit or DEFAULT_PAGE_ITEMS
+    enough = inf if is_whole else (options.limit or DEFAULT_PAGE_ITEMS) + (MAX_SEARCHED_KEYS if options.contains else 0)
 
     async def respond() -> Response:
         earlier = EarlierKeys(await resolve(site, request, at, options.prefix, is_prefix=True))

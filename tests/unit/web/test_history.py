@@ -8,6 +8,7 @@ import pytest
 from minicloud.kv import past_reads
 from minicloud.kv.commands import Edit, Rewrite
 from minicloud.web.moments import time_text
+from minicloud.web.routes import listing
 from tests.support.memory_http import parse_response
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
@@ -98,6 +99,18 @@ def test_a_listing_a_count_and_an_export_show_one_moment(world, monkeypatch):
     export = parse_response(connection.transport.value())
     assert [json.loads(line)["key"] for line in export.body.splitlines()] == keys
     assert export["Minicloud-Revision"] == str(at)
+
+
+def test_a_search_in_the_past_does_not_end_early_if_its_last_keys_match(world, monkeypatch):
+    monkeypatch.setattr(past_reads, "MAX_SEARCHED", 1)
+    monkeypatch.setattr(listing, "MAX_SEARCHED_KEYS", 2)
+    world.fill(["a", "bx", "cx", "d", "ex"])
+    found, cursor, at = [], "", world.revision()
+    while cursor is not None:
+        page = world.ask("GET", f"/kv?at={at}&contains=x&cursor={cursor}").json
+        found += [item["key"] for item in page["items"]]
+        cursor = page["next_cursor"]
+    assert found == ["bx", "cx", "ex"]
 
 
 def test_a_read_of_the_past_has_the_flags_of_then(world):
