@@ -31,8 +31,12 @@ HTTP, CLI, CLIENT, CONFIGS, METRICS = (
     f"docs/{page}.md" for page in ("http", "cloudctl", "python", "configuration", "monitoring")
 )
 EXAMPLES = [example for guide in document.GUIDES for example in document.examples(guide)]
+APPLIED = ("shop.yaml",)
+"""Files of an application's settings. The guide's own commands apply them."""
 CONFIG_FILES = [
-    example for example in EXAMPLES if example.block.language == "yaml" and example.block.mark not in ELSEWHERE
+    example
+    for example in EXAMPLES
+    if example.block.language == "yaml" and example.block.mark not in (*ELSEWHERE, *APPLIED)
 ]
 SECRETS = {"AUTH_TOKEN": "a-token", "MINICLOUD_CLUSTER_SECRET": "a-secret"}
 
