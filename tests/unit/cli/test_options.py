@@ -234,7 +234,7 @@ def test_a_value_that_looks_like_an_option_gets_a_hint(network: Network, cloudct
     assert network.seen[0].uri.startswith("/kv/-5?")
 
 
-@pytest.mark.parametrize("name", command.cli.commands)
+@pytest.mark.parametrize("name", sorted(command.cli.commands))
 def test_the_help_of_every_command_has_an_example(cloudctl: Cloudctl, name: str) -> None:
     assert re.search(rf"^ .*\bcloudctl {name}\b", cloudctl(name, "--help").out.decode(), re.MULTILINE)
 
