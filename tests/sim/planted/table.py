@@ -151,7 +151,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "fingerprints_ignored": (0, "linearizable"),
     "snapshot_forgets_outcomes": (0, "state machine safety"),
     "fence_of_any_client": (0, "stores match the model"),
-    "renewing_loses_the_lock": (0, "linearizable"),
+    "renewing_loses_the_lock": (0, "stores match the model"),
     "fence_ignored_for_many_keys": (0, "stores match the model"),
     "renewed_keys_expire": (24, "stores match the model"),
     "adding_renews": (2, "stores match the model"),
