@@ -83,7 +83,8 @@ stage_seeds() {
 stage_coverage() {
   need_extra test
   export COVERAGE_FILE="$WORK/coverage"
-  python -m pytest --no-skips -n 2 --cov --cov-report= tests/unit/{raft,kv,storage,wire} tests/unit/node/test_quota.py
+  python -m pytest --no-skips -n 2 --cov --cov-report= tests/unit/{raft,kv,storage,wire} tests/unit/node/test_quota.py \
+    tests/unit/web/test_{history,rewrites}.py
   local package
   for package in raft kv storage wire; do
     python -m coverage report --include="minicloud/$package/*" --fail-under="$MIN_COVERAGE"
