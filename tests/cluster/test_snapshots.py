@@ -49,6 +49,9 @@ def far_behind(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Clust
 def write_in_bulk(node: Node) -> None:
     """Write all keys repeatedly over many connections."""
     connections = [Connection(node.http_port) for _ in range(CONNECTIONS)]
+    # Earlier versions would be in the snapshots, too. They have a limit of their own.
+    connections[0].send(Request("PUT", "/history-rules?prefix=bulk/&versions=0&forward", b""))
+    assert connections[0].receive().status == 200
     for first in range(0, WRITES, CONNECTIONS):
         numbers = range(first, min(first + CONNECTIONS, WRITES))
         for number, connection in zip(numbers, connections, strict=False):
