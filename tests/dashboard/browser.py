@@ -13,9 +13,12 @@ from attrs import define, field
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ProcessProtocol
+from twisted.internet.task import deferLater
 
 COMMAND_TIMEOUT_S = 120.0
 """Only ends a hang. On a busy machine, a browser starts slowly, and one script may walk a whole tree, frame by frame."""
+
+REPORT_TIMEOUT_S = 10.0
 
 FLAGS = (
     "--headless",
@@ -167,7 +170,9 @@ class Browser(ProcessProtocol):
         """Close all tabs, and return their unexpected and missing errors."""
         errors: list[str] = []
         while self.pages:
-            _session, page = self.pages.popitem()
+            session, page = next(iter(self.pages.items()))
+            await page.until_expected_errors()
+            del self.pages[session]
             await self.command("Target.closeTarget", targetId=page.target)
             errors += page.errors()
         return errors
@@ -203,6 +208,12 @@ class Page:
         unexpected = [line for line in found if not any(re.search(pattern, line) for pattern in self._expected)]
         missing = [pattern for pattern in self._expected if not any(re.search(pattern, line) for line in found)]
         return unexpected + [f"missing error: {pattern}" for pattern in missing]
+
+    async def until_expected_errors(self) -> None:
+        """Give the browser time to report the expected errors. It reports a rejected promise later than the page shows it."""
+        limit = reactor.seconds() + REPORT_TIMEOUT_S
+        while any(line.startswith("missing error") for line in self.errors()) and reactor.seconds() < limit:
+            await deferLater(reactor, 0.02)
 
     def handle_event(self, message: dict[str, Any]) -> None:
         parameters = message.get("params", {})

@@ -335,11 +335,11 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
 
 @pytest_twisted.ensureDeferred
 async def test_the_banner_tells_the_problems_of_the_serving_node_apart(browser: Browser, nodes: FakeNodes) -> None:
-    change_status(nodes, "node1", other_clusters={"c": "There is another cluster."}, refused_ids=("node2",))
+    change_status(nodes, "node1", other_clusters={"c": "There is another cluster."}, refused_ids=["node2"])
     page = await open_live(browser, nodes)
     assert await page.text("banner-text") == "There is another cluster."
     assert "Another machine tries to use the id node2" in await page.text("banner-also")
-    change_status(nodes, "node1", other_clusters={}, refused_ids=())
+    change_status(nodes, "node1", other_clusters={}, refused_ids=[])
     for changes, title in (
         ({"problem": "No <b>route</b>.", "problem_code": "leader_unreachable"}, "Cannot forward writes"),
         ({"problem": f"Delete /{'long' * 60}.", "problem_code": None}, "Suspended"),
