@@ -117,7 +117,6 @@ class Assembly:
         self.server = self._site.server
         self.node.respond_together(self.server.respond_together)
         self._metrics.register(ConnectionCounters(self.server))
-        self._credentials.on_changed = self._use_credentials
         self._use_credentials()
 
     def _use_credentials(self) -> None:
@@ -171,7 +170,7 @@ class Assembly:
 
     def start(self) -> None:
         """Find out which cluster this node belongs to, and take part in it."""
-        self._credentials.start()
+        self._credentials.start(self._use_credentials)
         reactor, scheme = self._reactor, self._web_settings.scheme
         self._tasks.begin("lag", measure_lag, reactor, self._metrics.reactor_lag.observe)
         self._tasks.begin(

@@ -88,7 +88,7 @@ class Credentials:
         self.authority = b""
         """See ``authority_pem``."""
         self.peer_tls: PeerConnections | None = None
-        self.on_changed: Callable[[], object] = lambda: None
+        self._on_changed: Callable[[], object] = lambda: None
         """Called after a reload. ``https`` and ``peer_tls`` have been updated in place."""
         self._chains: dict[str, Chain] = {}
         """The certificates in use, by the prefix of their settings under ``tls``."""
@@ -135,8 +135,9 @@ class Credentials:
         """Return for each watched setting whether its files are bad, so that older contents are in use."""
         return {source.name: bool(source.problem) for source in self._sources}
 
-    def start(self) -> None:
+    def start(self, on_changed: Callable[[], object]) -> None:
         """Begin to watch the files."""
+        self._on_changed = on_changed
         if self._sources:
             self._looking.start(LOOK_INTERVAL_S)
 
@@ -171,7 +172,7 @@ class Credentials:
             source.problem = str(error)
             return
         source.in_use, source.problem = source.seen, ""
-        self.on_changed()
+        self._on_changed()
         _log.info("reloaded {files}", files=", ".join(map(str, source.paths)))
 
     def _warn_of_expiry(self) -> None:

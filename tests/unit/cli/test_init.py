@@ -50,7 +50,7 @@ def started(folder: Path) -> Settings:
     """Return a node's settings, after it has loaded its files without a warning."""
     settings = load_settings(folder / "node.yaml", {})
     with capturedLogs() as events:
-        Credentials(settings, Clock(), []).start()
+        Credentials(settings, Clock(), []).start(lambda: None)
     assert events == []
     return settings
 

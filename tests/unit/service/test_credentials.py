@@ -29,8 +29,7 @@ class Watched:
         self.clock, self.redacted, self.changes = Clock(), [], []
         own = Settings("node1", Address("127.0.0.1", 9001), **settings)
         self.credentials = Credentials(own, self.clock, self.redacted, lambda: now.timestamp() + self.clock.seconds())
-        self.credentials.on_changed = lambda: self.changes.append(self.clock.seconds())
-        self.credentials.start()
+        self.credentials.start(lambda: self.changes.append(self.clock.seconds()))
 
     def wait(self, step_s: float = LOOK_INTERVAL_S, steps: int = 3) -> list[str]:
         """Let time pass, and return what is logged."""
