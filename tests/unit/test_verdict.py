@@ -210,10 +210,13 @@ def test_a_field_of_any_type_gives_a_verdict(value: object) -> None:
 
 
 def test_the_runbook_leads_from_each_verdict_to_its_section() -> None:
-    rows = (TOP / "docs" / "operations.md").read_text(encoding="utf-8").splitlines()
+    runbook = (TOP / "docs" / "operations.md").read_text(encoding="utf-8")
+    table = runbook.partition("\n## Troubleshooting\n")[2].partition("\n## ")[0]
+    rows = [line.split("|")[1:3] for line in table.splitlines() if line.startswith("|")]
     for code, guide in GUIDES.items():
-        (row,) = [row for row in rows if row.startswith(f"| `{code}` |")]
-        assert not guide or f"({guide.removeprefix('docs/').removeprefix('operations.md')})" in row
+        (advice,) = [advice for codes, advice in rows if f"`{code}`" in codes]
+        link = guide.removeprefix("docs/").removeprefix("operations.md")
+        assert link in ("", "#troubleshooting") or f"({link})" in advice, code
 
 
 def test_members_without_a_token_in_common_are_not_healthy() -> None:
