@@ -141,8 +141,6 @@ def reading_environment(
             del found["servers"]
         if options.get("ssl_context") is not None:
             found.pop("ca_file", None)
-        if options.get("ssl_context"):
-            found.pop("ca_file", None)
         client: _Client = cls(*arguments, **found | options)
         return client
 

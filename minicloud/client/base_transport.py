@@ -19,7 +19,6 @@ from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import MAX_RESPONSE_BYTES
 from minicloud.client.transport import Interruptible, Resolver, Signal, run
 from minicloud.clock import monotonic
-from minicloud.limits import CONNECT_TIMEOUT_S
 from minicloud.trust import system_context
 
 OWN_CONNECTION = ("Connection", "close")
@@ -139,12 +138,12 @@ def check_progress(server: str, body_bytes: int, until: float) -> FailedAttempt 
     return None
 
 
-def failed_attempt(server: str, error: Exception, silence_s: float, *, reached: bool, timed_out: bool) -> FailedAttempt:
+def failed_attempt(server: str, error: Exception, waited_s: float, *, reached: bool, timed_out: bool) -> FailedAttempt:
     """Describe an error. ``reached`` may be False only if no byte of the request was sent."""
     reason = " ".join(str(error).split()) or type(error).__name__
     if not reached:
-        why = f" within {min(CONNECT_TIMEOUT_S, silence_s):.3g} s" if timed_out else f": {reason}"
+        why = f" within {waited_s:.3g} s" if timed_out else f": {reason}"
         return FailedAttempt(server, f"no connection{why}", reached=False)
     if timed_out:
-        return FailedAttempt(server, f"no response within {silence_s:.3g} s")
+        return FailedAttempt(server, f"no response within {waited_s:.3g} s")
     return FailedAttempt(server, f"the connection closed before the response: {reason}")

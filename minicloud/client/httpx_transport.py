@@ -5,16 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from math import inf
 from typing import Any
 
 import httpx
-from attrs import define, field
+from attrs import define
 
 from minicloud.client.asyncio_transport import LoopTransport
 from minicloud.client.base_transport import (
     OWN_CONNECTION,
+    BaseTransport,
     ThreadTransport,
     check_progress,
     failed_attempt,
@@ -30,50 +31,64 @@ from minicloud.limits import CONNECT_TIMEOUT_S
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL)
 """Errors that guarantee that the request was not sent."""
 
-_FAILURES = (httpx.HTTPError, httpx.InvalidURL)
 
-
-@define(eq=False)
 class _HttpxResponse:
-    """A response whose body is being read, or is complete."""
+    """A response whose body is being read, or is complete. ``is_blocking``: whether it has come through a blocking client."""
 
-    server: str
-    _response: httpx.Response
-    _until: float
-    """Deadline for reading the whole body."""
-    _pieces: list[bytes] = field(factory=list)
-    _size_bytes: int = 0
+    body = b""
 
-    @property
-    def status(self) -> int:
-        return self._response.status_code
-
-    @property
-    def body(self) -> bytes:
-        return b"".join(self._pieces)
+    def __init__(self, server: str, response: httpx.Response, is_blocking: bool) -> None:
+        self.server, self.status = server, response.status_code
+        self._response = response
+        self._unread = response.iter_bytes() if is_blocking else response.aiter_bytes()
 
     def header(self, name: str) -> str:
         value = str(self._response.headers.get(name, ""))
         is_undone = name == "Content-Encoding" and value.lower().encode() in INFLATED
         return "" if is_undone else value
 
-    def add(self, piece: bytes) -> FailedAttempt | None:
-        """Add a piece of the body. Return a FailedAttempt if the body is too long or too late."""
-        self._pieces.append(piece)
-        self._size_bytes += len(piece)
-        return check_progress(self.server, self._size_bytes, self._until)
+    async def _next_piece(self) -> bytes:
+        return next(self._unread, b"") if isinstance(self._unread, Iterator) else await anext(self._unread, b"")
+
+    async def close(self) -> None:
+        if isinstance(self._unread, Iterator):
+            self._response.close()
+        else:
+            await self._response.aclose()
+
+    async def completed(self, until: float) -> NodeResponse | FailedAttempt:
+        """Read the whole body. Return a FailedAttempt if the body is too long or too late."""
+        body = bytearray()
+        try:
+            while piece := await self._next_piece():
+                body += piece
+                if failed := check_progress(self.server, len(body), until):
+                    return failed
+        finally:
+            await self.close()
+        self.body = bytes(body)
+        return self
 
 
 class _HttpxStream(_HttpxResponse):
     """A response that is read piece by piece."""
 
-    def __init__(self, server: str, response: httpx.Response, open_streams: set[Interruptible]) -> None:
-        super().__init__(server, response, 0.0)
+    def __init__(
+        self, server: str, response: httpx.Response, is_blocking: bool, open_streams: set[Interruptible]
+    ) -> None:
+        super().__init__(server, response, is_blocking)
         self.is_complete = False
         self._open_streams = open_streams
         self._process = os.getpid()
         # Give the body its own read timeout. This works because httpx looks up the timeout again before it reads the body.
         response.request.extensions["timeout"]["read"] = STREAM_SILENCE_S
+
+    async def read(self) -> bytes:
+        piece = b""
+        with contextlib.suppress(httpx.HTTPError):
+            piece = await self._next_piece()
+            self.is_complete = not piece
+        return piece
 
     def interrupt(self) -> None:
         network = self._response.extensions.get("network_stream")
@@ -81,39 +96,9 @@ class _HttpxStream(_HttpxResponse):
             return
         shut_down(network.get_extra_info("socket"))
 
-
-class _BlockingStream(_HttpxStream):
-    def __init__(self, server: str, response: httpx.Response, open_streams: set[Interruptible]) -> None:
-        super().__init__(server, response, open_streams)
-        self._unread = response.iter_bytes()
-
-    async def read(self) -> bytes:
-        with contextlib.suppress(httpx.HTTPError):
-            for piece in self._unread:
-                return piece
-            self.is_complete = True
-        return b""
-
     async def close(self) -> None:
         self._open_streams.discard(self)
-        self._response.close()
-
-
-class _AsyncStream(_HttpxStream):
-    def __init__(self, server: str, response: httpx.Response, open_streams: set[Interruptible]) -> None:
-        super().__init__(server, response, open_streams)
-        self._unread = response.aiter_bytes()
-
-    async def read(self) -> bytes:
-        with contextlib.suppress(httpx.HTTPError):
-            async for piece in self._unread:
-                return piece
-            self.is_complete = True
-        return b""
-
-    async def close(self) -> None:
-        self._open_streams.discard(self)
-        await self._response.aclose()
+        await super().close()
 
 
 @define
@@ -135,12 +120,47 @@ class _Deadline:
         self.check(event, info)
 
 
-class BlockingTransport(ThreadTransport):
+class _HttpxTransport(BaseTransport):
+    """What the transports share that block, and that do not."""
+
+    _http: httpx.Client | httpx.AsyncClient
+
+    async def _exchange(
+        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float, deadline: _Deadline
+    ) -> NodeResponse | FailedAttempt:
+        if self._http.is_closed:
+            raise ClientClosed
+        until, is_blocking = deadline.until, isinstance(self._http, httpx.Client)
+        content: Any = request.body
+        if request.upload is not None:
+            content = iter(request.upload) if is_blocking else _pieces(request.upload)
+        try:
+            built = self._http.build_request(
+                request.method,
+                server + request.target,
+                headers=[*request.all_headers(token), *[OWN_CONNECTION] * request.stays_open],
+                content=content,
+                timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, silence_s), pool=timeout_s),
+                extensions={"trace": deadline.check if is_blocking else deadline.check_async},
+            )
+            sent = self._http.send(built, stream=True)
+            response = sent if isinstance(sent, httpx.Response) else await sent
+            if request.streams and response.status_code == 200:
+                return self._opened(_HttpxStream(server, response, is_blocking, self._open_streams))
+            return await _HttpxResponse(server, response, is_blocking).completed(until)
+        except (httpx.HTTPError, httpx.InvalidURL) as error:
+            reached = not isinstance(error, _NOT_SENT)
+            waited_s = silence_s if reached else min(CONNECT_TIMEOUT_S, silence_s)
+            timed_out = isinstance(error, httpx.TimeoutException)
+            return failed_attempt(server, error, waited_s, reached=reached, timed_out=timed_out)
+
+
+class BlockingTransport(_HttpxTransport, ThreadTransport):
     """Sends the requests of a ``Client`` through the user's transport for httpx."""
 
     def __init__(self, transport: httpx.BaseTransport) -> None:
         super().__init__()
-        self._http = httpx.Client(transport=transport, **CLIENT_OPTIONS)
+        self._http: httpx.Client = httpx.Client(transport=transport, **CLIENT_OPTIONS)
 
     def close(self) -> None:
         """Close the connections."""
@@ -157,29 +177,15 @@ class BlockingTransport(ThreadTransport):
         addresses: Sequence[str] = (),
     ) -> NodeResponse | FailedAttempt:
         """Send a request once. See :class:`Transport`."""
-        until = monotonic() + timeout_s
-        try:
-            built = _build(self._http, server, request, token, timeout_s, silence_s)
-            built.extensions["trace"] = _Deadline(until).check
-            response = self._http.send(built, stream=True)
-            if request.streams and response.status_code == 200:
-                return self._opened(_BlockingStream(server, response, self._open_streams))
-            read = _HttpxResponse(server, response, until)
-            with contextlib.closing(response):
-                for piece in response.iter_bytes():
-                    if failed := read.add(piece):
-                        return failed
-            return read
-        except _FAILURES as error:
-            return _failed(server, error, silence_s)
+        return await self._exchange(server, request, token, timeout_s, silence_s, _Deadline(monotonic() + timeout_s))
 
 
-class AsyncTransport(LoopTransport):
+class AsyncTransport(_HttpxTransport, LoopTransport):
     """Sends the requests of an ``AsyncClient`` through the user's transport for httpx."""
 
     def __init__(self, transport: httpx.AsyncBaseTransport) -> None:
         super().__init__()
-        self._http = httpx.AsyncClient(transport=transport, **CLIENT_OPTIONS)
+        self._http: httpx.AsyncClient = httpx.AsyncClient(transport=transport, **CLIENT_OPTIONS)
         self._abandoned: set[asyncio.Task[Any]] = set()
         """Requests whose caller was cancelled."""
 
@@ -217,25 +223,6 @@ class AsyncTransport(LoopTransport):
         if not task.cancelled():
             task.exception()  # Otherwise, asyncio logs it.
 
-    async def _exchange(
-        self, server: str, request: ClientRequest, token: str, timeout_s: float, silence_s: float, deadline: _Deadline
-    ) -> NodeResponse | FailedAttempt:
-        until = deadline.until
-        try:
-            built = _build(self._http, server, request, token, timeout_s, silence_s)
-            built.extensions["trace"] = deadline.check_async
-            response = await self._http.send(built, stream=True)
-            if request.streams and response.status_code == 200:
-                return self._opened(_AsyncStream(server, response, self._open_streams))
-            read = _HttpxResponse(server, response, until)
-            async with contextlib.aclosing(response):
-                async for piece in response.aiter_bytes():
-                    if failed := read.add(piece):
-                        return failed
-            return read
-        except _FAILURES as error:
-            return _failed(server, error, silence_s)
-
 
 CLIENT_OPTIONS: dict[str, Any] = {
     "trust_env": False,
@@ -245,34 +232,6 @@ CLIENT_OPTIONS: dict[str, Any] = {
 """Arguments for httpx's clients: no proxies, no redirects, no compression."""
 
 
-def _build(
-    http: httpx.Client | httpx.AsyncClient,
-    server: str,
-    request: ClientRequest,
-    token: str,
-    timeout_s: float,
-    silence_s: float,
-) -> httpx.Request:
-    if http.is_closed:
-        raise ClientClosed
-    content: Any = request.body
-    if request.upload is not None:
-        content = iter(request.upload) if isinstance(http, httpx.Client) else _pieces(request.upload)
-    return http.build_request(
-        request.method,
-        server + request.target,
-        headers=[*request.all_headers(token), *[OWN_CONNECTION] * request.stays_open],
-        content=content,
-        timeout=httpx.Timeout(silence_s, connect=min(CONNECT_TIMEOUT_S, silence_s), pool=timeout_s),
-    )
-
-
 async def _pieces(upload: Upload) -> AsyncIterator[bytes]:
     for piece in upload:
         yield piece
-
-
-def _failed(server: str, error: Exception, silence_s: float) -> FailedAttempt:
-    """Convert an httpx error to a FailedAttempt."""
-    timed_out = isinstance(error, httpx.TimeoutException)
-    return failed_attempt(server, error, silence_s, reached=not isinstance(error, _NOT_SENT), timed_out=timed_out)

@@ -131,18 +131,19 @@ class PooledTransport(BaseTransport):
             raise ClientClosed
         until, pool = monotonic() + timeout_s, self._pool(server)
         idle = self._idle.setdefault(pool, deque())
+        connect_s = min(CONNECT_TIMEOUT_S, silence_s)
         try:
             data = encode_request(server, request, token)
             connection = None if request.stays_open else _take(idle)
-            connection = connection or await self._open(server, addresses, min(CONNECT_TIMEOUT_S, silence_s))
+            connection = connection or await self._open(server, addresses, connect_s)
         except (OSError, ValueError) as error:
-            return failed_attempt(server, error, silence_s, reached=False, timed_out=isinstance(error, TimeoutError))
+            return failed_attempt(server, error, connect_s, reached=False, timed_out=isinstance(error, TimeoutError))
         is_passed_on = False
         try:
             # The process may have been paused meanwhile. A retried write that arrives after the nodes have forgotten its
             # Idempotency-Key would be applied twice.
             if monotonic() > until:
-                return failed_attempt(server, TimeoutError(), silence_s, reached=False, timed_out=True)
+                return failed_attempt(server, TimeoutError(), connect_s, reached=False, timed_out=True)
             is_sent = await _send_all(connection, data, request, silence_s, until)
             response = ParsedResponse(server, request.method)
             while not response.is_complete:

@@ -16,8 +16,7 @@ from zope.interface import implementer
 
 from minicloud.client.base_transport import BaseTransport
 from minicloud.client.errors import ClientClosed, FailedAttempt
-from minicloud.client.exchange import Exchange
-from minicloud.client.requests import ClientRequest
+from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest
 from minicloud.client.transport import Interruptible, NodeResponse, Signal
 from minicloud.client.uploads import FileUpload
 from minicloud.http.sender import NoResponse, NotSent, ResponseStream, ResponseTooLong, Sender
@@ -91,7 +90,7 @@ class TreqTransport(BaseTransport):
         self.reactor: Any = reactor
         self._agent = agent
         self._authority = authority
-        self._links: dict[str, tuple[Exchange, _KnownAddresses]] = {}
+        self._links: dict[str, tuple[Sender, _KnownAddresses]] = {}
         """By server. Each has its own connections."""
         if agent is None:
             self.resolver = lambda name, done: self.reactor.nameResolver.resolveHostName(_AddressCollector(done), name)
@@ -152,19 +151,28 @@ class TreqTransport(BaseTransport):
             raise ClientClosed
         if server not in self._links:
             known = _KnownAddresses(self.reactor)
-            self._links[server] = Exchange(Sender(known, self._agent, self._authority)), known
-        exchange, known = link = self._links[server]
+            self._links[server] = Sender(known, self._agent, self._authority), known
+        sender, known = link = self._links[server]
         known.addresses = addresses
-        upload = None if request.upload is None else FileUpload(request.upload.file, self.reactor).body
+        body = request.body if request.upload is None else FileUpload(request.upload.file, self.reactor).body
         try:
-            response = await exchange.send(server, request, token, timeout_s, silence_s, upload)
+            response = await sender.fetch(
+                request.method,
+                server + request.target,
+                request.all_headers(token),
+                body,
+                timeout_s=timeout_s,
+                max_bytes=MAX_RESPONSE_BYTES,
+                silence_s=silence_s,
+                stream_silence_s=STREAM_SILENCE_S if request.streams else None,
+            )
         except NotSent as error:
             return FailedAttempt(server, str(error), reached=False, tls=error.tls)
         except NoResponse as error:
             return FailedAttempt(server, str(error), too_long=isinstance(error, ResponseTooLong))
         finally:
             if self._links.get(server) is not link:  # Its connections were dropped, and this one has just become idle.
-                exchange.close()
+                sender.close()
         return (
             self._opened(_TreqStream(response, self._open_streams))
             if isinstance(response, ResponseStream)
@@ -187,4 +195,4 @@ class TreqTransport(BaseTransport):
     def close_idle(self) -> Deferred[None]:
         """Close the idle connections. One with a request in progress is closed after it."""
         links, self._links = self._links, {}
-        return gatherResults([exchange.close() for exchange, _ in links.values()]).addCallback(lambda _: None)
+        return gatherResults([sender.close() for sender, _ in links.values()]).addCallback(lambda _: None)

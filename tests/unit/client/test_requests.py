@@ -13,7 +13,7 @@ from minicloud.client import (
     NotModified,
     PreconditionFailed,
     Unauthorized,
-    exchange,
+    treq_transport,
 )
 from tests.support.scripted_servers import PUT_DONE, Network, document, found, member, members, problem, raw, silence
 
@@ -296,7 +296,7 @@ def test_a_transfer_that_timed_out_is_not_retried(network: Network) -> None:
 
 
 def test_a_response_that_is_too_long_is_an_error(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(exchange, "MAX_RESPONSE_BYTES", 100_000)
+    monkeypatch.setattr(treq_transport, "MAX_RESPONSE_BYTES", 100_000)
     network.serve(A, found(b"x" * 100_001, 3))
     with pytest.raises(InvalidResponse, match="longer than"):
         network.result(network.client(A).get("k"))

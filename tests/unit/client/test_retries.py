@@ -13,7 +13,7 @@ from minicloud.client import (
     PreconditionFailed,
     StoreFull,
     Unavailable,
-    exchange,
+    treq_transport,
 )
 from minicloud.client.requests import SLOWEST_UPLOAD
 from minicloud.client.routing import REPEAT_S
@@ -382,7 +382,7 @@ def test_cancelling_during_a_pause_stops_the_retries(network: Network) -> None:
 
 @pytest.fixture
 def short(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(exchange, "MAX_RESPONSE_BYTES", 1000)
+    monkeypatch.setattr(treq_transport, "MAX_RESPONSE_BYTES", 1000)
 
 
 TOO_LONG = raw(200, b"x" * 1001)

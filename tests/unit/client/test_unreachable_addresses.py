@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.defer import CancelledError
 from twisted.logger import LogEvent, globalLogPublisher
 
-from minicloud.client import exchange
+from minicloud.client import treq_transport
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, member, members, raw, silence
 
 FIRST, SECOND, THIRD = (f"127.0.0.1:900{number}" for number in (1, 2, 3))
@@ -153,7 +153,7 @@ def test_a_node_is_recognised_by_the_id_in_its_response(network: Network, cluste
 def test_a_member_with_a_response_that_is_too_long_is_listed_with_the_reason(
     inside: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(exchange, "MAX_RESPONSE_BYTES", 2000)
+    monkeypatch.setattr(treq_transport, "MAX_RESPONSE_BYTES", 2000)
     inside.serve(THIRD, always=raw(200, b"x" * 2001))
     inside.serve("node3:9001", always=raw(200, b"x" * 2001))
     own = [member("node1", FIRST), member("node2", SECOND), member("node3", "node3:9001")]
