@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+import sys
+import threading
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from contextlib import aclosing
 from itertools import pairwise
@@ -43,6 +45,39 @@ class MirrorSnapshot(Mapping[str, bytes]):
         return f"<{len(self)} keys at revision {self.revision}>"  # The values may be secrets.
 
 
+class _Listing(threading.local):
+    """The snapshot whose keys this thread is going through. Their values must come from the same one.
+
+    ``dict(mirror)`` and ``**mirror`` call ``keys()``, and then read each key, all within one instruction of the program. Python has no hook
+    for their end, so that instruction tells their reads from later ones, which must see later changes.
+    """
+
+    copied: tuple[object, MirrorSnapshot] | None = None
+    """The instruction that has last called ``keys()``."""
+    visited: tuple[str, MirrorSnapshot] | None = None
+    """The key that a loop has just been given. This counts for one read, so that the loop's body can still poll for a change."""
+
+
+def _instruction() -> object:
+    """Return the place in the program that has called the caller."""
+    frame = sys._getframe(1).f_back
+    return frame and (frame.f_code, frame.f_lasti)
+
+
+class _ListedKeys(KeysView[str]):
+    def __init__(self, snapshot: MirrorSnapshot, listing: _Listing) -> None:
+        super().__init__(snapshot)
+        self._snapshot, self._listing = snapshot, listing
+
+    def __iter__(self) -> Iterator[str]:
+        try:
+            for key in self._snapshot:
+                self._listing.visited = key, self._snapshot
+                yield key
+        finally:
+            self._listing.visited = None
+
+
 class _LiveView(Mapping[str, bytes]):
     """What the mirrors of all clients share. Readers need no lock, because a change replaces the snapshot."""
 
@@ -60,6 +95,7 @@ class _LiveView(Mapping[str, bytes]):
         self._cancel: Callable[[], object] | None = None
         self._has_ended = False
         self._changed = Signal()
+        self._listing = _Listing()
         self.error: ClientError | None = None
         """Why a node refuses to go on, such as Unauthorized; None if none does. The mirror is then stale, and keeps trying."""
 
@@ -76,16 +112,27 @@ class _LiveView(Mapping[str, bytes]):
         return silent_s > STALE_AFTER_S or self._is_over()
 
     def __getitem__(self, key: str) -> bytes:
+        copied, visited = self._listing.copied, self._listing.visited
+        if copied is not None and copied[0] == _instruction():
+            return copied[1][key]
+        if visited is not None and visited[0] == key:
+            self._listing.visited = None
+            return visited[1][key]
         return self.snapshot()[key]
 
+    def __contains__(self, key: object) -> bool:
+        return key in self.snapshot()
+
     def __iter__(self) -> Iterator[str]:
-        return iter(self.snapshot())
+        return iter(_ListedKeys(self.snapshot(), self._listing))
 
     def __len__(self) -> int:
         return len(self.snapshot())
 
     def keys(self) -> KeysView[str]:
-        return self.snapshot().keys()
+        snapshot = self.snapshot()
+        self._listing.copied = _instruction(), snapshot
+        return _ListedKeys(snapshot, self._listing)
 
     def items(self) -> ItemsView[str, bytes]:
         return self.snapshot().items()
@@ -157,6 +204,7 @@ class _LiveView(Mapping[str, bytes]):
         await self._transport.wait(
             self._changed, lambda: self._snapshot is not seen or self._is_over(), seconds_to_wait(timeout_s)
         )
+        self._listing.visited = None
         if self._snapshot is not seen:
             self._awaited = self._snapshot if since is None else self._awaited
             return True

@@ -1,11 +1,12 @@
 """A mirror shows only whole revisions, and knows when it is stale."""
 
 import json
+from itertools import count
 
 import pytest
 
 from minicloud.client import Unauthorized, Unavailable
-from minicloud.client.mirrors import STALE_AFTER_S
+from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
 from tests.support.scripted_servers import problem, silence
 
 A = "a:9001"
@@ -79,6 +80,42 @@ def test_a_revision_shows_with_its_last_event_even_on_another_connection(network
     assert (settings, waiting.called) == (pair(1), False)
     node.send(put("port", 5, "5.2", ends_revision=True) + put("host", 6, "6.1", ends_revision=False))
     assert (settings, settings.snapshot().revision, waiting.result) == (pair(5), 5, True)
+
+
+@pytest.mark.parametrize(
+    "copy",
+    [
+        dict,
+        lambda mirror: {**mirror},
+        lambda mirror: (lambda **arguments: arguments)(**mirror),
+        lambda mirror: dict(mirror.items()),
+        lambda mirror: {key: mirror[key] for key in mirror},
+        lambda mirror: {key: mirror.get(key) for key in mirror.keys() if key in mirror},  # noqa: SIM118
+    ],
+)
+def test_a_copy_has_one_revision_although_the_mirror_changes_after_each_read(node, settings, monkeypatch, copy):
+    def read_and_change(snapshot, key):
+        revision = next(revisions)
+        node.send(put("host", revision, f"{revision}.1"), put("port", revision, f"{revision}.2", ends_revision=True))
+        return read(snapshot, key)
+
+    read, revisions = MirrorSnapshot.__getitem__, count(5)
+    monkeypatch.setattr(MirrorSnapshot, "__getitem__", read_and_change)
+    for _ in range(20):  # Python rewrites instructions that run often.
+        revision = int(settings.snapshot()._values["host"])
+        assert copy(settings) == pair(revision)
+
+
+def test_going_through_the_keys_does_not_hide_later_changes(network, node, settings):
+    copied, keys = dict(settings), list(settings)
+    node.send(put("host", 5, "5.1"), put("port", 5, "5.2", ends_revision=True))
+    assert [settings[key] for key in (*keys[::-1], *copied)] == [b"5"] * 4
+    for revision, key in enumerate(settings, 6):
+        node.send(put(key, revision, str(revision)))
+        assert (settings[key], settings[key]) == (b"5", b"%d" % revision)
+    for revision, key in enumerate(settings, 8):
+        node.send(put(key, revision, str(revision)))
+        assert (network.result(settings.wait()), settings[key]) == (True, b"%d" % revision)
 
 
 def test_with_an_older_node_the_next_change_or_heartbeat_shows_the_end_of_a_revision(node, settings):
