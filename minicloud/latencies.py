@@ -24,16 +24,14 @@ class Latencies:
         self.count = 0
         self.longest_s = 0.0
 
-    def add(self, seconds: float) -> None:
-        """Add the latency of one request."""
-        if self.count % self._stride == 0:
-            self._selected.append(seconds)
-            if len(self._selected) > self._limit:
-                del self._selected[1::2]
-                self._stride *= 2
-        self.count += 1
-        if seconds > self.longest_s:
-            self.longest_s = seconds
+    def add(self, *seconds: float) -> None:
+        """Add the latency of each request."""
+        self._selected += seconds[-self.count % self._stride :: self._stride]
+        while len(self._selected) > self._limit:
+            del self._selected[1::2]
+            self._stride *= 2
+        self.count += len(seconds)
+        self.longest_s = max((self.longest_s, *seconds))
 
     def percentiles_ms(self, *ranks: float) -> Sequence[float | None]:
         """Return percentiles of the latency in milliseconds, or None for each rank if there were no requests."""

@@ -117,10 +117,9 @@ class Keyspace:
         if command.fence is not None and (lost := self._lost(command.fence)) is not None:
             return lost
         key = command.key
-        old = self._records.seek(key)
-        if old is not None and not old.revision:
-            old = restored(old, self.restored_at)
-        current = None if old is None else old.revision
+        block, current = self._records.block_of(key), None
+        if (old := block.get(key)) is not None and not (current := old.revision):
+            old, current = restored(old, self.restored_at), self.restored_at
         if command.precondition is not ALWAYS and not _holds(command.precondition, current):
             return PreconditionNotMet(current)
         if type(command) is not Put:
@@ -128,22 +127,23 @@ class Keyspace:
         if command.lease or command.keep or type(old) is ExtraRecord:
             return self._put_with_extras(revision, command, old)
         value, ttl_ms, past = command.value, command.ttl_ms, self.past
-        ttl_revision = revision if ttl_ms else 0
+        ttl_revision, author = ttl_ms and revision, past.author
         if old is None:
-            record = Record(value, revision, revision, 1, ttl_ms, ttl_revision, past.time_ms, past.author)
+            record = Record(value, revision, revision, 1, ttl_ms, ttl_revision, past.time_ms, author)
             self.bytes_used += len(key.encode("utf-8")) + len(value)
+            self._records.put(key, record)
         else:
-            created, version = old.create_revision, old.version + 1
-            record = Record(value, revision, created, version, ttl_ms, ttl_revision, past.time_ms, past.author)
+            record = block[key] = Record(
+                value, revision, old.create_revision, old.version + 1, ttl_ms, ttl_revision, past.time_ms, author
+            )
             self.bytes_used += len(value) - len(old.value)
-        self._records.put(key, record)
         if ttl_ms or self._next_number or (old is not None and old.ttl_ms):
             self._report("put", key, old, record)
         else:  # the common case: ``_report`` is inlined for speed
             if self.changes is not None:
                 self.changes.append(Change(revision, 0, key, "put", record, current))
-            if past.author is not None:
-                past.change(revision, key, old, record)
+            if author is not None:
+                past.put(revision, key, old, record)
         return PutDone(revision, old is None)
 
     def _delete(self, revision: int, key: str, old: Record | None) -> DeleteDone:

@@ -68,6 +68,12 @@ class OrderedRecords(Generic[R]):
         self._sought = key
         return self._blocks[position].get(key)
 
+    def block_of(self, key: str) -> dict[str, R]:
+        """Like :meth:`seek`, but return the block. The caller may replace the key's record there, but not add or remove it."""
+        position = self._sought_position = bisect_right(self._first_keys, key) - 1
+        self._sought = key
+        return self._blocks[position] if self._copied_at[position] == self._freezes else self._copy(position)
+
     def put(self, key: str, record: R) -> None:
         """Set the record of a key."""
         position = self._sought_position if key is self._sought else bisect_right(self._first_keys, key) - 1

@@ -99,8 +99,7 @@ class Rates:
         if route.endswith(KEY_TEMPLATE):  # also Consul's route
             latencies = self._by_method.get(method)
             if latencies is not None and status not in _NO_WORK:
-                for each in seconds:
-                    latencies.add(each)
+                latencies.add(*seconds)
         elif route != KEYS_TEMPLATE:
             return
         if status >= 500:
