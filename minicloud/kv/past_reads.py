@@ -5,8 +5,10 @@ A search is a generator. It yields after each step, and returns its result. The 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
-from itertools import islice
+from collections.abc import Generator, Iterator
+from heapq import merge
+from itertools import chain, islice, takewhile
+from operator import itemgetter
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from minicloud.kv.ranges import KeyRange
@@ -130,13 +132,16 @@ def changes(
     """
     last, after = min(before or (store.revision, ""), (store.revision + 1, ""))
     found: dict[tuple[int, str], Version | Record] = {}
-    for step in _steps(store, prefix, is_prefix):
+    passed = takewhile(lambda step: not step or step[0][0] <= after, _steps(store, prefix))
+    for step in chain(_steps(store, prefix, is_prefix, after), passed if after and is_prefix else ()):
         for key, each in step:
             if since < each.revision <= last and each.time_ms >= since_ms and (each.revision < last or key > after):
                 found[-each.revision, key] = each
-        if len(found) > 2 * limit:
+        if len(found) >= limit:
             found = {place: found[place] for place in sorted(found)[:limit]}
             since = max(since, -next(reversed(found))[0] - 1)
+            if since == last - 1:
+                break  # The search began at the cursor, and the rest of its revision fills the page.
         yield
     return [(place[1], _as_version(found[place])) for place in sorted(found)[:limit]]
 
@@ -150,12 +155,12 @@ def changed_by(store: Store, revision: int) -> Search[list[tuple[str, Version]]]
     found: dict[str, Version] = {}
     for step in _steps(store, ""):
         found.update((key, _as_version(each)) for key, each in step if each.revision == revision)
-        if found and not next(iter(found.values())).keys:
-            break  # Its author is unknown. It may be a restore of millions of keys.
+        if found and next(iter(found.values())).keys in (0, len(found)):
+            break  # It is complete, or its author is unknown. Then it may be a restore of millions of keys.
         yield
     if not found or next(iter(found.values())).keys != len(found):
         raise NotKept(None, 0)
-    return [(key, found[key]) for key in sorted(found)]
+    return list(found.items())
 
 
 def revision_at(store: Store, name: str, is_prefix: bool, time_ms: int) -> Search[int]:
@@ -176,35 +181,29 @@ def revision_at(store: Store, name: str, is_prefix: bool, time_ms: int) -> Searc
     return revision
 
 
-def _steps(store: Store, prefix: str, is_prefix: bool = True) -> Iterator[list[tuple[str, Version | Record]]]:
-    """Yield all versions of the keys with a prefix, some of them twice.
-
-    The records come first. A record that is overwritten before its turn is in a trail by then.
-    """
+def _steps(
+    store: Store, prefix: str, is_prefix: bool = True, after: str = ""
+) -> Iterator[list[tuple[str, Version | Record]]]:
+    """Yield all versions of the keys with a prefix, in key order. For ``after``, see KeyRange."""
     if not is_prefix:
         yield [(prefix, version) for version in versions_of(store, prefix)]
         return
-    for records in _slices(store.items, prefix, lambda record: 1):
-        yield [item for item in records if is_permanent(item[1])]
-    for trails in _slices(lambda keys: store.past.trails.by_key.items(keys), prefix, lambda trail: len(trail.versions)):
-        yield [(key, version) for key, trail in trails for version in trail.versions]
-
-
-def _slices(
-    items: Callable[[KeyRange], Iterator[tuple[str, T]]], prefix: str, weight: Callable[[T], int]
-) -> Iterator[list[tuple[str, T]]]:
-    after: str | None = None
     while True:
-        part, total = [], 0
-        for item in items(KeyRange(prefix, after=after)):
-            part.append(item)
-            total += weight(item[1])
-            if total >= MAX_SEARCHED:
+        keys, step = KeyRange(prefix, after=after), list[tuple[str, Version | Record]]()
+        both = merge(store.past.trails.by_key.items(keys), store.items(keys), key=itemgetter(0))
+        for count, (key, found) in enumerate(both):
+            if key == after:
+                continue  # the record of a key with a trail
+            if count >= MAX_SEARCHED or len(step) >= MAX_SEARCHED:
                 break
-        if not part:
+            after = key
+            if isinstance(found, Trail):
+                step += [(key, version) for version in found.versions]
+            elif isinstance(found, Record) and is_permanent(found):
+                step.append((key, found))
+        if after == keys.after:
             return
-        after = part[-1][0]
-        yield part
+        yield step
 
 
 def _as_version(found: Version | Record) -> Version:

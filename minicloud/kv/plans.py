@@ -13,12 +13,12 @@ from itertools import islice
 from attrs import define, field
 from msgspec.msgpack import encode
 
-from minicloud.kv.commands import MAX_EDIT_BYTES, MAX_EDITS, Edit, Guard
+from minicloud.kv.commands import MAX_DELETED_KEYS, MAX_EDIT_BYTES, MAX_EDITS, Edit, Guard
 from minicloud.kv.outcomes import Conflict
 from minicloud.kv.past_reads import MAX_SEARCHED, Search, changed_by, key_at, keys_at, versions_of
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record, extras_of, is_permanent
-from minicloud.kv.rewrites import MAX_GUARDED_KEYS, obstacle
+from minicloud.kv.rewrites import obstacle
 from minicloud.kv.store import Store
 from minicloud.kv.versions import Version
 
@@ -183,7 +183,7 @@ def undo_prefix(store: Store, prefix: str, at: int) -> Search[EditPlan]:
         if after is None:
             break
         yield
-    if plan.is_one_step and store.count(KeyRange(prefix)) <= MAX_GUARDED_KEYS:
+    if plan.is_one_step and store.count(KeyRange(prefix)) <= MAX_DELETED_KEYS:  # Else only the edits are checked.
         plan.guard = Guard(prefix, plan.revision, permanent)
     return plan
 

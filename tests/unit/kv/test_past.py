@@ -173,10 +173,10 @@ def test_much_work_is_done_in_steps(monkeypatch, command):
 
 def test_a_search_goes_on_while_keys_change(monkeypatch):
     monkeypatch.setattr(past_reads, "MAX_SEARCHED", 2)
-    store, keys = new_store(), list("abcdef")
+    store, keys = new_store(), list("abcdefghij")
     revision = run(store, PutMany(tuple((key, b"1", 0) for key in keys))).revision
     search = changed_by(store, revision)
-    for key in reversed(keys[2:]):
+    for key in reversed(keys[2::2]):
         next(search)
         run(store, Delete(key))
     assert [key for key, _ in finish(search)] == keys
