@@ -58,9 +58,10 @@ def history(
     while page.next_cursor and len(versions) < (limit or inf):
         page = wait(fetch(cursor=page.next_cursor))
         versions += page.versions
-    versions = versions[:limit]
+    versions, complete_since = versions[:limit], page.complete_since
     if ctl.options.output == "json":
-        output.write_json({"versions": [each.document for each in versions], "forgotten": forgotten})
+        documents = [each.document for each in versions]
+        output.write_json({"versions": documents, "forgotten": forgotten, "complete_since": complete_since})
     elif versions:
         is_table = output.list_format(ctl.options.output) == "table"
         output.write_rows(ctl.options.output, _COLUMNS, [_row(each, is_table) for each in versions])
@@ -69,6 +70,9 @@ def history(
         output.write_message(f"{each['by']} forgot the past of {what} at revision {each['revision']}, {each['time']}.")
     if not versions:
         output.write_message("The history has no such change.")
+    oldest = versions[-1].revision if len(versions) == limit else revision or 1
+    if oldest <= complete_since and (key is None or not versions):
+        output.write_message(f"Keys that were deleted up to revision {complete_since} may be missing.")
     return exits.NOT_FOUND if key is not None and not versions and since is None and revision is None else exits.OK
 
 

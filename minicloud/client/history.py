@@ -62,7 +62,7 @@ class HistoryMethods(KeyMethods):
         document = json_object(response)
         versions = tuple(_version(response, each) for each in responses.objects(response, document, "versions"))
         forgotten = tuple(responses.objects(response, document, "forgotten"))
-        return HistoryPage(versions, forgotten, document.get("next_cursor") or "")
+        return HistoryPage(versions, forgotten, document.get("next_cursor") or "", document.get("complete_since", 0))
 
     async def undo(
         self,

@@ -220,6 +220,8 @@ class HistoryPage:
     """Each ``forget`` that concerns these keys: its ``key`` or ``prefix``, ``revision``, ``time`` and ``by``."""
     next_cursor: str
     """Empty on the last page."""
+    complete_since: int = 0
+    """Of the keys that were deleted up to this revision, some may be missing."""
 
 
 @frozen

@@ -56,6 +56,17 @@ def test_a_history_has_all_pages_and_shows_text_as_text(cloudctl, monkeypatch):
     assert cloudctl("history", "never").status == 3
 
 
+def test_a_history_says_since_when_it_is_complete(cloudctl, world):
+    cloudctl("put", "app/k", "1")
+    assert "missing" not in cloudctl("history").err
+    cloudctl("history-rule", "set", "app/", "--versions", "0")
+    cloudctl("delete", "app/k")
+    deleted = world.revision()
+    assert f"deleted up to revision {deleted} may be missing" in cloudctl("history", "--prefix", "app/").err
+    assert json.loads(cloudctl("history", "-o", "json").out)["complete_since"] == deleted
+    assert "missing" not in cloudctl("history", "--prefix", "other/").err
+
+
 def test_get_list_and_export_read_the_past(cloudctl, world):
     at = str(world.put("app/k", b"old"))
     cloudctl("delete", "--prefix", "app/")
