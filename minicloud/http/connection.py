@@ -232,9 +232,11 @@ class Connection(Protocol):
 
     def _check_reserved(self, request: Request) -> None:
         """Raise Problem if the request may not use a reserved connection."""
-        if request.is_from_member and self._server.admit_member(self):
+        server = self._server
+        if (request.is_from_member and server.admit_member(self)) or (not request.is_vital and server.displace(self)):
             self._keeps_alive = self._reader.keeps_alive
         elif not request.is_vital:
+            self._is_shed = True  # The reserve is small, so do not wait for the client to close.
             raise Code.OVERLOADED(
                 "This node is at its connection limit. It serves only health checks, metrics, renewals, members and administration."
             )
@@ -548,8 +550,8 @@ class Connection(Protocol):
 
     @property
     def client(self) -> bytes | str:
-        """See ``Request.client``."""
-        return self.network if self._request is None else self._request.client
+        """``Request.client`` of the newest request."""
+        return self._reader.headers.get(b"authorization") or self.network
 
     @property
     def lasting_request(self) -> Request | None:
@@ -564,6 +566,17 @@ class Connection(Protocol):
         """Whether the application is working on a GET or HEAD request. Those are safe to cancel."""
         request = self._request
         return self._pending is not None and request is not None and request.only_reads
+
+    def give_way(self) -> bool:
+        """Close the connection now, or after the response to its write. Return False if that may take long."""
+        if self._is_shed or self.phase is _STREAMING or self.phase in ENDED:
+            return False
+        if self.phase is _IDLE or self._only_reads:
+            self.shed()
+        elif self._request is None or self.lasting_request is not None:
+            return False
+        self._keeps_alive = False
+        return True
 
     def shed(self) -> None:
         """Close the connection to make room for another.

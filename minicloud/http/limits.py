@@ -147,6 +147,9 @@ MEMBER_CONNECTIONS = 16
 """Limit on the reserved connections that members keep open. Followers need them to forward writes when the leader is at its
 connection limit. The other reserved connections stay free for health checks."""
 
+MAX_DISPLACED = 16
+"""Limit on the reserved connections that have lost their place to another client, and are about to close. See ``Server.displace``."""
+
 ACTIVE_S = 5.0
 """How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.
 This is longer than IDLE_CONNECTION_S, so our own clients close their idle connections before the server does."""

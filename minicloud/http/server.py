@@ -121,6 +121,7 @@ class Server(protocol.Factory):
         self._by_network: dict[str, dict[Connection, None]] = {}
         self._of_members: set[Connection] = set()
         """Reserved connections that members use."""
+        self._displaced: set[Connection] = set()
         self._sweep_call: IDelayedCall | None = None
         self._stop_waiters: list[Deferred[None]] = []
         self._has_warned = False
@@ -151,12 +152,9 @@ class Server(protocol.Factory):
         if self._sweep_call is None:
             self._sweep()
         network = _network(getattr(addr, "host", ""))
-        of_network = self._by_network.get(network, {})
-        is_reserved = False
-        if len(of_network) >= self._max_connections * limits.SHARE_OF_ONE_ADDRESS:
-            is_reserved = self._make_room(of_network)
-        elif len(self.connections) >= self._max_connections:
-            is_reserved = self._make_room(self.connections)
+        rivals = self._rivals(network)
+        is_full = rivals is not self.connections or len(rivals) >= self._max_connections
+        is_reserved = is_full and self._make_room(rivals)
         connection = Connection(self, network, is_reserved, self.counters.accepted + 1)
         if is_reserved and self.room <= 0:
             self.counters.refused += 1
@@ -165,6 +163,12 @@ class Server(protocol.Factory):
         self.counters.accepted += 1
         self.connections[connection] = self._by_network.setdefault(network, {})[connection] = None
         return connection
+
+    def _rivals(self, network: str) -> dict[Connection, None]:
+        """Return the connections of an address if it has its share, otherwise all."""
+        of_network = self._by_network.get(network, {})
+        has_its_share = len(of_network) >= self._max_connections * limits.SHARE_OF_ONE_ADDRESS
+        return of_network if has_its_share else self.connections
 
     def _make_room(self, connections: dict[Connection, None]) -> bool:
         """Close the idlest connection in a sample, if any may be closed. Those of the client that has most of them go first, and of
@@ -188,6 +192,23 @@ class Server(protocol.Factory):
         self.counters.shed += 1
         idlest.shed()
         return idlest.is_reserved
+
+    def displace(self, reserved: Connection) -> bool:
+        """Give a reserved connection the place of one whose client has over twice as many, however busy. Return whether there was one."""
+        if len(self._displaced) >= limits.MAX_DISPLACED:
+            return False
+        rivals = list(self._rivals(reserved.network))
+        sample = [each for each in rivals[:: 1 + len(rivals) // limits.SHED_SAMPLE] if not each.is_reserved]
+        crowds = Counter(each.client for each in sample)
+        least = 2 * (crowds[reserved.client] + 1)
+        # Idle ones come last: their next request may be on its way.
+        for each in sorted(sample, key=lambda each: (-crowds[each.client], each.phase is limits.Phase.IDLE)):
+            if crowds[each.client] > least and each.give_way():
+                self._displaced.add(each)
+                self.counters.shed += 1
+                each.is_reserved, reserved.is_reserved = True, False
+                return True
+        return False
 
     def _warn(self) -> None:
         if not self._has_warned:
@@ -245,6 +266,7 @@ class Server(protocol.Factory):
             return
         del self.connections[connection]
         self._of_members.discard(connection)
+        self._displaced.discard(connection)
         of_network = self._by_network[connection.network]
         del of_network[connection]
         if not of_network:

@@ -7,6 +7,7 @@ from zope.interface import directlyProvides
 
 from minicloud.http.limits import (
     ACTIVE_S,
+    MAX_DISPLACED,
     MAX_HANDSHAKES,
     MEMBER_CONNECTIONS,
     NEWEST_CONNECTIONS,
@@ -85,6 +86,41 @@ def test_active_clients_keep_their_connections_and_new_ones_are_rejected(small):
     late.request("GET", "/")
     assert late.response().problem == "overloaded"
     assert not any(connection.closing for connection in active)
+
+
+BUSY, MODEST = {"Authorization": "Bearer busy"}, {"Authorization": "Bearer modest"}
+
+
+@pytest.mark.parametrize("addresses", [1, 4])
+@pytest.mark.parametrize("state", ["just served", "GET", "PUT"])
+def test_a_busy_client_gives_a_connection_to_one_that_has_few(make_stage, state, addresses):
+    stage = make_stage(max_connections=8)
+    busy = [stage.connect(f"10.0.0.{number % addresses}") for number in range(6 if addresses == 1 else 8)]
+    for connection in busy:
+        connection.request("GET", "/", BUSY)
+    parked = [] if state == "just served" else [park(stage, connection, state, BUSY)[0] for connection in busy]
+    for headers, code in ((BUSY, 503), (MODEST, 200)):
+        late = stage.connect("10.0.0.0")
+        late.request("GET", "/", headers)
+        assert (late.response().code, late.closing) == (code, code == 503)
+    late.request("GET", "/", MODEST)
+    assert late.response().code == 200
+    if state == "PUT":
+        for waiting in parked:
+            waiting.callback(Response(204))
+        assert [connection.response().code for connection in busy] == [204] * len(busy)
+    assert sum(connection.closing for connection in busy) == 1
+
+
+def test_only_a_few_displaced_writers_use_the_reserve(make_stage):
+    stage = make_stage(max_connections=80)
+    for _ in range(60):
+        park(stage, stage.connect("10.0.0.1"), "PUT", BUSY)
+    late = []
+    for number in range(MAX_DISPLACED + 1):
+        late.append(stage.connect("10.0.0.1"))
+        late[-1].request("GET", "/", {"Authorization": f"Bearer {number}"})
+    assert [each.response().code for each in late] == [200] * MAX_DISPLACED + [503]
 
 
 def test_a_client_without_a_complete_request_loses_its_connection_first(small):
