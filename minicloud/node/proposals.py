@@ -48,6 +48,10 @@ MAX_UNCOMMITTED_BYTES = 64 * 1024 * 1024
 """Limit on the uncommitted entries in the leader's log, in bytes. These entries stay in memory even after their clients have
 given up. Without a limit, they would pile up when followers are slow or a majority is missing."""
 
+SMALL_BYTES = 1024
+"""A command up to this size passes both limits on bytes, so that one client's large values do not hold up the locks of the others.
+MAX_PENDING still limits the number of such commands, and of their uncommitted entries."""
+
 MAX_BATCH_BYTES = 768 * 1024
 """Limit on the total size of the commands in one batch. It lets a batch fit into one AppendEntries, even after base64 encoding.
 A command that exceeds the limit is proposed alone."""
@@ -133,7 +137,8 @@ class Proposals:
         if signature.note:
             size += NOTE_BYTES_PER_CHARACTER * len(signature.note)
         is_expire = type(command) is Expire  # It comes one at a time, and no load may keep a lock from ending.
-        if not is_expire and (self.pending >= MAX_PENDING or self._pending_bytes + size > MAX_PENDING_BYTES):
+        is_too_large = size > SMALL_BYTES and self._pending_bytes + size > MAX_PENDING_BYTES
+        if not is_expire and (self.pending >= MAX_PENDING or is_too_large):
             on_outcome(Overloaded(self.pending))
         elif self._raft.lead is None and (leader := self._leader()) is not None:
             on_outcome(NotLeader(leader))
@@ -157,9 +162,11 @@ class Proposals:
             return
         log, commit_index = self._raft.log, self._raft.commit_index
         if log.bytes_after(commit_index) > self._quota.budget.in_flight_bytes(MAX_UNCOMMITTED_BYTES):
-            others = [proposal for proposal in new if type(proposal.command) is not Expire]
-            self._fail(others, Overloaded(log.last_index - commit_index))
-            new = [proposal for proposal in new if type(proposal.command) is Expire]
+            count = log.last_index - commit_index
+            most_bytes = SMALL_BYTES if count + len(new) <= MAX_PENDING else -1
+            others = {each: None for each in new if type(each.command) is not Expire and each.size_bytes > most_bytes}
+            self._fail(others, Overloaded(count))
+            new = [proposal for proposal in new if proposal not in others]
         if log.configuration.format < FORMAT:
             new = self._understood(new, log.configuration.format)
         size_bytes = self._pending_bytes + ENTRY_OVERHEAD_BYTES * len(new)

@@ -137,6 +137,29 @@ def test_the_limit_on_pending_bytes_counts_values():
     assert [failure.type for failure in rejected] == [Overloaded]
 
 
+@pytest.mark.parametrize("limit", ["MAX_PENDING_BYTES", "MAX_UNCOMMITTED_BYTES"])
+def test_small_writes_go_on_while_large_ones_are_too_many(monkeypatch, limit):
+    world = world_of()
+    leader = elect(world).node
+    monkeypatch.setattr(proposals, limit, -1)
+    large, small = (leader.propose(Put("a", value), 10.0) for value in (bytes(proposals.SMALL_BYTES), b"holder"))
+    with pytest.raises(Overloaded):
+        result(world, large)
+    assert isinstance(result(world, small), PutDone)
+
+
+def test_small_uncommitted_entries_are_limited_by_their_number(monkeypatch):
+    monkeypatch.setattr(proposals, "MAX_UNCOMMITTED_BYTES", 1)
+    monkeypatch.setattr(proposals, "MAX_PENDING", 5)
+    world = world_of(election_timeout_ms=(1000, 2000))
+    leader = elect(world)
+    isolate(world, leader.node_id)
+    for _ in range(20):
+        leader.node.propose(Put("a", b""), 0.001).addErrback(lambda failure: failure.trap(NodeError))
+        world.run(0.02)
+    assert leader.raft.log.last_index - leader.raft.commit_index == 5
+
+
 def test_the_uncommitted_log_stays_bounded_when_clients_give_up(monkeypatch):
     monkeypatch.setattr(proposals, "MAX_UNCOMMITTED_BYTES", 100 * len(VALUE))
     world = world_of(election_timeout_ms=(1000, 2000))
