@@ -201,6 +201,29 @@ def test_imports_delay_no_lock_lease_or_token(monkeypatch, bulk_ttl_ms):
     assert len(node.store) > 4000
 
 
+@pytest.mark.thorough
+def test_a_thousand_locks_leases_and_tokens_that_fall_due_together_end_within_two_seconds(monkeypatch):
+    """They are twenty times what a tick handles here, and each tick brings twice as many other keys as it removes."""
+    monkeypatch.setattr(expiry, "MAX_KEYS_PER_TICK", 50)
+    world = world_of(snapshot_entries=None, segment_bytes=2**24)
+    node = elect(world).node
+    vital = [Acquire(f"lock{number}", b"", 300, "ticket") for number in range(400)]
+    vital += [GrantLease(300)] * 400
+    vital += [CreateToken(f"t{number}", number.to_bytes(32), ttl_ms=300) for number in range(200)]
+    for number in range(20):
+        begin_import(world, f"cache/before{number}/", 1)
+    for command in vital:
+        node.propose(command, 5.0)
+    counts = []
+    while len(counts) < 230 and not (any(counts) and counts[-1] == 0):
+        begin_import(world, f"cache/{len(counts)}/", 1)
+        world.run(0.01)
+        stores = [process.node.store for process in world.up]
+        counts.append(sum(store.queues.held.count + len(store.leases) + len(store.tokens) for store in stores))
+    assert (max(counts), counts[-1]) == (3 * len(vital), 0)
+    assert len(node.store) > 2000
+
+
 def test_the_backlog_of_timers_is_bounded(monkeypatch):
     monkeypatch.setattr(expiry, "MAX_KEYS_PER_TICK", 5)
     monkeypatch.setattr(expiry, "MAX_BACKLOG_KEYS", 300)
