@@ -2,6 +2,9 @@
 
 The log shrinks only after a snapshot, and a snapshot is written beside the old one. A log that took the room for it could never shrink
 again, and not even a delete could be written. So that room is never spent on other writes.
+
+Followers tell the leader how much room they have. Writes end when the leader, or every majority, is short of it. A minority may fill up:
+otherwise one disk, filled by anything, would stop the whole cluster.
 """
 
 from __future__ import annotations
@@ -11,7 +14,10 @@ from collections.abc import Callable
 
 from minicloud.kv.store import Store
 from minicloud.kv.trails import TRAIL_OVERHEAD_BYTES
+from minicloud.peer.interface import Network
+from minicloud.raft.core import Raft
 from minicloud.storage.storage import Storage
+from minicloud.wire.handshake import Room
 from minicloud.wire.limits import base64_bytes
 
 RESERVE_SHARE = 16
@@ -51,6 +57,26 @@ class DiskRoom:
         self._spare_bytes = math.inf
         self._measured = -math.inf, 0
         """When ``_spare_bytes`` was measured, and ``Storage.appended_bytes`` then."""
+        self._told: object = None
+        self.followers: tuple[float, str, Room | None] = math.inf, "", None
+        """On the leader: the spare bytes of the tightest follower that a majority needs, its id, and what it has told."""
+
+    def exchange(self, raft: Raft, network: Network, frees_space: Callable[[], bool]) -> None:
+        """Tell the leader of a new measurement, or update ``followers``. Called at each tick."""
+        self.followers = math.inf, "", None
+        if raft.lead is not None:
+            configuration = raft.log.configuration
+            rooms: list[tuple[float, str, Room | None]] = []
+            for voter in filter(raft.is_active, configuration.voters):
+                room = network.room_of(voter)  # None for this node, too
+                rooms.append((math.inf if room is None else room.spare_bytes, voter, room))
+            if len(rooms) >= configuration.quorum > 0:
+                self.followers = sorted(rooms)[-configuration.quorum]
+        elif raft.leader_id is not None and self.reserve_bytes:
+            spare = self.spare_bytes()
+            if spare < math.inf and self._told != (raft.leader_id, self._measured):
+                self._told = raft.leader_id, self._measured
+                network.tell_room(raft.leader_id, Room(int(spare), self.reserve_bytes, frees_space()))
 
     def spare_bytes(self, is_exact: bool = False) -> float:
         """Return the free space beyond the next snapshot and the reserve. It may be negative."""

@@ -125,7 +125,7 @@ class Driver:
         self._on_failed = on_failed
         self._instruments = instruments
         now = reactor.seconds
-        room = DiskRoom(storage, lambda: self.store, settings.memory.disk_bytes, now)
+        room = self.room = DiskRoom(storage, lambda: self.store, settings.memory.disk_bytes, now)
         self.taker = SnapshotTaker(settings, reactor, self.gate, storage, instruments, self._guard, room)
         self.quota = Quota(
             self.raft, lambda: self.store, settings.memory, store_limits, now, room, lambda: self.taker.frees_space

@@ -93,7 +93,7 @@ class StoreFull(NodeError):
 
 
 class DiskShort(NodeError):
-    """The leader's disk has only the room left that deletes and the next snapshot need; nothing was proposed."""
+    """A disk has only the room left that deletes and the next snapshot need; nothing was proposed."""
 
     kind = Code.STORE_FULL
     words = "The disk of node {} needs its free space for the next snapshot. Delete keys, free some space, or enlarge the disk."
@@ -102,7 +102,7 @@ class DiskShort(NodeError):
 class DiskBusy(NodeError):
     """Like DiskShort, but a snapshot is about to free space."""
 
-    kind, words = Code.OVERLOADED, "The leader's disk has no room until a snapshot is written; nothing was proposed."
+    kind, words = Code.OVERLOADED, "The disk of node {} has no room until a snapshot is written; nothing was proposed."
 
 
 class ShareTaken(NodeError):

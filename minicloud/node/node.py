@@ -216,6 +216,8 @@ class Node:
         self._expiry.tick(driver.store)
         self._unfinished_restore.tick(driver.store)
         driver.stamps.tick(driver.store, self.submit)
+        assert driver.network is not None, "started"
+        driver.room.exchange(driver.raft, driver.network, lambda: driver.taker.frees_space)
         if driver.quota.should_hand_over():
             self.hand_over()
         has_reads = driver.reads.tick()

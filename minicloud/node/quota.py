@@ -63,6 +63,7 @@ from minicloud.node.errors import DiskBusy, DiskShort, NodeError, ResultsFull, S
 from minicloud.node.settings import PAST_SHARE, SMALLEST_SCALE, MemoryBudget, buffer_scale
 from minicloud.raft.core import Raft
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
+from minicloud.wire.handshake import Room
 
 GROWTH_PER_LOG_BYTE = (KEY_OVERHEAD_BYTES + TIMER_BYTES) // OPERATION_OVERHEAD_BYTES + 2
 """No entry adds more to the store than this multiple of its size in the log. The worst case is a transaction that creates counters."""
@@ -172,7 +173,7 @@ class Quota:
         log_bytes = self._raft.log.bytes_after(store.applied_index) + size_bytes
         if limit and max(store_bytes(store), staged_bytes(store)) + GROWTH_PER_LOG_BYTE * log_bytes > limit:
             return False
-        if DISK_PER_LOG_BYTE * log_bytes > self._disk.spare_bytes():
+        if DISK_PER_LOG_BYTE * log_bytes > min(self._disk.spare_bytes(), self._disk.followers[0]):
             return False
         remembered = [
             each.command for each in commands if type(each) is IdempotentRequest and type(each.command) is Transaction
@@ -198,7 +199,7 @@ class Quota:
         self._promised_bytes = 0
         room = _Room(store, limit, voter, self._lock_limit(store_bytes(store), limit), self._max_result_bytes())
         rejections: list[NodeError | None] = []
-        spare_bytes = self._disk.spare_bytes(is_exact=True)
+        spare_bytes = min(self._disk.spare_bytes(is_exact=True), self._disk.followers[0])
         for command in commands:
             if not room.can_judge(command):
                 break
@@ -217,12 +218,15 @@ class Quota:
         if isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None:
             return None  # a retry must learn the first outcome
         is_vital = len(write) <= MAX_LOCK_BYTES and (_frees_or_renews(store, write) or _keeps_locks(write))
-        if is_vital and spare_bytes + self._disk.reserve_bytes / 2 >= 0:
+        node_id, room = self._disk.followers[1:]
+        if room is None or self._disk.spare_bytes() <= room.spare_bytes:
+            node_id, room = self._raft.node_id, Room(0, self._disk.reserve_bytes, self._frees_space())
+        if is_vital and spare_bytes + room.reserve_bytes / 2 >= 0:
             return None
-        if self._frees_space():
-            return DiskBusy()
+        if room.frees_space:
+            return DiskBusy(node_id)
         self._is_disk_short = self._disk.spare_bytes() < self._disk.reserve_bytes  # not merely a huge write
-        return DiskShort(self._raft.node_id, store_bytes=store_bytes(store), max_store_bytes=self.limit()[0])
+        return DiskShort(node_id, store_bytes=store_bytes(store), max_store_bytes=self.limit()[0])
 
     def should_hand_over(self) -> bool:
         """Return whether another voter should lead, because its disk may have more room. Called at each tick."""

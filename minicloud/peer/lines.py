@@ -12,6 +12,7 @@ Besides messages, a link sends control lines. They begin with one of these chara
     =…    the newest configuration in the sender's log, see ``peer.link``
     >…    asks whether the other side still runs, because that process has dialled with the same data folder
     <…    the answer
+    #…    how much room the sender's disk has
 """
 
 from __future__ import annotations

@@ -29,11 +29,14 @@ from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import Message
 from minicloud.wire.errors import WireError
 from minicloud.wire.handshake import (
+    PAST_FORMAT,
     HandshakeMessage,
     MemberList,
+    Room,
     decode_handshake,
     decode_members,
     decode_proof,
+    decode_room,
     encode_handshake,
     encode_members,
     rejection,
@@ -61,6 +64,9 @@ _MEMBERS = b"="
 
 _PROOFS = b"%"
 """First byte of a line with new proofs, see ``Link.use_secrets``."""
+
+_ROOM = b"#"
+"""First byte of a line with a Room."""
 
 _STILL_THERE = b">"
 _STILL_HERE = b"<"
@@ -138,6 +144,8 @@ class Link(LineProtocol):
         """The other side, once the handshake is complete."""
         self.is_member = False
         """Whether the other side is a member of our configuration. Set by the owner."""
+        self.room: Room | None = None
+        """The newest that the other side has sent."""
         self.deliver: Deliver = _ignore
         """Called with the sender's id and each message."""
         self.session: IProtocol | None = None
@@ -165,6 +173,7 @@ class Link(LineProtocol):
             CONFIRMATION: self._take_confirmation,
             _MEMBERS: self._take_members,
             _PROOFS: self._take_proofs,
+            _ROOM: self._take_room,
             _STILL_THERE: self._take_question,
             _STILL_HERE: self._take_answer,
         }
@@ -219,6 +228,11 @@ class Link(LineProtocol):
         if self.remote.format >= OWN_LINES_FORMAT:
             proofs = tuple(sorted(self._proofs.of_tokens(self._secrets, tokens, is_ours=True)))
             self.send_line(_MEMBERS + encode_members(replace(members, token_proofs=proofs)))
+
+    def tell_room(self, room: Room) -> None:
+        """Send how much room our disk has, if the peer understands that."""
+        if self.remote is not None and self.remote.format >= PAST_FORMAT and self.has_room:
+            self.send_line(_ROOM + encode_handshake(room))
 
     def lacks_all(self, tokens: Sequence[str]) -> bool:
         """Return whether the other side is known to have none of these tokens."""
@@ -380,6 +394,9 @@ class Link(LineProtocol):
         assert self._proofs is not None, "established"
         self._proofs.theirs = decode_proof(line)
         self._check_secrets()
+
+    def _take_room(self, line: bytes) -> None:
+        self.room = decode_room(line)
 
     def _take_question(self, twin: bytes) -> None:
         if self.has_room:

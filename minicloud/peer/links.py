@@ -24,7 +24,7 @@ from minicloud.peer.link_factory import LinkFactory, fresh_nonce
 from minicloud.peer.proofs import Keyring
 from minicloud.peer.throttled_log import ThrottledLog
 from minicloud.raft.messages import AppendEntries, InstallSnapshot, Message
-from minicloud.wire.handshake import MemberList, Rejection
+from minicloud.wire.handshake import MemberList, Rejection, Room
 from minicloud.wire.messages import encode_message
 
 MAX_HANDSHAKES = 64
@@ -189,6 +189,17 @@ class PeerLinks:
         """Return whether that node's process has answered since the first such call (see Network)."""
         link = self._route(node_id)
         return link is not None and link.has_outlived(twin_id)
+
+    def tell_room(self, to: str, room: Room) -> None:
+        """Tell a peer how much room our disk has (see Network)."""
+        for link in (self._dialled(to), self._accepted.get(to)):
+            if link is not None and link.is_up:
+                link.tell_room(room)
+
+    def room_of(self, node_id: str) -> Room | None:
+        """Return how much room a peer's disk has (see Network)."""
+        link = self._route(node_id)
+        return None if link is None else link.room
 
     def send(self, to: str, message: Message) -> bool:
         """Send a message now, or drop it (see Network)."""

@@ -44,7 +44,7 @@ WITHOUT_EFFECT = [
     errors.ResultsFull(9000),
     errors.StoreFull(9000, 9000, "n"),
     errors.DiskShort("n"),
-    errors.DiskBusy(),
+    errors.DiskBusy("n1"),
     errors.ShareTaken(9000, "leases"),
     errors.UpgradeNeeded(),
     errors.ReadTimeout("late"),

@@ -378,6 +378,12 @@ class Process:
     def has_outlived(self, node_id: str, twin_id: str) -> bool:
         return self.links.has_outlived(node_id, twin_id)
 
+    def tell_room(self, to: str, room: Any) -> None:
+        self.links.tell_room(to, room)
+
+    def room_of(self, node_id: str) -> Any:
+        return self.links.room_of(node_id)
+
     def send(self, to: str, message: Message) -> bool:
         self.world.sending(self, to, message)
         return self.links.send(to, message)

@@ -7,7 +7,8 @@ from minicloud.kv.commands import Acquire, Delete, DeletePrefix, IdempotentReque
 from minicloud.node import snapshots
 from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
 from minicloud.node.settings import DISK_SHARE, MemoryBudget
-from tests.sim.stage import ask, check, elect, leader_of, settle, world_of
+from minicloud.wire.handshake import PAST_FORMAT
+from tests.sim.stage import ask, check, elect, isolate, leader_of, settle, world_of
 
 DISK = 400_000
 VALUE = b"v" * 4000
@@ -99,6 +100,46 @@ def test_a_leader_whose_disk_is_short_lets_another_voter_lead():
     world.run(0.5)
     assert leader_of(world).node_id != "n1"
     assert not isinstance(run(world, Put("k", VALUE)), NodeError)
+
+
+def shrink_disk(world, node_id):
+    process = world.process(node_id)
+    process.disk.files.capacity = used_bytes(process) + 100_000
+
+
+@pytest.mark.parametrize("other", ["short", "down"])
+def test_writes_end_before_the_followers_that_a_majority_needs_are_full(other):
+    world = small_disks(3, limit=NO_LIMIT)
+    world.process("n1").disk.files.capacity = 100 * DISK
+    shrink_disk(world, "n2")
+    if other == "short":
+        shrink_disk(world, "n3")
+    else:
+        isolate(world, "n3")
+    world.run(1.5)
+    error = fill(world)
+    assert isinstance(error, DiskShort) and "node n1" not in error.detail
+    for command in (Acquire("lock", b"", 60_000, "ticket"), SetRule("blobs/", 0, 0), DeletePrefix("blobs/")):
+        assert not isinstance(run(world, command), NodeError)
+    world.run(2.5)
+    assert fill(world, keys=2) is None
+    assert leader_of(world).node_id == "n1"
+
+
+def test_the_disks_of_a_minority_stop_no_writes():
+    world = small_disks(3, limit=NO_LIMIT)
+    shrink_disk(world, "n2")
+    world.run(1.5)
+    assert fill(world, keys=20) is None
+
+
+@pytest.mark.parametrize("link_format", [PAST_FORMAT - 1, PAST_FORMAT])
+def test_only_a_leader_that_understands_it_is_told_of_a_disk(link_format):
+    world = world_of(disk_bytes=DISK, format=link_format, founding_format=link_format)
+    world.process("n2").disk.files.capacity = DISK
+    leader = elect(world, "n1")
+    world.run(1.1)
+    assert (leader.room_of("n2") is not None) == (link_format == PAST_FORMAT)
 
 
 def test_space_comes_back_on_quiet_nodes_after_a_mass_delete(monkeypatch):

@@ -101,6 +101,12 @@ class FakeLinks:
     def linked(self, node_id: str) -> None:
         pass
 
+    def tell_room(self, *_) -> None:
+        pass
+
+    def room_of(self, node_id: str) -> None:
+        pass
+
     def send(self, *_) -> bool:
         return False
 
