@@ -6,7 +6,7 @@ import json
 import random as random_module
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from copy import copy
-from typing import Any, Protocol, Self, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Literal, Protocol, Self, TypedDict, TypeVar, Unpack, overload
 
 from attrs import evolve
 
@@ -105,16 +105,20 @@ class KeyMethods:
         if_absent: bool = False,
         fence: Fenced | str | None = None,
         lease: LeaseName | None = None,
+        keep: Literal["flags", "all"] | None = None,
         note: str = "",
     ) -> PutResult:
         """Store ``value`` under ``key``.
 
         ``ttl``: seconds until the key expires; by default, never. ``fence``: a lock that must still be held.
         ``lease``: a lease or its id, instead of ``ttl``. The key ends with it. Raises LeaseLost if it has ended.
+        ``keep``: what an existing key keeps. With ``all``, only its value changes, and its timer and lease stay.
         Raises PreconditionFailed if the key is not at ``if_revision``, or if ``if_absent`` is set and the key exists.
         """
         headers = condition(if_revision, if_absent) + note_header(note)
         request = put_request(key, value, ttl, headers, fence_text(fence), lease_for_put(lease, ttl))
+        if keep:
+            request = evolve(request.with_query(query({"keep": keep})[1:]), needs="0.4")
         return responses.put_result(key, await self._send(request))
 
     @overload
