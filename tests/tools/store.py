@@ -26,7 +26,8 @@ KILL_INTERVAL_S = 9
 
 
 def example(mark: str) -> document.Example:
-    (found,) = (example for example in document.examples(GUIDE) if example.block.mark == mark)
+    examples = document.examples(GUIDE) + document.examples("docs/moving.md")
+    (found,) = (example for example in examples if example.block.mark == mark)
     return found
 
 

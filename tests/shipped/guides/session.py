@@ -10,7 +10,7 @@ All guides share one session, and so one cluster. The mark after the language of
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
-``yaml NAME``      save the block as this file
+``yaml NAME``      save the block as this file; the same for ``json NAME``
 ``install`` …      another file tests the block: see ``ELSEWHERE``
 =================  ==========================================================================
 """
@@ -63,7 +63,7 @@ ELSEWHERE = {
 }
 """Marks of commands that need root, a network, a container engine, other tools or much time, or never end, and the file that runs them."""
 
-RUN = ("sh", "python", "yaml")
+RUN = ("sh", "python", "yaml", "json")
 """Languages of blocks that a reader runs or saves, rather than only reads."""
 
 FOREGROUND = re.compile(r"^(?:\w+=\S+ )*twistd -n minicloud --config (?P<config>(?:\S+/)?(?P<node>[\w-]+)\.yaml)$")
@@ -115,7 +115,7 @@ class Session:
             assert self._terminal.status == 0, (self._terminal.folder / "meanwhile.log").read_text(encoding="utf-8")
             return self._wait_for(example, printed)
         self.stop_endless_command()
-        if block.language == "yaml":
+        if block.language in ("yaml", "json"):
             (self._terminal.folder / block.mark).write_text(block.text, encoding="utf-8")
             return ""
         if block.mark == "endless":

@@ -45,10 +45,13 @@ def place(example: document.Example) -> str:
     return example.place
 
 
-def test_the_readme_begins_with_the_lines_that_start_a_cluster_and_the_tests() -> None:
+def test_the_readme_begins_with_the_lines_that_start_a_cluster_put_a_key_and_run_the_tests() -> None:
     readme = document.read("README.md")
     first_screen = "\n".join(readme.splitlines()[:FIRST_SCREEN_LINES])
-    assert first_screen.count("cloudctl dev") == first_screen.count("python -m pytest") == 2, "for sh and PowerShell"
+    assert first_screen.count("cloudctl dev") == 2, "for sh and PowerShell"
+    assert "curl -L -X PUT" in first_screen
+    assert [example.block.mark for example in document.examples("README.md")[:3]] == ["install", "dev", "check"]
+    assert readme.partition("\n## ")[0].count("python -m pytest") == 2, "for sh and PowerShell"
     assert readme.index("curl -L -X PUT") < readme.index("twistd -n minicloud") < readme.index("<picture>")
 
 

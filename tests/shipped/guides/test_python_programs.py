@@ -20,10 +20,11 @@ from tests.support.processes import environment
 
 PROGRAMS = {
     found.block.mark or found.place: found.block.text
-    for found in examples("docs/python.md")
+    for guide in ("docs/python.md", "docs/locks.md")
+    for found in examples(guide)
     if found.block.language == "python"
 }
-"""The Python programs of the guide, by their mark, such as ``cron-job``, or their place."""
+"""The Python programs of the guides, by their mark, such as ``cron-job``, or their place."""
 
 
 @pytest.fixture
