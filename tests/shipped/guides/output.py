@@ -37,7 +37,7 @@ _VARYING = re.compile(
     # The machine
     | "(?:memory|memory_limit|store|max_store|data_dir|disk_free|disk_total)_bytes":\ ?\d+
     # The size of the whole store, and metrics: they depend on the guides that ran before, and on keys that expire
-    | "(?:keys|restored)":\d+
+    | "(?:keys|restored|history_bytes)":\d+
     | \d+\ keys\ (?:saved|restored)
     | (?<=^Keys\ in\ data/node\d):\ \d+
     | ^(?:kv_keys|\w+_total)\ .*
