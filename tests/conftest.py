@@ -27,8 +27,11 @@ for name, examples in (("quick", 25), ("thorough", 500)):
     settings.register_profile(name, max_examples=examples, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 SPARE_PROCESSES = 2
-"""Test processes beyond one for each core, because many tests wait for elections or a browser. The quick tests wait less,
-and get one fewer: each process takes seconds to collect the tests."""
+"""Test processes beyond one for each core, because many tests wait for elections or a browser. The quick tests hardly wait,
+and get none: each process takes seconds to collect the tests."""
+
+GC_THRESHOLDS = (10_000, 10, 10)
+"""As in a node. With Python's defaults, the garbage collector takes a tenth of the tests' time."""
 
 LONGEST_ID = 500
 """A longer parameter is not a part of its test's name."""
@@ -129,7 +132,7 @@ def pytest_collection(session: pytest.Session) -> None:
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     """Return how many test processes ``-n auto`` means."""
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return cores + SPARE_PROCESSES - (not config.option.thorough and not config.option.the_rest)
+    return cores + SPARE_PROCESSES * (config.option.thorough or config.option.the_rest)
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
@@ -181,4 +184,5 @@ def pytest_collection_finish() -> None:
     os.environ.pop("PYTEST_ADDOPTS", None)  # A pytest that a test starts does not know our options.
     gc.collect()
     gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()

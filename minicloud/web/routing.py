@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Mapping
+from functools import cached_property
 from typing import Any, TypeVar
 
 from attrs import NOTHING, field, frozen
@@ -163,12 +164,16 @@ class RouteTable:
         """Decisions by method and path, for rules without a placeholder."""
         self._by_prefix: dict[bytes, dict[bytes, Decision]] = {}
         """Decisions by prefix, such as ``/kv/``, and method. All keys share one, so the routes bound the size of both caches."""
+
+    @cached_property
+    def routes(self) -> list[Route]:
+        """The routes, in the order of their paths."""
         endpoints: dict[str, dict[bytes, tuple[str, Declaration]]] = {}
         for rule in self._rules:
             for method in rule.methods or ():
                 declared = _declaration(method, rule)
                 endpoints.setdefault(declared.template, {})[method.encode("ascii")] = rule.endpoint, declared
-        self.routes = [Route(template, methods) for template, methods in sorted(endpoints.items())]
+        return [Route(template, methods) for template, methods in sorted(endpoints.items())]
 
     def find(self, method: bytes, path: bytes) -> Decision:
         """Return the map's decision for a request. The path is matched as it was sent. Raises Werkzeug's NotFound or MethodNotAllowed."""

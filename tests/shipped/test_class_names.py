@@ -4,6 +4,8 @@ import ast
 from collections import defaultdict
 from pathlib import Path
 
+import pytest
+
 SOURCE = Path(__file__).parents[2] / "minicloud"
 
 SAME_IDEA = {
@@ -18,6 +20,7 @@ SAME_IDEA = {
 """The packages that may each have one class of that name."""
 
 
+@pytest.mark.thorough
 def test_no_two_classes_share_a_name() -> None:
     """A leading underscore makes no difference to a reader. One module may define a class for each platform."""
     modules = defaultdict(set)

@@ -92,6 +92,7 @@ async def test_the_node_gets_the_timeout_wherever_the_option_stands(
     assert limit_ms - 2500 < timeout_ms <= limit_ms
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_errors_go_to_stderr() -> None:
     run = start("-server", "127.0.0.1:1", "get", "k")

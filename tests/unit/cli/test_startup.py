@@ -73,6 +73,7 @@ def test_commands_without_a_server_import_no_slow_modules(tmp_path: Path, argume
     assert [name for name in imported if name in SLOW_MODULES] == []
 
 
+@pytest.mark.thorough
 def test_get_over_http_imports_nothing_for_tls(tmp_path: Path, node: str) -> None:
     status, imported = imported_by(tmp_path, "get", "k", "-s", node)
     assert status == 0

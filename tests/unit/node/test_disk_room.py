@@ -58,6 +58,7 @@ def test_the_automatic_limit_respects_the_smaller_of_memory_and_disk():
     assert MemoryBudget(2**30, 2**26, disk_bytes=2**27).max_store_bytes == 2**26
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("voters", [1, 3])
 def test_a_full_store_can_be_overwritten_for_ever(voters):
     world = small_disks(voters)

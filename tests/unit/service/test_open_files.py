@@ -31,6 +31,7 @@ def allowed(soft: int, hard: int) -> tuple[int, int, int]:
     return int(words[0]), int(words[1]), int(words[2])
 
 
+@pytest.mark.thorough
 def test_the_soft_limit_is_raised_to_the_hard_limit() -> None:
     clients, forwards, limit = allowed(256, 1024)
     assert limit == 1024
@@ -38,6 +39,7 @@ def test_the_soft_limit_is_raised_to_the_hard_limit() -> None:
     assert clients > 600
 
 
+@pytest.mark.thorough
 def test_a_small_limit_reserves_files_for_storage_and_peers() -> None:
     clients, forwards, limit = allowed(256, 256)
     assert limit == 256

@@ -83,6 +83,7 @@ def test_a_cluster_id_counts_only_once_it_is_saved():
         assert storage.identity.cluster_id == ""
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("script", SCRIPTS)
 @pytest.mark.parametrize("operations", [{"sync", "sync_dir"}, CHANGES])
 def test_any_disk_error_stops_the_node_and_loses_nothing(script, operations):

@@ -279,6 +279,7 @@ while True:
 """
 
 
+@pytest.mark.thorough
 def test_synced_entries_survive_when_the_process_is_killed(tmp_path):
     synced_index = 0
     for round_number in range(3):
@@ -340,6 +341,7 @@ for index in range(1, 50):
 """
 
 
+@pytest.mark.thorough
 @needs_posix
 def test_storage_works_although_all_file_descriptors_are_in_use(tmp_path):
     command = [sys.executable, "-c", WITHOUT_DESCRIPTORS, str(tmp_path / "data")]

@@ -72,6 +72,7 @@ def test_a_restore_brings_back_what_the_backup_has_and_nothing_else(world, node)
     assert world.ask("GET", "/kv/kept?format=json").json["create_revision"] == response.json["revision"]
 
 
+@pytest.mark.thorough(but_first=1)
 def test_many_keys_are_restored_through_any_node(world, node):
     world.fill(MANY)
     backup = download(world, node)

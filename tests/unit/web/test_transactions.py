@@ -2,6 +2,7 @@
 
 import gc
 import json
+from functools import partial
 
 import pytest
 from twisted.internet.defer import succeed
@@ -148,8 +149,10 @@ def test_max_value_bytes_applies_to_transactions(make_world):
 
 
 @pytest.mark.thorough
-def test_parsing_a_transaction_does_not_start_the_garbage_collector(world):
+def test_parsing_a_transaction_does_not_start_the_garbage_collector(world, request):
     """With a large store, each run could take longer than a heartbeat."""
+    request.addfinalizer(partial(gc.set_threshold, *gc.get_threshold()))
+    gc.set_threshold(700)
     began = gc.get_stats()[0]["collections"]
     assert transact(world, {"if": [{"key": "a"}] * 100_000, "then": [get("a")] * 100_000}).code == 400
     assert gc.get_stats()[0]["collections"] - began < 20

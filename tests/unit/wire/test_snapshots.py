@@ -159,6 +159,7 @@ def test_a_snapshot_without_a_cluster_id_is_not_written():
         encode_snapshot_header(SnapshotHeader("", META))
 
 
+@pytest.mark.thorough
 def test_a_payload_longer_than_can_be_read_is_not_written():
     record = Record(bytes(MAX_VALUE_BYTES_LIMIT), 1, 1, 1)
     with pytest.raises(AssertionError):
