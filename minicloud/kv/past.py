@@ -155,36 +155,33 @@ class Past:
     def change(self, revision: int, key: str, old: Record | None, new: Record | None) -> None:
         """Record the only change of a log entry. The past must be on."""
         self._change(revision, key, self.trails.by_key.seek(key), old, new)
-        if self.trails.bytes_used > self.limit_bytes:
-            self._shrink(MIN_STEP_VERSIONS)
+        self._shrink(MIN_STEP_VERSIONS)
 
     def put(self, revision: int, key: str, old: Record | None, new: Record) -> None:
         """Like :meth:`change`, but faster. Neither record may have a ttl or extras."""
-        block = self.trails.by_key.block_of(key)
-        trail = block.get(key)
-        if trail is None or old is None or self._note or self.sweeps:
-            if old is not None or trail is not None or self._note:  # otherwise the record tells it all
+        trails = self.trails
+        if old is None:
+            if self._note or trails.by_key.get(key) is not None:  # otherwise the record tells it all
                 self.change(revision, key, old, new)
             return
-        # A plain value follows others. The trail keeps its group and its place.
-        versions, group = trail.versions, trail.group
-        version = Version(revision, new.time_ms, new.value, new.create_revision, new.version, self._stamp[1])
-        if len(versions) > group.versions:
-            oldest, versions, is_whole = versions[0], versions[1:], False
-            lost = bytes_of(oldest) - VERSION_OVERHEAD_BYTES if oldest.note else len(oldest.value or b"")
-            growth = len(old.value) - lost
-        elif len(versions) > 1:
-            growth, is_whole = len(old.value) + VERSION_OVERHEAD_BYTES, trail.is_whole
-        else:  # It has only had a note, and begins to age now.
-            self.change(revision, key, old, new)
-            return
-        versions += (version,)
-        block[key] = Trail(versions, group, trail.queued_at, is_whole, trail.size_bytes + growth)
-        if growth:
+        block = trails.by_key.block_of(key)
+        if (trail := block.get(key)) is None or self._note or self.sweeps or (count := len(trail.versions)) < 2:
+            self._change(revision, key, trail, old, new)
+        else:  # The common case, for speed: a plain value follows others. The trail keeps its group and its place.
+            versions, group, growth = trail.versions, trail.group, len(old.value)
+            if count <= group.versions:
+                growth, is_whole = growth + VERSION_OVERHEAD_BYTES, trail.is_whole
+            else:
+                oldest, versions, is_whole = versions[0], versions[1:], False
+                growth -= bytes_of(oldest) - VERSION_OVERHEAD_BYTES if oldest.note else len(oldest.value or b"")
+            versions += (Version(revision, new.time_ms, new.value, new.create_revision, new.version, self._stamp[1]),)
+            block[key] = Trail(versions, group, trail.queued_at, is_whole, trail.size_bytes + growth)
+            if not growth:
+                return
             group.bytes_used += growth
-            self.trails.bytes_used += growth
-            if self.trails.bytes_used > self.limit_bytes:
-                self._shrink(MIN_STEP_VERSIONS)
+            trails.bytes_used += growth
+        if trails.bytes_used > self.limit_bytes:
+            self._shrink(MIN_STEP_VERSIONS)
 
     def change_together(self, revision: int, changes: list[tuple[str, Record | None, Record | None]]) -> None:
         """Record all changes of a log entry: keys with their old and new records. The entry must have an ``author`` of its own."""
