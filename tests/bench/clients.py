@@ -1,4 +1,4 @@
-"""How many requests one Python process makes with ``AsyncClient`` and with etcd's client for asyncio, and what they cost it."""
+"""How many requests one Python process makes with ``AsyncClient`` and with the peers' clients for asyncio, and what they cost it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from attrs import frozen
 
 from minicloud import AsyncClient
 from tests.bench.load import KEY, VALUE, Load, Missing
-from tests.bench.peers import Etcd, etcd_in
+from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
 from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
 
 
@@ -28,7 +28,7 @@ class Cost:
 
 
 async def _in_tasks(
-    put: Callable[[], Awaitable], get: Callable[[], Awaitable], method: str, tasks: int, seconds: int
+    put: Callable[[], Awaitable], get: Callable[[], Awaitable[bytes]], method: str, tasks: int, seconds: int
 ) -> Cost:
     """Repeat a call in each task. An error ends the benchmark, and so does a wrong value."""
 
@@ -38,7 +38,7 @@ async def _in_tasks(
             if method == "PUT":
                 await put()
             else:
-                assert (await get()).value == VALUE
+                assert await get() == VALUE
             done += 1
         return done
 
@@ -49,10 +49,14 @@ async def _in_tasks(
     return Cost(Load(done, 0, time.monotonic() - began), time.process_time() - spent_s)
 
 
+async def _value_of(get: Callable[[str | bytes], Awaitable], key: str | bytes) -> bytes:
+    return (await get(key)).value
+
+
 def _async_client(store: Minicloud, *load) -> Cost:
     async def measure(port: int) -> Cost:
         async with AsyncClient(f"127.0.0.1:{port}") as kv:
-            return await _in_tasks(partial(kv.put, KEY, VALUE), partial(kv.get, KEY), *load)
+            return await _in_tasks(partial(kv.put, KEY, VALUE), partial(_value_of, kv.get, KEY), *load)
 
     return asyncio.run(measure(store.leader()))
 
@@ -62,24 +66,47 @@ def _aetcd(store: Etcd, *load) -> Cost:
 
     async def measure(port: int) -> Cost:
         async with aetcd.Client("127.0.0.1", port, options={"grpc.enable_http_proxy": 0}) as kv:
-            return await _in_tasks(partial(kv.put, KEY.encode(), VALUE), partial(kv.get, KEY.encode()), *load)
+            key = KEY.encode()
+            return await _in_tasks(partial(kv.put, key, VALUE), partial(_value_of, kv.get, key), *load)
+
+    return asyncio.run(measure(store.leader()))
+
+
+def _py_consul(store: Consul, *load) -> Cost:
+    import consul.aio
+
+    async def measure(port: int) -> Cost:
+        client = consul.aio.Consul("127.0.0.1", port, consistency="consistent")
+
+        async def put() -> None:
+            assert await client.kv.put(KEY, VALUE)
+
+        async def get() -> bytes:
+            return (await client.kv.get(KEY))[1]["Value"]
+
+        try:
+            return await _in_tasks(put, get, *load)
+        finally:
+            await client.close()
 
     return asyncio.run(measure(store.leader()))
 
 
 def measure_clients(run: Run) -> None:
     """PUT and linearizable GET through AsyncClient, and its processor time"""
-    if run.peers and find_spec("aetcd") is None:
-        raise Missing("aetcd is not installed: pip install aetcd")
+    if run.peers and not all(map(find_spec, ("aetcd", "consul", "aiohttp"))):
+        raise Missing("the peers' clients are not installed: pip install aetcd py-consul aiohttp")
     with contextlib.ExitStack() as stack:
         clients = {"AsyncClient": partial(_async_client, stack.enter_context(run.minicloud()))}
         if run.peers:
             etcd = stack.enter_context(etcd_in(run.new_folder()))
             clients[f"aetcd, {etcd.name}"] = partial(_aetcd, etcd)
+            consul = stack.enter_context(consul_in(run.new_folder()))
+            clients[f"py-consul, {consul.name}"] = partial(_py_consul, consul)
         print_head("requests a second", "tasks", *rate_columns(list(clients)), "client's processor time for each")
         for method, what in (("PUT", "PUT"), ("GET", "linearizable GET")):
             for tasks in run.clients:
                 costs = run.alternate({name: partial(one, method, tasks, run.seconds) for name, one in clients.items()})
                 cells = run.rate_cells(what, {name: [cost.load for cost in own] for name, own in costs.items()})
                 spent_s = [median_low(cost.processor_s / cost.load.succeeded for cost in own) for own in costs.values()]
-                print_row(what, tasks, *cells, " and ".join(f"{each * 1000:.2f} ms" for each in spent_s))
+                print_row(what, tasks, *cells, ", ".join(f"{each * 1000:.2f} ms" for each in spent_s))
