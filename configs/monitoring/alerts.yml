@@ -240,8 +240,8 @@ groups:
           summary: "{{ $labels.setting }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: >-
             Once it has expired, clients or the other nodes cannot connect to this node. Replace the file with a
-            renewed certificate: the node loads it without a restart. For tls.ca and tls.peer_ca, see "Change the CA"
-            in docs/operations.md.
+            renewed certificate: the node loads it without a restart. For tls.ca and tls.peer_ca, open
+            /docs/operations.md#change-the-ca on any node.
 
       - alert: MinicloudReloadFailed
         expr: credentials_reload_failed{job="minicloud"} == 1

@@ -22,11 +22,13 @@ from minicloud.inputs import yaml_text
 from minicloud.inputs.client_folder import CA_FILE, SERVERS_FILE, TOKEN_FILE
 from minicloud.inputs.text import BadInput, decode, to_utf8
 from minicloud.limits import MAX_MEMBERS
+from minicloud.shipped import installed_guide
 
 Nodes = Sequence[tuple[str, Address]]
 """Names and HTTP addresses."""
 
 _CA, _CLIENT, _CA_KEY, _CONFIG, _SECRET = "ca", "client", "ca-key.pem", "node.yaml", "secret"
+_CHANGE_THE_CA = "docs/operations.md#change-the-ca"
 _USAGES = {"https": FOR_HTTPS, "peer": FOR_PEERS}
 _STAGING = ".init-"
 
@@ -123,7 +125,7 @@ class ClusterFolder:
         for path, content in renewed.items():
             _write(path, content)
         if authority.certificate.not_valid_after_utc < self.now + self.lifetime:
-            lines.append("The CA expires on that day. See docs/operations.md#change-the-ca")
+            lines.append(f"The CA expires on that day. See {installed_guide(_CHANGE_THE_CA)}")
         return [*lines, "Copy these files to the nodes, which reload them without a restart."]
 
     def _own_files(
@@ -173,7 +175,7 @@ class ClusterFolder:
         with _reading(key_file) as content:
             authority = Authority.load(certificate, content)
         if authority.certificate.not_valid_after_utc <= self.now:
-            raise click.ClickException("the CA has expired. See docs/operations.md#change-the-ca")
+            raise click.ClickException(f"the CA has expired. See {installed_guide(_CHANGE_THE_CA)}")
         return authority
 
     def _node_folders(self) -> list[Path]:

@@ -30,7 +30,7 @@ from minicloud.service.credentials import Credentials
 from minicloud.service.debug_report import debug_document
 from minicloud.service.leader_reach import LeaderReach
 from minicloud.service.resources import ResourceMeter, allowance, disk_size, measure_lag, memory_limit
-from minicloud.service.shipped import static_folder
+from minicloud.shipped import static_folder
 from minicloud.status import RaftStatusDocument
 from minicloud.storage.errors import Damaged
 from minicloud.storage.real_files import RealFiles

@@ -23,7 +23,7 @@ from minicloud.service.event_loop import shorten_turns
 from minicloud.service.logs import LineObserver, TextSink, never_blocking
 from minicloud.service.node_service import NodeService
 from minicloud.service.process import reopen_on_signals, start_in_background
-from minicloud.service.shipped import find_config
+from minicloud.shipped import find_config
 from minicloud.text import printable
 
 _TWISTD_PIDFILE = "twistd.pid"

@@ -32,7 +32,7 @@ from minicloud.kv.store import Store
 from minicloud.node.snapshots import apply_entry, load_newest, payloads_of
 from minicloud.raft.configuration import Configuration, Member
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.service.shipped import find_config
+from minicloud.shipped import find_config
 from minicloud.storage.errors import StorageError
 from minicloud.storage.files import Files
 from minicloud.storage.identity import read_identity, recovered_id

@@ -43,7 +43,7 @@ class StaticFile:
         return StaticFile(gzip.compress(self.content, mtime=0), self.content_type, self.etag[:-1] + b'-gzip"')
 
 
-def read_folder(folder: Path) -> dict[bytes, StaticFile]:
+def read_folder(folder: Path, content_types: Mapping[str, bytes] = CONTENT_TYPES) -> dict[bytes, StaticFile]:
     """Return all files below a folder, keyed by their relative POSIX path in UTF-8.
 
     Hidden files, links out of the folder and files of unknown type are skipped. Only the returned files are ever served: no
@@ -53,7 +53,7 @@ def read_folder(folder: Path) -> dict[bytes, StaticFile]:
     root = folder.resolve()
     for path in sorted(folder.rglob("*")):
         name = path.relative_to(folder).as_posix()
-        content_type = CONTENT_TYPES.get(path.suffix.lower())
+        content_type = content_types.get(path.suffix.lower())
         hidden = any(part.startswith(".") for part in name.split("/"))
         if content_type is None or hidden or not path.is_file() or not path.resolve().is_relative_to(root):
             continue

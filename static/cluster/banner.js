@@ -19,7 +19,8 @@ export function showBanner(cluster, leaderlessSince, isStale) {
   const down = cluster.members.filter((member) => verdict.down?.includes(member.node_id));
   const missing = verdict.code === "no_quorum" ? down.filter((member) => member.suffrage === "Voter") : [];
   // The list of missing voters spells out the next step.
-  setText("banner-next", verdict.next_step && missing.length === 0 ? `Next: ${verdict.next_step} See ${verdict.guide}` : "");
+  if (verdict.next_step && missing.length === 0) showNextStep(verdict);
+  else setText("banner-next", "");
   showItems("banner-also", (verdict.also ?? []).map((other) => `Also: ${titleOf(other)}. ${other.text}`));
   showMissing(missing);
   showVoters(cluster, down, isStale);
@@ -38,6 +39,14 @@ function staleVerdict({ node_id: nodeId }) {
 
 function titleOf({ title, survives }) {
   return survives ? `${title} · ${survives}` : title;
+}
+
+/** Only `guide` becomes a link: the step may quote what users have written. */
+function showNextStep({ next_step: step, guide }) {
+  const text = `Next: ${step} See `;
+  if ($("banner-next").textContent === text + guide) return; // Keeps the focus on the link.
+  const link = Object.assign(element("a", "", guide), { href: `./${guide}`, target: "_blank" });
+  $("banner-next").replaceChildren(text, link);
 }
 
 function showMissing(missing) {

@@ -10,6 +10,7 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from minicloud.raft.configuration import Configuration, Suffrage
+from minicloud.verdict import GUIDES
 from tests.dashboard.browser import GONE, Browser, Page
 from tests.dashboard.cluster_page import LIVE, STALE
 from tests.dashboard.fake_nodes import STATIC, FakeNodes
@@ -330,6 +331,8 @@ async def test_the_banner_warns_of_a_nearly_full_store(browser: Browser, nodes: 
     change_status(nodes, "node1", store_bytes=91 * 2**20)
     await page.until_text("banner-text", "The store uses 91.0 MiB of 100.0 MiB")
     assert (await page.text("banner-next")).startswith("Next: Delete keys, or raise max_store_bytes.")
+    link = await page.evaluate("document.querySelector('#banner-next a').href")
+    assert link == f"http://{nodes.address('node1')}/{GUIDES['store_full']}"
     assert await page.evaluate("document.getElementById('banner').dataset.level") == "warn"
 
 

@@ -23,7 +23,7 @@ FOCUS = """((one) => {
 })(document.activeElement)"""
 """The name of the focused element, whether the focus is visible, and whether the element is. A transparent field counts as its label."""
 
-HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "summary"]
+HEAD = ["skip", "to-cluster", "to-keys", "to-recent", "to-locks", "summary", "to-docs"]
 DETAILS = ["Details of node1", "Details of node2", "Details of node3"]
 CARDS = [
     DETAILS[0],

@@ -54,7 +54,7 @@ def test_pages_refer_only_to_existing_files_of_the_node(page: Path) -> None:
     for _tag, attributes in elements(page):
         for name in ("src", "href"):
             target = attributes.get(name) or "#"
-            if target.startswith("#"):
+            if target.startswith(("#", "docs/")):  # tests/unit/web/test_docs.py follows the links to the docs
                 continue
             assert target.startswith("static/"), "relative, because a proxy may serve the node under a path"
             assert (STATIC / target.removeprefix("static/")).is_file()

@@ -9,15 +9,18 @@ import tarfile
 import venv
 import zipfile
 from pathlib import Path
+from urllib.parse import urlsplit
+from urllib.request import url2pathname
 
 import pytest
 
 from tests.support.cluster import Cluster, nodes_in
-from tests.support.document import examples
+from tests.support.doc_links import check_links_to_the_docs
+from tests.support.document import anchors, examples
 from tests.support.processes import START_LIMIT_S, TOP
 from tests.support.terminal import run_with_systemd
 
-SHIPPED = ("minicloud", "twisted", "static", "configs", "setup.cfg", "pyproject.toml", "README.md", "LICENSE")
+SHIPPED = ("minicloud", "twisted", "static", "configs", "docs", "setup.cfg", "pyproject.toml", "README.md", "LICENSE")
 RUN_TWISTD = "from twisted.scripts.twistd import run; run()"
 """Does the same as the script twistd, which the environment lacks: it borrows Twisted without its scripts."""
 
@@ -88,9 +91,16 @@ def test_a_node_and_cloudctl_run_from_any_folder(way: str, source: Path, tmp_pat
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     with nodes_in(elsewhere) as nodes:
-        check_node(nodes, installation)
+        port = check_node(nodes, installation)
     done = installation.run(installation.script("cloudctl"), "--help", cwd=elsewhere)
     assert done.returncode == 0, done.stderr
+    done = installation.run(
+        installation.script("cloudctl"), "-s", f"127.0.0.1:{port}", "--timeout", "1", "status", cwd=elsewhere
+    )
+    guide = urlsplit(done.stderr.split()[-1])
+    file = Path(url2pathname(guide.path))
+    assert file.is_relative_to(tmp_path.resolve()), done.stderr
+    assert guide.fragment in anchors(str(file))
 
 
 NEW_MACHINE = f"""\
@@ -128,8 +138,8 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     assert "Nothing to do: node1 is the only voter" in output
 
 
-def check_node(nodes: Cluster, installation: Installation) -> None:
-    """Start a node with a config from the installation, and check its dashboard."""
+def check_node(nodes: Cluster, installation: Installation) -> int:
+    """Start a node with a config from the installation, check its dashboard and its docs, and stop it. Return its port."""
     node = nodes.add("unused")
     node.config = "configs/node1.yaml"
     command = (str(installation.python), "-c", RUN_TWISTD, "-n", "minicloud")
@@ -147,20 +157,29 @@ def check_node(nodes: Cluster, installation: Installation) -> None:
             name = path.relative_to(TOP / "static").as_posix()
             response = node.ask("GET", f"/static/{name}")
             assert (response.status, response.body) == (200, path.read_bytes()), name
+
+    def get(path: str) -> bytes:
+        response = node.ask("GET", path)
+        assert response.status == 200, path
+        return response.body
+
+    check_links_to_the_docs(get)
     assert node.end() == 0
     assert "dropin" not in node.log
+    return node.http_port
 
 
 @pytest.mark.thorough
-def test_every_config_is_in_the_wheel_and_in_the_source_archive(source: Path, tmp_path: Path) -> None:
+def test_every_config_and_all_docs_are_in_the_wheel_and_in_the_source_archive(source: Path, tmp_path: Path) -> None:
     for kind in ("sdist", "wheel"):
         build = f"import sys; from setuptools import build_meta; build_meta.build_{kind}(sys.argv[1])"
         command = [sys.executable, "-c", build, str(tmp_path)]
         subprocess.run(command, cwd=source, capture_output=True, timeout=INSTALL_TIMEOUT_S, check=True)
-    expected = {path.relative_to(TOP).as_posix() for path in (TOP / "configs").rglob("*") if path.is_file()}
+    files = [TOP / "README.md", *(TOP / "configs").rglob("*"), *(TOP / "docs").rglob("*")]
+    expected = {path.relative_to(TOP).as_posix() for path in files if path.is_file()}
     (wheel,) = tmp_path.glob("*.whl")
     packed = {name.partition(".data/data/share/minicloud/")[2] for name in zipfile.ZipFile(wheel).namelist()}
-    assert {name for name in packed if name.startswith("configs/")} == expected
+    assert {name for name in packed if name.startswith(("configs/", "docs/", "README"))} == expected
     (archive,) = tmp_path.glob("*.tar.gz")
     with tarfile.open(archive) as unpacked:
         packed = {name.partition("/")[2] for name in unpacked.getnames()}

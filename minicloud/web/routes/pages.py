@@ -1,13 +1,14 @@
-"""Serves the metrics, the dashboard and the description of the routes."""
+"""Serves the metrics, the dashboard, the docs and the description of the routes."""
 
 from __future__ import annotations
 
 import re
 from typing import Any
-from urllib.parse import unquote_to_bytes
+from urllib.parse import unquote, unquote_to_bytes
 
 from minicloud.http.messages import NO_STORE, REVALIDATE, TEXT_TYPE, LazyResponse, Response
 from minicloud.http.problems import Code
+from minicloud.web.docs import README, shipped_docs
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Access, route, unknown_path
 from minicloud.web.site import Site
@@ -55,6 +56,32 @@ def static(site: Site, request: KvRequest) -> Response:
     # During an upgrade, the URL may contain the digest of another node's files. Our file may differ, so do not mark it immutable.
     version, _, name = name.partition(b"/")
     return _send(pages.files.get(name), request, _IMMUTABLE if version == pages.version else REVALIDATE)
+
+
+@route("GET", "/docs", Access.OPEN, returns=(), otherwise=(302,))
+def docs_home(site: Site, request: KvRequest) -> Response:
+    """Redirect a browser to the first page of the docs."""
+    return Response(302, b"", TEXT_TYPE, b"Location: docs/%b\r\n" % README.encode("ascii"))
+
+
+@route(
+    "GET",
+    "/docs/{name}",
+    Access.OPEN,
+    returns=(CONTENT_TYPES[".html"], CONTENT_TYPES[".png"]),
+    otherwise=(304, Code.UNKNOWN_PATH),
+)
+def docs_page(site: Site, request: KvRequest) -> Response:
+    """Return a page of the docs, such as ``operations.md``, or one of their pictures."""
+    try:
+        docs = shipped_docs()
+    except (OSError, ValueError):
+        raise Code.UNKNOWN_PATH("This node cannot read its docs; install minicloud again.") from None
+    name = unquote(request.rest) or README
+    if name not in docs.texts:
+        return _send(docs.pictures.get(name), request, REVALIDATE)
+    lines = REVALIDATE + _POLICY
+    return LazyResponse(200, content_type=CONTENT_TYPES[".html"], header_lines=lines, build=lambda: docs.page(name))
 
 
 def _send(file: StaticFile | None, request: KvRequest, cache_control: bytes) -> Response:

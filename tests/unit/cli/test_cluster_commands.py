@@ -4,7 +4,10 @@ import json
 
 import pytest
 
+from minicloud import __version__
 from minicloud.cli import exits, output
+from minicloud.verdict import GUIDES
+from tests.support.processes import TOP
 from tests.support.scripted_servers import Network, document, member, members, problem, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
@@ -89,6 +92,17 @@ def test_status_shows_every_member_even_if_unreachable(network: Network, cloudct
     ]
 
 
+@pytest.mark.parametrize(
+    ("version", "place"), [(__version__, f"http://{SERVER}"), ("0.3.0", TOP.as_uri())], ids=["same", "older"]
+)
+def test_status_links_to_the_docs_of_a_node_only_if_it_has_our_version(
+    network: Network, cloudctl: Cloudctl, version: str, place: str
+) -> None:
+    status = STATUS | {"failed_links": {}, "problem": "Wait.", "version": version}
+    network.serve(SERVER, members(member("node1", SERVER)), document(status))
+    assert cloudctl("status").err.endswith(f" See {place}/{GUIDES['suspended']}\n")
+
+
 def test_status_ends_with_the_verdict_and_the_next_step(network: Network, cloudctl: Cloudctl) -> None:
     status = STATUS | {"failed_links": {}, "problem": "Wait\x1b[2J.", "certificate_expires_in_seconds": 3 * 86400}
     network.serve(SERVER, *[members(member("node1", SERVER)), document(status)] * 2)
@@ -97,7 +111,7 @@ def test_status_ends_with_the_verdict_and_the_next_step(network: Network, cloudc
     assert verdict == "Verdict: Suspended. node1 says: Wait\\x1b[2J."
     assert also == "Also: A certificate expires. A certificate of node1 expires in 3 days."
     assert step.startswith("Next: ")
-    assert step.endswith(" See docs/operations.md#troubleshooting")
+    assert step.endswith(f" See {TOP.as_uri()}/{GUIDES['suspended']}")
     assert (done.status, len(done.out.splitlines())) == (0, 2)
     done = cloudctl("status", "--json")
     found = json.loads(done.out)["verdict"]

@@ -14,6 +14,8 @@ OPEN = {
     "GET /cluster/members",
     "GET /cluster/status",
     "GET /dashboard",
+    "GET /docs",
+    "GET /docs/{name}",
     "GET /events",
     "GET /health",
     "GET /livez",

@@ -5,16 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.service import shipped
+from minicloud import shipped
 
-TOP = Path(__file__).parents[3]
+TOP = Path(__file__).parents[2]
 
 
 def test_a_checkout_uses_its_own_dashboard() -> None:
     assert shipped.static_folder() == TOP / "static"
 
 
-@pytest.mark.parametrize("folder", ["static", "configs"])
+@pytest.mark.parametrize("folder", ["static", "configs", "docs"])
 def test_every_file_is_shipped(folder: str) -> None:
     setup = ConfigParser()
     setup.read(TOP / "setup.cfg", encoding="utf-8")
@@ -22,7 +22,7 @@ def test_every_file_is_shipped(folder: str) -> None:
     for target, patterns in setup["options.data_files"].items():
         found = {file for pattern in patterns.split() for file in TOP.glob(pattern)}
         assert found, f"nothing is shipped to {target}"
-        assert {file.parent for file in found} == {TOP / target.removeprefix("share/minicloud/")}
+        assert {file.parent for file in found} == {TOP / Path(target).relative_to("share/minicloud")}
         shipped_files |= found
     existing = {path for path in (TOP / folder).rglob("*") if path.is_file()}
     assert existing <= shipped_files
@@ -54,6 +54,7 @@ def test_an_installation_without_the_dashboard_raises(tmp_path: Path, monkeypatc
     with pytest.raises(FileNotFoundError, match="static of minicloud is missing"):
         shipped.static_folder()
     assert shipped.find_config(Path("configs/node1.yaml")) == Path("configs/node1.yaml")
+    assert shipped.installed_guide("docs/http.md#keys") == "docs/http.md#keys"
     folder = tmp_path / "prefix" / "share" / "minicloud" / "static"
     folder.mkdir(parents=True)
     assert shipped.static_folder() == folder

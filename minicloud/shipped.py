@@ -1,4 +1,4 @@
-"""Finds the files that are shipped with the code: the dashboard in ``static/`` and the example settings in ``configs/``.
+"""Finds the files that are shipped with the code: the dashboard in ``static/``, the example settings in ``configs/``, and the docs.
 
 In a checkout or an editable install, they are next to the package. A wheel installs them in ``share/minicloud`` under the
 environment's data directory.
@@ -13,13 +13,26 @@ from collections.abc import Iterator
 from pathlib import Path
 
 _PACKAGE = "minicloud"
-_PACKAGE_FOLDER = Path(__file__).parents[1]
+_PACKAGE_FOLDER = Path(__file__).parent
 _SHARE = Path("share") / _PACKAGE
 
 
 def static_folder() -> Path:
     """Return the folder of the dashboard's files. Raises FileNotFoundError if it is missing from the installation."""
     return _shipped("static")
+
+
+def docs_folder() -> Path:
+    """Return the folder of the docs. The README is next to it. Raises FileNotFoundError if it is missing from the installation."""
+    return _shipped("docs")
+
+
+def installed_guide(guide: str) -> str:
+    """Return the URL of the installed file for a link such as ``docs/operations.md#verdicts``."""
+    try:
+        return docs_folder().absolute().as_uri() + guide.removeprefix("docs")
+    except FileNotFoundError:
+        return guide
 
 
 def find_config(path: Path) -> Path:
