@@ -26,7 +26,7 @@ jobs:
   stage:
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 40 # More than the limit of a stage, so that one that hangs leaves its log.
     container:
       image: debian:bookworm
       options: --init --privileged # The tests of the guides make namespaces.
@@ -62,6 +62,8 @@ jobs:
     steps:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
