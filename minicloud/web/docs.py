@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 README = "README.md"
 
 _PICTURE = re.compile(r'^<picture>.*?<img src="([^"]+)" alt="([^"]*)".*?</picture>', re.DOTALL | re.MULTILINE)
-"""The only HTML in the docs: GitHub needs it to choose between a light and a dark picture. Any other HTML is shown as text."""
+"""GitHub needs HTML to choose between a light and a dark picture. All HTML but this and exponents is shown as text."""
+
+_EXPONENT, _RAISED = re.compile(r"<sup>(\d+)</sup>"), str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")
 
 _PAGE = """\
 <!doctype html>
@@ -56,8 +58,10 @@ class Docs:
     def __init__(self, folder: Path) -> None:
         found = read_folder(folder, {".md": b"", ".png": CONTENT_TYPES[".png"]})
         self.pictures = {name.decode(): file for name, file in found.items() if file.content_type}
-        readme = (folder.parent / README).read_text(encoding="utf-8")
-        texts = {name.decode(): file.content.decode() for name, file in found.items() if not file.content_type}
+        readme = (folder.parent / README).read_text(encoding="utf-8-sig")
+        texts = {
+            name.decode(): file.content.decode("utf-8-sig") for name, file in found.items() if not file.content_type
+        }
         order = sorted(texts, key=lambda name: readme.rfind(f"(docs/{name})") % (len(readme) + 1))
         self.texts = {README: readme} | {name: texts[name] for name in order}
         """The Markdown of each page, in the order of the README's table. Pages that it lacks come last."""
@@ -68,7 +72,8 @@ class Docs:
         from markdown_it import MarkdownIt  # most nodes never show a page
 
         markdown = MarkdownIt("commonmark", {"html": False}).enable(["table", "strikethrough"])
-        tokens = markdown.parse(_PICTURE.sub(r"![\2](\1)", self.texts[name]))
+        text = _EXPONENT.sub(lambda found: found[1].translate(_RAISED), self.texts[name])
+        tokens = markdown.parse(_PICTURE.sub(r"![\2](\1)", text))
         sections = _name_sections(tokens)
         for token in tokens:
             if style := token.attrs.pop("style", ""):  # of a column; the security headers forbid inline styles

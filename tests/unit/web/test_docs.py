@@ -66,6 +66,7 @@ def test_an_installation_without_docs_says_so(world, monkeypatch, tmp_path):
     ("markdown", "html"),
     [
         ("## `a.b`, [c](#d) & e_f", '<h2 id="ab-c--e_f">'),
+        ("10<sup>14</sup>", "<p>10¹⁴</p>"),
         ("## A\n## A", '<h2 id="a-1">'),
         ("<script>alert(1)</script>", "<p>&lt;script&gt;alert(1)&lt;/script&gt;</p>"),
         ("[a](javascript:alert(1))", "<p>[a](javascript:alert(1))</p>"),
