@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Iterable
+from collections.abc import Coroutine, Iterable
 from copy import copy
-from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 from weakref import WeakKeyDictionary
 
 from minicloud.addresses import DEFAULT_SERVER
@@ -84,12 +83,12 @@ class AsyncClient(Methods):
         await self._connections.aclose()
         await asyncio.sleep(0)  # The loop closes them in its next turn.
 
-    async def _send(self, request: ClientRequest, wait_s: float = 0.0) -> NodeResponse:
+    def _send(self, request: ClientRequest, wait_s: float = 0.0) -> Coroutine[Any, Any, NodeResponse]:
         if self._queues is None or request.stays_open:
-            return await super()._send(request, wait_s)
+            return super()._send(request, wait_s)
         loop = asyncio.get_running_loop()
         queue = self._queues.get(loop) or self._queues.setdefault(loop, CallQueue(self._at_once))
-        return await queue.run(partial(self._router.call, request), self._timeout_s + wait_s)
+        return queue.run(self._router.call, request, self._timeout_s + wait_s)
 
     def lock(
         self, name: str, ttl: Duration = 10.0, *, value: bytes | str | None = None, timeout_s: float | None = None

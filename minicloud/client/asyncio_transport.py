@@ -85,16 +85,16 @@ class _LoopConnection(Connection, asyncio.Protocol):
         self._wake()
 
     def _wake(self) -> None:
-        if self._woken is not None:
-            _settle(self._woken, True)
+        if self._woken is not None and not self._woken.done():
+            self._woken.set_result(True)
 
-    async def _wait(self, silence_s: float) -> None:
+    def _waiting(self, silence_s: float) -> asyncio.Future[bool]:
+        """Return a future that tells whether something has happened within ``silence_s``."""
         self._woken, self._until = self._loop.create_future(), self._loop.time() + silence_s
         # A timer for each wait would cost a tenth of a request. So one is left running, and moves itself.
         if self._timer is None or self._timer.when() > self._until:
             self._set_timer()
-        if not await self._woken:
-            raise TimeoutError
+        return self._woken
 
     def _set_timer(self) -> None:
         if self._timer is not None:
@@ -116,14 +116,16 @@ class _LoopConnection(Connection, asyncio.Protocol):
             return False
         self._transport.write(data)
         if self._is_full:
-            await self._wait(silence_s)
+            if not await self._waiting(silence_s):
+                raise TimeoutError
         elif len(data) == PIECE_BYTES:  # More follows. Let other tasks run, and a rejection arrive.
             await asyncio.sleep(0)
         return not self._is_full
 
     async def receive(self, silence_s: float) -> bytes:
         while not (self._received or self._has_ended):
-            await self._wait(silence_s)
+            if not await self._waiting(silence_s):
+                raise TimeoutError
         if not self._received:
             if self._end is not None:
                 raise ConnectionError(str(self._end))

@@ -21,6 +21,7 @@ up the connections that a node allows."""
 HTTPX_CALLS_AT_ONCE = 16
 """The same with a ``transport`` of httpx, where each further connection makes httpcore's steps slower."""
 
+_Request = TypeVar("_Request")
 _Result = TypeVar("_Result")
 
 
@@ -36,25 +37,27 @@ class CallQueue:
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._responded_at = 0.0
 
-    async def run(self, call: Callable[[float], Awaitable[_Result]], timeout_s: float) -> _Result:
-        """Wait for a turn, and call ``call`` with the time that is left. Raises Unavailable if no turn comes."""
-        queued_at = monotonic()
-
-        def left_s() -> float:
-            return max(queued_at, self._responded_at) + timeout_s - monotonic()
-
+    async def run(
+        self, call: Callable[[_Request, float], Awaitable[_Result]], request: _Request, timeout_s: float
+    ) -> _Result:
+        """Wait for a turn, and call ``call`` with the request and the time that is left. Raises Unavailable if no turn comes."""
         if self._free:
             self._free -= 1
         else:
-            await self._wait(left_s)
+            timeout_s = await self._wait(timeout_s)
         try:
-            result = await call(left_s())
+            result = await call(request, timeout_s)
             self._responded_at = monotonic()
             return result
         finally:
             self._pass_on()
 
-    async def _wait(self, left_s: Callable[[], float]) -> None:
+    async def _wait(self, timeout_s: float) -> float:
+        queued_at = monotonic()
+
+        def left_s() -> float:
+            return max(queued_at, self._responded_at) + timeout_s - monotonic()
+
         turn = asyncio.get_running_loop().create_future()
         self._waiting.append(turn)
         try:
@@ -66,6 +69,7 @@ class CallQueue:
             if not turn.cancel():  # The turn came at the same time.
                 self._pass_on()
             raise
+        return left_s()
 
     def _pass_on(self) -> None:
         while self._waiting:

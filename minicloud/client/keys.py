@@ -428,8 +428,6 @@ def in_past(request: ClientRequest, at: Moment | None) -> ClientRequest:
 def _read_query(
     parameters: Mapping[str, str | None], flags: Sequence[str], stale: bool, min_revision: int | None
 ) -> str:
-    consistency = [
-        *(["stale"] if stale else []),
-        *([f"min_revision={min_revision}"] if min_revision is not None else []),
-    ]
-    return query(parameters, [*flags, *consistency])
+    if stale:
+        flags = [*flags, "stale"]
+    return query(parameters, flags if min_revision is None else [*flags, f"min_revision={min_revision}"])

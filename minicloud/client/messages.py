@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import zlib
+from functools import lru_cache
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
@@ -111,18 +112,20 @@ class ParsedResponse:
 
 def encode_request(server: str, request: ClientRequest, token: str) -> bytes:
     """Return a request without its upload. Raises ValueError if it has a character that could begin another header or request."""
-    scheme, _, host = server.partition("://")
     body = request.body or b""
-    lines = [
-        f"{request.method} {request.target} HTTP/1.1",
-        f"Host: {host.removesuffix(':443' if scheme == 'https' else ':80')}",
-        "Accept: */*",
-        "Accept-Encoding: identity",
-        *(f"{name}: {value}" for name, value in [*request.all_headers(token), *[OWN_CONNECTION] * request.stays_open]),
-    ]
+    lines = [f"{request.method} {request.target} HTTP/1.1", _host_line(server), "Accept-Encoding: identity"]
+    lines += map(": ".join, request.all_headers(token))
+    if request.stays_open:
+        lines.append(": ".join(OWN_CONNECTION))
     if body or request.method in ("PUT", "POST"):
         lines.append(f"Content-Length: {request.upload.size_bytes if request.upload else len(body)}")
     text = "".join(lines)
     if not (text.isascii() and text.isprintable()) or " " in request.target:
         raise ValueError("the request has a character that HTTP does not allow")
-    return "\r\n".join([*lines, "", ""]).encode() + body
+    return b"%b\r\n\r\n%b" % ("\r\n".join(lines).encode(), body)
+
+
+@lru_cache
+def _host_line(server: str) -> str:
+    scheme, _, host = server.partition("://")
+    return f"Host: {host.removesuffix(':443' if scheme == 'https' else ':80')}"

@@ -129,12 +129,12 @@ class PooledTransport(BaseTransport):
         """Send a request once. See :class:`Transport`."""
         if self.is_closed:
             raise ClientClosed
-        until, pool = monotonic() + timeout_s, self._pool(server)
+        until, pool, stays_open = monotonic() + timeout_s, self._pool(server), request.stays_open
         idle = self._idle.setdefault(pool, deque())
         connect_s = min(CONNECT_TIMEOUT_S, silence_s)
         try:
             data = encode_request(server, request, token)
-            connection = None if request.stays_open else _take(idle)
+            connection = None if stays_open else _take(idle)
             connection = connection or await self._open(server, addresses, connect_s)
         except (OSError, ValueError) as error:
             return failed_attempt(server, error, connect_s, reached=False, timed_out=isinstance(error, TimeoutError))
@@ -153,7 +153,7 @@ class PooledTransport(BaseTransport):
                     return self._opened(_PooledStream(response, connection, self._open_streams))
                 if failed := check_progress(server, response.body_bytes, until):
                     return failed
-            if is_sent and response.keeps_connection and not request.stays_open:
+            if is_sent and response.keeps_connection and not stays_open:
                 is_passed_on = True
                 self._keep(pool, idle, connection)
             return response
@@ -200,13 +200,14 @@ def _wait_s(silence_s: float, until: float) -> float:
 
 def _take(idle: deque[Connection]) -> Connection | None:
     """Return the connection that was used last, if it is still usable."""
-    with contextlib.suppress(IndexError):  # There is none left.
+    try:
         while monotonic() - idle[0].idle_since > IDLE_CONNECTION_S:
             idle.popleft().close()
         while not (connection := idle.pop()).is_reusable():
             connection.close()
-        return connection
-    return None
+    except IndexError:  # There is none left.
+        return None
+    return connection
 
 
 def _close_all(idle: deque[Connection]) -> None:

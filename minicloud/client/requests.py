@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from secrets import token_hex
 from typing import BinaryIO, Final
 from urllib.parse import quote
 
-from attrs import evolve, fields, frozen
+from attrs import define, evolve, fields, frozen
 
 from minicloud import __version__
 from minicloud.client.arguments import Duration, duration_text, value_bytes
@@ -34,6 +35,11 @@ _ID_BYTES = 16
 JSON_HEADERS = (("Content-Type", "application/json"),)
 
 _BINARY = ("Content-Type", "application/octet-stream")
+
+_USER_AGENT = ("User-Agent", f"minicloud-client/{__version__}")
+
+_USUAL_TEXT = re.compile(r"[A-Za-z0-9_.~/-]*")
+"""Matches most keys. Only their slashes need to be encoded."""
 
 _DOT_SEGMENTS = {".": "%2E", "..": "%2E%2E"}
 """Encodings of the keys ``.`` and ``..``. Unencoded, they would be removed from the path by HTTP clients and proxies."""
@@ -61,9 +67,9 @@ class Upload:
             yield piece
 
 
-@frozen
+@define
 class ClientRequest:
-    """A request that can be sent to any server."""
+    """A request that can be sent to any server. Nobody changes one, but a frozen class would take four times as long to build."""
 
     method: str
     target: str
@@ -106,7 +112,7 @@ class ClientRequest:
     @property
     def has_idempotency_key(self) -> bool:
         """Whether the request has that header."""
-        return any(name == IDEMPOTENCY_KEY for name, _ in self.headers)
+        return IDEMPOTENCY_KEY in dict(self.headers)
 
     def with_query(self, parameter: str) -> ClientRequest:
         """Return the request with another query parameter, which must be percent-encoded."""
@@ -119,7 +125,7 @@ class ClientRequest:
 
     def all_headers(self, token: str) -> list[tuple[str, str]]:
         """Return the headers to send. ``token`` may be empty."""
-        headers = [("User-Agent", f"minicloud-client/{__version__}"), *self.headers]
+        headers = [_USER_AGENT, *self.headers]
         return [*headers, ("Authorization", f"Bearer {token}")] if token else headers
 
 
@@ -186,8 +192,9 @@ def token_path(name: str) -> str:
 
 def query(parameters: Mapping[str, str | None], flags: Sequence[str] = ()) -> str:
     """Return a query string with its question mark. Parameters that are empty or None are left out."""
-    parts = [*(f"{name}={_quoted(text)}" for name, text in parameters.items() if text), *flags]
-    return f"?{'&'.join(parts)}" if parts else ""
+    if not (flags or any(parameters.values())):
+        return ""
+    return "?" + "&".join([*(f"{name}={_quoted(text)}" for name, text in parameters.items() if text), *flags])
 
 
 def condition(if_revision: int | None, if_absent: bool = False) -> tuple[tuple[str, str], ...]:
@@ -202,4 +209,6 @@ def note_header(note: str) -> tuple[tuple[str, str], ...]:
 
 
 def _quoted(text: str) -> str:
+    if _USUAL_TEXT.fullmatch(text):
+        return text.replace("/", "%2F")
     return quote(text.encode("utf-8", "surrogateescape"), safe="")

@@ -38,6 +38,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from math import inf
 from urllib.parse import urlsplit
 
@@ -134,14 +135,16 @@ class _Call:
 
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""
+        if response.status < 400:
+            return response
         # With an Idempotency-Key, a 409 or 412 proves that the write failed. If an earlier attempt had succeeded, the node would have
         # responded to the retry with that attempt's result. A failed ``delete_prefix`` may still have deleted some keys.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         is_outcome = is_outcome or (response.status == 404 and problem(response).code == "lease_not_found")
-        if self.request.is_idempotent and response.status >= 400:
+        if self.request.is_idempotent:
             # No earlier attempt can have taken effect in a cluster that is too old for locks and leases.
             is_outcome = is_outcome or problem(response).code in ("unknown_path", "upgrade_needed")
-        if self.unknown is not None and response.status >= 400 and not is_outcome:
+        if self.unknown is not None and not is_outcome:
             raise self._outcome_unknown(self.unknown)
         check_version(self.request, response)
         return response
@@ -331,7 +334,7 @@ class Router:
 
     def _is_trusted(self, server: str) -> bool:
         """Return whether the token may be sent to the server."""
-        return self.is_configured(server) or any(server in listed for listed in self._members.values())
+        return server in self._servers or any(server in listed for listed in self._members.values())
 
     def remember_members(self, server: str, found: ClusterMembers) -> None:
         """Remember the members that a server lists. Only lists from configured servers are trusted."""
@@ -373,7 +376,7 @@ class Router:
         silence_s = min(max_silence_s, timeout_s)
         token = self._token if self._is_trusted(server) else ""
         if request.waits:
-            request = request.with_query(f"timeout={_node_timeout_ms(silence_s)}ms")
+            request = request.with_query(_node_timeout(silence_s))
         addresses = self._names.addresses(server)
         outcome = await self._transport.send(server, request, token, timeout_s, silence_s, addresses)
         if not isinstance(outcome, FailedAttempt):
@@ -384,7 +387,8 @@ class Router:
                 now = self._transport.now()
                 self._connected_until[server] = now + IDLE_CONNECTION_S
                 self._is_slow = now - (deadline - timeout_s) > SILENCE_S / 2 + request.delay_s
-            outcome = await _readable(outcome)
+            if encoding := outcome.header("Content-Encoding"):
+                outcome = await _readable(outcome, encoding)
             if not isinstance(outcome, FailedAttempt):
                 return _check(outcome, request)
         self.leave(server, addresses)
@@ -411,8 +415,8 @@ class Router:
         and any number while it waits for a lock.
         """
         may_reach_other = (was_connected and not (request.stays_open or self._is_slow)) or request.queues
-        has_others = self._has_others(target) or may_reach_other or len(self._names.addresses(target)) > 1
-        can_go_on = has_others and (request.can_repeat or not request.writes)
+        has_others = may_reach_other or self._has_others(target) or len(self._names.addresses(target)) > 1
+        can_go_on = has_others and (not request.writes or request.can_repeat)
         return (request.silence_s or SILENCE_S) + request.delay_s if can_go_on else inf
 
     def _remaining(self, deadline: float) -> float:
@@ -423,10 +427,9 @@ def _without(servers: tuple[str, ...], excluded: str | None) -> tuple[str, ...]:
     return tuple(server for server in servers if server != excluded)
 
 
-async def _readable(response: NodeResponse) -> NodeResponse | FailedAttempt:
+async def _readable(response: NodeResponse, encoding: str) -> NodeResponse | FailedAttempt:
     """Return the response, unless a proxy has compressed it in a way that the transport has not undone."""
-    encoding = response.header("Content-Encoding")
-    if encoding.lower() in ("", "identity"):
+    if encoding.lower() == "identity":
         return response
     if isinstance(response, BodyStream):
         await response.close()
@@ -503,7 +506,8 @@ def _uncertain(attempt: FailedAttempt, request: ClientRequest) -> FailedAttempt:
     return evolve(attempt, uncertain=True)
 
 
-def _node_timeout_ms(silence_s: float) -> int:
-    """Return the node's ``?timeout=`` in milliseconds. It is shorter than the client's ``silence_s``."""
+@lru_cache(8)
+def _node_timeout(silence_s: float) -> str:
+    """Return the node's ``?timeout=``. It is shorter than the client's ``silence_s``."""
     wait_s = max(silence_s - RESPONSE_MARGIN_S, silence_s / 2)
-    return max(1, round(min(wait_s, MAX_TIMEOUT_S) * 1000))
+    return f"timeout={max(1, round(min(wait_s, MAX_TIMEOUT_S) * 1000))}ms"

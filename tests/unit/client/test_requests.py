@@ -2,6 +2,7 @@
 
 import json
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
@@ -15,6 +16,7 @@ from minicloud.client import (
     Unauthorized,
     treq_transport,
 )
+from minicloud.client.requests import key_path
 from tests.support.scripted_servers import PUT_DONE, Network, document, found, member, members, problem, raw, silence
 
 A, B = "a:9001", "b:9002"
@@ -341,3 +343,8 @@ def test_status_sends_the_token_to_members_and_one_request_to_each(network: Netw
     network.result(network.client(A, token="secret").status())
     assert network.requests() == ["GET a:9001/cluster/members", "GET a:9001/raft/status", "GET b:9002/raft/status"]
     assert {seen.headers["authorization"] for seen in network.seen} == {"Bearer secret"}
+
+
+def test_every_character_of_a_key_is_encoded_as_a_url_needs_it() -> None:
+    for key in (f"a/{chr(code)}" for code in range(300)):
+        assert key_path(key) == "/kv/" + quote(key, safe="")
