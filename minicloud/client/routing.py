@@ -489,6 +489,9 @@ def check_version(request: ClientRequest, response: NodeResponse) -> None:
 
 def _is_too_new(found: ProblemDetails) -> bool:
     """Return whether a node does not know the route or a parameter. The client sends only those of its own version."""
+    if "unknown_parameter" in found.document:
+        return True
+    # Nodes before 0.4 say it only in words, and those can no longer change.
     is_unknown_parameter = found.code == "bad_parameter" and found.detail.startswith("unknown parameter")
     is_unknown_field = (
         found.code == "bad_body" and "unknown field `lease` - at" in found.detail and ".put`" in found.detail

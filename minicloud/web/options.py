@@ -68,7 +68,8 @@ def parse_options(declared: type[QueryOptions], query: bytes) -> Any:
         raw_name, _, raw_value = part.partition(b"=")
         name = _decode(raw_name, "a query string")
         if name not in known:
-            raise Code.BAD_PARAMETER(f"unknown parameter {name!r}; known here: {', '.join(sorted(known))}")
+            detail = f"unknown parameter {name!r}; known here: {', '.join(sorted(known))}"
+            raise Code.BAD_PARAMETER(detail, unknown_parameter=name)
         if known[name].name in values:
             raise Code.BAD_PARAMETER(f"parameter {name!r} is given more than once")
         values[known[name].name] = convert(name, known[name].metadata["kind"], _decode(raw_value, name))

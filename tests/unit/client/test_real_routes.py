@@ -12,7 +12,9 @@ from minicloud.client import (
     Unauthorized,
     Unavailable,
 )
+from minicloud.client.requests import ClientRequest
 from minicloud.node import errors
+from tests.support.scripted_servers import problem
 
 FIRST, SECOND, THIRD = (f"127.0.0.1:900{number}" for number in (1, 2, 3))
 
@@ -130,3 +132,13 @@ def test_without_a_leader_nothing_is_written(network, cluster) -> None:
     with pytest.raises(Unavailable, match="No leader is known"):
         network.result(network.client(FIRST, SECOND, timeout_s=2.0).put("k", b"v"))
     assert cluster.records == {}
+
+
+def test_a_node_that_lacks_a_parameter_is_told_by_a_field_and_not_by_its_words(network, cluster):
+    request = ClientRequest("GET", "/kv/k?later=1", needs="0.9")
+    with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.9") as caught:
+        network.result(network.client(cluster.members[0].http_addr)._send(request))
+    assert caught.value.problem.document["unknown_parameter"] == "later"
+    network.serve("a:1", problem(400, "bad_parameter", "other words", unknown_parameter="later"))
+    with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.9"):
+        network.result(network.client("a:1")._send(request))
