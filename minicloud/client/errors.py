@@ -49,6 +49,8 @@ class FailedAttempt:
     """``certificate`` or ``handshake`` if ``TwistedClient`` made a connection, but TLS failed for that reason."""
     needs_lookup: bool = False
     """Whether the server may be reachable once its name is looked up."""
+    needs_time: bool = False
+    """Whether the server may be reachable if the connection gets more time."""
 
     @property
     def endless(self) -> bool:

@@ -13,6 +13,8 @@ from collections.abc import Hashable, Iterable, Sequence
 from itertools import chain
 from urllib.parse import urlsplit
 
+from attrs import evolve
+
 from minicloud.client.base_transport import BaseTransport, check_progress, failed_attempt, tls_context
 from minicloud.client.errors import ClientClosed, FailedAttempt
 from minicloud.client.messages import ParsedResponse, encode_request
@@ -131,13 +133,16 @@ class PooledTransport(BaseTransport):
             raise ClientClosed
         until, pool, stays_open = monotonic() + timeout_s, self._pool(server), request.stays_open
         idle = self._idle.setdefault(pool, deque())
-        connect_s = min(CONNECT_TIMEOUT_S, silence_s)
+        connect_s = min(request.connect_s or min(CONNECT_TIMEOUT_S, silence_s), timeout_s)
         try:
             data = encode_request(server, request, token)
             connection = None if stays_open else _take(idle)
             connection = connection or await self._open(server, addresses, connect_s)
         except (OSError, ValueError) as error:
-            return failed_attempt(server, error, connect_s, reached=False, timed_out=isinstance(error, TimeoutError))
+            is_slow = isinstance(error, TimeoutError)
+            return evolve(
+                failed_attempt(server, error, connect_s, reached=False, timed_out=is_slow), needs_time=is_slow
+            )
         is_passed_on = False
         try:
             # The process may have been paused meanwhile. A retried write that arrives after the nodes have forgotten its

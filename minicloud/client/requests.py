@@ -90,6 +90,8 @@ class ClientRequest:
     """Whether the request is an import or a restore. Repeating it writes the same values again. Nodes reject an Idempotency-Key on it."""
     silence_s: float | None = None
     """How long a server may be silent before the next one is tried, if that differs from ``routing.SILENCE_S``."""
+    connect_s: float | None = None
+    """How long a new connection may take, once the usual time was too short for every server."""
     needs: str = "0.2"
     """The release to name if a node does not know the route or a parameter."""
     only_reads: bool = False

@@ -29,6 +29,9 @@ are always retryable.
 After the last server, the client pauses, and starts again with the first. It gives up early if no server was reachable, or if a
 response was too long. If it gives up while a write's outcome is unknown, it raises OutcomeUnknown.
 
+A connection on the client's own sockets that is merely slow proves nothing: the network may be, or this process may be busy. So while no
+server was reached, each round allows twice the time for one, until the call's timeout.
+
 One server may stand for several nodes: a name with several addresses, or a load balancer. So the attempt after a failure uses the
 name's next address, and a new connection.
 """
@@ -62,7 +65,7 @@ from minicloud.client.results import ClusterMembers
 from minicloud.client.servers import member_server, origin_of
 from minicloud.client.transport import BodyStream, NodeResponse, Transport
 from minicloud.durations import MAX_TIMEOUT_S
-from minicloud.limits import IDLE_CONNECTION_S
+from minicloud.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 
 FIRST_PAUSE_S = 0.05
 """First backoff after all servers have failed, in seconds. It doubles after each round."""
@@ -133,6 +136,13 @@ class _Call:
                 self.request, silence_s=min(2 * (self.request.silence_s or SILENCE_S), self.longest_silence_s)
             )
 
+    def allow_slower_connections(self) -> bool:
+        """Double ``connect_s`` if no server was reached, but one might be with more time. Return whether that is so."""
+        is_slow = not self.has_reached and any(attempt.needs_time for attempt in self.attempts.values())
+        had_s = self.request.connect_s or min(CONNECT_TIMEOUT_S, self.request.silence_s or inf)
+        self.request = evolve(self.request, connect_s=2 * had_s if is_slow else None)
+        return is_slow
+
     def finish(self, response: NodeResponse) -> NodeResponse:
         """Return the final response. If it is an error and an earlier attempt may have taken effect, raise OutcomeUnknown."""
         if response.status < 400:
@@ -151,7 +161,7 @@ class _Call:
 
     @property
     def is_unreachable(self) -> bool:
-        """Whether no server could be reached so far. If so, the call fails at once, because the addresses may be wrong."""
+        """Whether no server could be reached so far. If so, the call fails early, because the addresses may be wrong."""
         needs_lookup = any(attempt.needs_lookup for attempt in self.attempts.values())
         return bool(self.attempts) and not (self.has_reached or needs_lookup)
 
@@ -229,7 +239,8 @@ class Router:
             for attempt in call.attempts.values():
                 if attempt.too_long:
                     raise InvalidResponse(attempt.server, attempt.reason)
-            if call.is_unreachable or self._remaining(call.deadline) <= pause_s:
+            is_slow = call.allow_slower_connections()
+            if (call.is_unreachable and not is_slow) or self._remaining(call.deadline) <= pause_s:
                 raise call.error()
             await self._transport.pause(pause_s * (0.5 + self._random() / 2))
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)

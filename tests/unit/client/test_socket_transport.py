@@ -17,11 +17,13 @@ from typing import Any
 import pytest
 
 from minicloud.client import (
+    AsyncClient,
     Client,
     ClientClosed,
     FailedAttempt,
     InvalidResponse,
     OutcomeUnknown,
+    Unavailable,
     base_transport,
     pooled_transport,
 )
@@ -274,6 +276,25 @@ def test_a_body_that_cannot_be_inflated_is_no_response(
 ) -> None:
     monkeypatch.setattr(base_transport, "MAX_RESPONSE_BYTES", 1000)
     assert isinstance(send(transport, serve(response)), FailedAttempt)
+
+
+@pytest.mark.parametrize(("kind", "transport_type"), [(Client, SocketTransport), (AsyncClient, AsyncioTransport)])
+def test_a_slow_connection_gets_the_time_that_the_caller_allows(
+    serve: Serve, kind: Any, transport_type: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def connect_slowly(transport: Any, address: Any, tls_name: None, timeout_s: float) -> Any:
+        allowed_s.append(timeout_s)
+        if timeout_s < 5:
+            raise TimeoutError
+        return await connect(transport, address, tls_name, timeout_s)
+
+    connect, allowed_s = transport_type._connect, []
+    monkeypatch.setattr(transport_type, "_connect", connect_slowly)
+    with client_of(kind, serve(OK).url, timeout_s=60) as kv:
+        assert (kv.get("k").value, allowed_s) == (b"value", [2, 4, 8])
+    with client_of(kind, serve(OK).url, timeout_s=0.5) as kv, pytest.raises(Unavailable) as caught:
+        kv.get("k")
+    assert not caught.value.timed_out, "a lock does not wait for ever at a wrong address"
 
 
 def test_dropped_connections_get_no_request(serve: Serve, transport: Any) -> None:
