@@ -9,6 +9,7 @@ RANDOM_REQUESTS=tests/unit/web/test_openapi.py::test_schemathesis_finds_nothing
 follow_guides() {
   # shellcheck disable=SC2016 # the script expands it
   sed -n "/^\`\`\`sh $1\$/,/^\`\`\`\$/{/^\`\`\`/!p}" "${@:2}" | sed 's/\.venv/"$VIRTUAL_ENV"/g' | grep . >"$WORK/$1.sh"
+  sed -i 's/$/\n(exit $?)/' "$WORK/$1.sh" # -e alone ignores a failure before &&
   bash -e "$WORK/$1.sh"
 }
 
@@ -23,7 +24,7 @@ the_rest() {
 stage_quick() {
   need_programs
   need_browser chromium-headless-shell
-  PYTEST_ADDOPTS="--no-skips ${PYTEST_ADDOPTS:-}" follow_guides check README.md
+  PYTEST_ADDOPTS=--no-skips follow_guides check README.md
   touch "$WORK/test-$DEPENDENCIES.done"
 }
 
@@ -109,7 +110,7 @@ stage_lowest() {
   once "lowest-$DEPENDENCIES" "$python" -m pip install --no-compile --constraint "$WORK/lowest.txt" -e . "${PYTEST[@]}"
   need_programs
   "$python" -m pytest --no-skips tests/unit/{cli,client,config,consul,http,inputs,metrics,peer,service,wire} \
-    tests/unit/web/test_{keys,single_keys,admin,followers}.py tests/cluster/test_{failover,cloudctl,life}.py
+    tests/unit/web/test_{keys,single_keys,admin,followers,docs}.py tests/cluster/test_{failover,cloudctl,life}.py
 }
 
 # The costly stages
@@ -171,6 +172,7 @@ stage_planted() {
 # Runs three nodes, and the tests of the code that differs on Windows.
 stage_windows() {
   [ -x "${MINICLOUD_WINDOWS_PYTHON:-}" ] || fail "set MINICLOUD_WINDOWS_PYTHON to a program that runs Windows' Python with this clone"
+  "$MINICLOUD_WINDOWS_PYTHON" -c 'import sys; sys.exit(sys.platform != "win32")' || fail "$MINICLOUD_WINDOWS_PYTHON is not Windows' Python"
   "$MINICLOUD_WINDOWS_PYTHON" -m pytest --no-skips -n 0 tests/cluster/test_windows.py tests/unit/http/test_tcp.py \
     tests/unit/storage/test_{real_files,files_contract}.py tests/unit/service/test_{console,resources}.py tests/unit/cli/test_backups.py
 }
