@@ -184,6 +184,9 @@ class Server(protocol.Factory):
             connections[connection] = None
         last_old = self.counters.accepted - min(limits.NEWEST_CONNECTIONS, self._max_connections // 2)
         idle = [connection for connection in sample if connection.number <= last_old and connection.can_be_shed]
+        for client, count in Counter(each.client for each in sample if each.lasting_request is None).most_common(1):
+            if 2 * count > len(sample):  # It must give way before any other loses a request, see ``displace``.
+                idle = [each for each in idle if each.client == client or each.lasting_request is None]
         if not idle:
             self._warn()
             return True

@@ -112,6 +112,14 @@ def test_a_busy_client_gives_a_connection_to_one_that_has_few(make_stage, state,
     assert sum(connection.closing for connection in busy) == 1
 
 
+def test_a_busy_client_costs_no_other_its_waiting_read(make_stage):
+    stage = make_stage(max_connections=8)
+    _, cancelled = park(stage, stage.connect("10.0.0.1"), "GET", MODEST)
+    for _ in range(10):
+        stage.connect("10.0.0.1").request("GET", "/", BUSY)
+    assert cancelled == []
+
+
 def test_only_a_few_displaced_writers_use_the_reserve(make_stage):
     stage = make_stage(max_connections=80)
     for _ in range(60):
