@@ -213,7 +213,7 @@ class LockState(Renewed):
     async def _take(self) -> bool:
         """Try to create the key, and return whether the lock is held."""
         request = put_request(self.name, self._value, self._ttl_to_send(), condition(None, if_absent=True), None)
-        request = evolve(request, silence_s=self._silence_s)
+        request = evolve(request, silence_s=self._silence_s, is_sent_again=True)
         sent_at = self._transport.now()
         try:
             return await self._hold(responses.put_result(self.name, await self._keys._send(request)).revision, sent_at)

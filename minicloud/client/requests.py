@@ -14,6 +14,7 @@ from attrs import define, evolve, fields, frozen
 from minicloud import __version__
 from minicloud.client.arguments import Duration, duration_text, value_bytes
 from minicloud.client.errors import ClientError
+from minicloud.client.series import Series
 
 MAX_RESPONSE_BYTES = 50 * 1024 * 1024
 """Maximum size of a response. A value can have up to 8 MiB. JSON needs six bytes per control character, so the value can grow to 48 MiB."""
@@ -100,6 +101,8 @@ class ClientRequest:
     """Whether a write can be repeated without an Idempotency-Key, such as the renewal of a lease."""
     queues: bool = False
     """Whether the request waits in the queue of a lock."""
+    is_sent_again: bool = False
+    """Whether a later call may repeat the request to learn its outcome. Its Idempotency-Key then stays out of any series."""
 
     @property
     def stays_open(self) -> bool:
@@ -120,6 +123,11 @@ class ClientRequest:
         """Return the request with another query parameter, which must be percent-encoded."""
         target = f"{self.target}{'&' if '?' in self.target else '?'}{parameter}"
         return ClientRequest(self.method, target, *_after_target(self))
+
+    def in_series(self, series: Series) -> ClientRequest:
+        """Return a copy whose Idempotency-Key is the next of a series."""
+        headers = [(name, series.next_key(text) if name == IDEMPOTENCY_KEY else text) for name, text in self.headers]
+        return ClientRequest(self.method, self.target, tuple(headers), *_after_target(self)[1:])
 
     def without_idempotency_key(self) -> ClientRequest:
         """Return a copy without the Idempotency-Key header, for older nodes that do not support it."""

@@ -62,6 +62,7 @@ from minicloud.client.names import Names
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import is_problem, members, problem
 from minicloud.client.results import ClusterMembers
+from minicloud.client.series import Series
 from minicloud.client.servers import member_server, origin_of
 from minicloud.client.transport import BodyStream, NodeResponse, Transport
 from minicloud.durations import MAX_TIMEOUT_S
@@ -221,6 +222,17 @@ class Router:
 
         Raises Unavailable, OutcomeUnknown, ForeignRedirect, InvalidResponse.
         """
+        if not request.writes or request.is_sent_again or not request.has_idempotency_key:
+            return await self._call(request, timeout_s)
+        series, response = Series.take(), None
+        try:
+            response = await self._call(request.in_series(series), timeout_s)
+            return response
+        finally:
+            if response is None or response.status != 422:  # Otherwise, a copy of this process is ahead in the series.
+                series.give_back()
+
+    async def _call(self, request: ClientRequest, timeout_s: float) -> NodeResponse:
         now = self._transport.now()
         call = _Call(request, now, now + timeout_s, SILENCE_S if len(self._servers) > 1 else inf)
         pause_s = FIRST_PAUSE_S

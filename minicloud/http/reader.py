@@ -20,6 +20,8 @@ _REQUEST_LINE = re.compile(rb"(?:\r\n)?([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]
 _COMMON_LINE = re.compile(rb"(GET|PUT|HEAD|POST|DELETE) (/[!-~]{0,4096}) HTTP/1\.1\r\n")
 """The usual request lines. ``_header_cache`` is used only if the request line matches. The pattern limits the length of the target,
 because a cache hit skips the MAX_HEAD_BYTES check."""
+_UNIQUE_LINE = re.compile(rb"\r\nIdempotency-Key: ([!-~]{1,128})\r\n")
+"""This value differs in each request. So ``_header_cache`` has such a block as a pair: what comes before the value, and what after."""
 _LENGTH = re.compile(rb"0|[1-9][0-9]{0,17}")
 """A valid Content-Length. Leading zeros are rejected because some servers read them as octal."""
 _UPGRADE = re.compile(rb"\r\nupgrade:", re.IGNORECASE)
@@ -32,7 +34,7 @@ _MAX_CACHED_BYTES = 1024
 _PERCENT_ENCODED = {byte: b"%%%02X" % byte for byte in range(0x80, 0x100)}
 
 
-_header_cache: dict[bytes, tuple[dict[bytes, bytes], bool, int]] = {}
+_header_cache: dict[bytes | tuple[bytes, bytes], tuple[dict[bytes, bytes], bool, int]] = {}
 """Maps a raw header block to ``(headers, keeps_alive, body length)``. Most clients repeat the same headers."""
 
 
@@ -86,17 +88,25 @@ class Reader:
         if common is None:
             return self._read_new_head(data[at:end])
         lines = data[common.end() : end]
-        cached = _header_cache.get(lines)
+        block: bytes | tuple[bytes, bytes] = lines
+        cached, unique = _header_cache.get(lines), None
+        if cached is None and (unique := _UNIQUE_LINE.search(lines)) is not None:
+            start, stop = unique.span(1)
+            cached = _header_cache.get(block := (lines[:start], lines[stop:]))
         if cached is not None:
             self.method, self.target = common.groups()
             self.headers, self.keeps_alive, self.missing_bytes = cached
+            if unique is not None:
+                self.headers = self.headers.copy()
+                self.headers[b"idempotency-key"] = unique[1]
             self.is_http_1_0, self.is_complete = False, not self.missing_bytes
             return True
         self._read_new_head(data[at:end])
         if self.missing_bytes is not None and len(lines) <= _MAX_CACHED_BYTES and not self.is_heavy:
             if len(_header_cache) >= _MAX_CACHED_HEADERS:
                 _header_cache.clear()
-            _header_cache[lines] = self.headers, self.keeps_alive, self.missing_bytes
+            if unique is None or self.headers.get(b"idempotency-key") == unique[1]:  # otherwise, there are several
+                _header_cache[block] = self.headers, self.keeps_alive, self.missing_bytes
         return True
 
     def _read_new_head(self, head: bytes) -> bool:

@@ -253,7 +253,7 @@ class TokenDone(_Outcome, frozen=True, tag="token"):
 
 
 class KeyReused(_Outcome, frozen=True, tag="key_reused"):
-    """A different request used the same ``IdempotentRequest.id``; nothing was changed."""
+    """A different request used the same ``IdempotentRequest.id``, or a later one of its series; nothing was changed."""
 
     revision: int
     """Revision of the log entry with the other request."""

@@ -87,6 +87,11 @@ class Past:
         return self.author is not None
 
     @property
+    def is_stamped(self) -> bool:
+        """Whether the store has ever applied a Stamped. If so, all members understand format 6."""
+        return self._stamp[0] > 0
+
+    @property
     def bytes_used(self) -> int:
         """The memory that the past needs, in bytes."""
         return self.trails.bytes_used

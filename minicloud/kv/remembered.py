@@ -1,15 +1,23 @@
-"""Remembers the outcomes of idempotent requests, so that a retry is not applied again."""
+"""Remembers the outcomes of idempotent requests, so that a retry is not applied again.
+
+A client that sends one request after another can number them as a *series*, like the slots of NFS 4.1 (RFC 8881, section 2.10.6). The store
+then keeps only the outcome with the highest number, so the memory that it needs does not grow with the rate of writes. That outcome also
+stands for all lower numbers: a late copy of such a request is rejected. It is the newest of its series, so it is forgotten no sooner than
+the ones that it has replaced would have been.
+"""
 
 from __future__ import annotations
 
-from collections import Counter, deque
+import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import islice, takewhile
 
 from attrs import define, field
 from msgspec import Struct
 
-from minicloud.kv.commands import OPERATION_OVERHEAD_BYTES
-from minicloud.kv.outcomes import GetDone, Outcome, TransactionDone, WriteOutcome
+from minicloud.kv.commands import OPERATION_OVERHEAD_BYTES, IdempotentRequest
+from minicloud.kv.outcomes import GetDone, KeyReused, Outcome, TransactionDone, WriteOutcome
 
 MAX_REMEMBERED_OUTCOMES = 500_000
 """Limit on the remembered outcomes (about 150 MB). At the limit, the leader rejects new keyed requests."""
@@ -20,8 +28,13 @@ MAX_REMEMBERED_BYTES = 64 * 1024 * 1024
 MAX_FORGOTTEN_OUTCOMES = 10_000
 """Limit on the outcomes that one Expire forgets. Forgetting that many takes a few milliseconds."""
 
+_NUMBER_DIGITS = 24
 
-class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=True):
+is_in_series = re.compile(rf"(?:[0-9]+\t)?minicloud:[0-9a-f]{{32}}:[0-9a-f]{{{_NUMBER_DIGITS}}}").fullmatch
+"""Matches an id with an owner, the name of a series and a number. The width is fixed, so the ids of a series compare like their numbers."""
+
+
+class RememberedOutcome(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_fields=True):
     """The outcome of a keyed request."""
 
     id: str
@@ -29,6 +42,13 @@ class RememberedOutcome(Struct, frozen=True, gc=False, forbid_unknown_fields=Tru
     revision: int
     """Revision of the request's log entry."""
     outcome: WriteOutcome
+    in_series: bool = False
+    """Whether the next request of its series replaces it. Never before format 6, whatever the id looks like."""
+
+    def outcome_for(self, request: IdempotentRequest) -> WriteOutcome | KeyReused:
+        """Return the outcome of a request for which ``RememberedOutcomes.get`` has found this one."""
+        is_same = self.id == request.id and self.fingerprint == request.fingerprint
+        return self.outcome if is_same else KeyReused(self.revision)
 
     @property
     def result_bytes(self) -> int:
@@ -58,8 +78,8 @@ class RememberedOutcomes:
     """Total size of the remembered transaction results, in bytes."""
     counts: Counter[str] = field(factory=Counter)
     """The number of outcomes for each :func:`owner_of` that has any."""
-    _in_order: deque[RememberedOutcome] = field(factory=deque)
-    _by_id: dict[str, RememberedOutcome] = field(factory=dict)
+    _in_order: dict[str | tuple[str], RememberedOutcome] = field(factory=dict)
+    """By id. The outcome of a series is under its name, in a tuple so that no id can equal it."""
 
     def __len__(self) -> int:
         """Return the number of outcomes."""
@@ -67,50 +87,62 @@ class RememberedOutcomes:
 
     def __iter__(self) -> Iterator[RememberedOutcome]:
         """Iterate over the outcomes in order."""
-        return iter(self._in_order)
+        return iter(self._in_order.values())
 
     def get(self, request_id: str) -> RememberedOutcome | None:
-        """Return the outcome of the request with that id, or None."""
-        return self._by_id.get(request_id)
+        """Return the outcome of the request with that id, or of a later one in its series. If there is none, the request is new."""
+        found = self._in_order.get(request_id) or self.of_series(request_id)
+        return found if found is not None and found.id >= request_id else None
+
+    def of_series(self, request_id: str) -> RememberedOutcome | None:
+        """Return the one outcome of the series that an id belongs to, or None."""
+        found = self._in_order.get((request_id[:-_NUMBER_DIGITS],))
+        return found if found is not None and is_in_series(request_id) else None
 
     @property
     def oldest_revision(self) -> int:
         """Revision of the log entry with the oldest request; 0 if there is none."""
-        return self._in_order[0].revision if self._in_order else 0
+        return next(iter(self)).revision if self._in_order else 0
 
     @property
     def newest_revision(self) -> int:
         """Revision of the log entry with the newest request; 0 if there is none."""
-        return self._in_order[-1].revision if self._in_order else 0
+        return next(reversed(self._in_order.values())).revision if self._in_order else 0
 
     def add(self, remembered: Iterable[RememberedOutcome]) -> None:
         """Remember more outcomes.
 
         Raises:
-            ValueError: they are not in the order of their log entries, or an id occurs twice.
+            ValueError: they are not in the order of their log entries, or an id or a series occurs twice.
         """
         for each in remembered:
             if each.revision <= self.newest_revision:
                 raise ValueError(
                     f"outcomes are not in order: entry {each.revision} follows entry {self.newest_revision}"
                 )
-            if each.id in self._by_id:
-                raise ValueError(
-                    f"entries {self._by_id[each.id].revision} and {each.revision} have the same request id"
-                )
-            self._in_order.append(each)
-            self._by_id[each.id] = each
-            self.result_bytes += each.result_bytes
-            self.counts[owner_of(each.id)] += 1
+            if (earlier := self.put(each)) is not None:
+                raise ValueError(f"entries {earlier.revision} and {each.revision} have the same request id")
+
+    def put(self, newest: RememberedOutcome) -> RememberedOutcome | None:
+        """Remember the outcome of a new request. Return the one of its series that it replaces, or None."""
+        place = (newest.id[:-_NUMBER_DIGITS],) if newest.in_series else newest.id
+        earlier = self._in_order.pop(place, None)
+        self._in_order[place] = newest
+        if earlier is None:
+            self.counts[owner_of(newest.id)] += 1
+        elif type(earlier.outcome) is TransactionDone:
+            self.result_bytes -= earlier.result_bytes
+        if type(newest.outcome) is TransactionDone:
+            self.result_bytes += newest.result_bytes
+        return earlier
 
     def forget(self, through: int) -> int:
         """Forget the outcomes of entries up to that revision, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""
-        forgotten = 0
-        while self._in_order and self._in_order[0].revision <= through and forgotten < MAX_FORGOTTEN_OUTCOMES:
-            oldest = self._in_order.popleft()
-            del self._by_id[oldest.id]
-            self.result_bytes -= oldest.result_bytes
-            self.counts[owner_of(oldest.id)] -= 1
-            forgotten += 1
+        oldest = islice(self._in_order.items(), MAX_FORGOTTEN_OUTCOMES if through else 0)
+        forgotten = list(takewhile(lambda item: item[1].revision <= through, oldest))
+        for place, each in forgotten:
+            del self._in_order[place]
+            self.result_bytes -= each.result_bytes
+            self.counts[owner_of(each.id)] -= 1
         self.counts = +self.counts
-        return forgotten
+        return len(forgotten)

@@ -78,7 +78,7 @@ from minicloud.kv.records import (
     is_permanent,
     with_extras,
 )
-from minicloud.kv.remembered import RememberedOutcome, RememberedOutcomes
+from minicloud.kv.remembered import RememberedOutcome, RememberedOutcomes, is_in_series
 from minicloud.kv.rewrites import conflict_of
 from minicloud.kv.steps import StepTaker
 from minicloud.kv.tokens import Token, Tokens
@@ -147,14 +147,14 @@ class Store(Keyspace):
             command = command.command
         if type(command) is Put or type(command) is Delete:  # nearly always
             return self._put_or_delete(revision, command)
+        if type(command) is IdempotentRequest:
+            return self._apply_once(revision, command)
         assert not isinstance(command, Stamped), "it was unwrapped"
         return self._apply_other(revision, command)
 
     def _apply_other(self, revision: int, command: Command) -> Outcome:
         if isinstance(command, ConsulSteps):
             return self._set_plainly(revision, command) or self._together(partial(self._take_steps, revision, command))
-        if isinstance(command, IdempotentRequest):
-            return self._apply_once(revision, command)
         if isinstance(command, Expire):
             return self._together(lambda: self._expire(revision, command))
         if isinstance(command, Stage):
@@ -167,6 +167,7 @@ class Store(Keyspace):
             return self._acquire(revision, command)
         if isinstance(command, Leave):
             return self._leave(revision, command)
+        assert not isinstance(command, IdempotentRequest), "see apply"
         return self._write(revision, command)
 
     def skip(self, index: int) -> None:
@@ -201,9 +202,11 @@ class Store(Keyspace):
     def _apply_once(self, revision: int, command: IdempotentRequest) -> WriteOutcome | KeyReused:
         first = self.outcomes.get(command.id)
         if first is not None:
-            return first.outcome if first.fingerprint == command.fingerprint else KeyReused(first.revision)
-        outcome = self._write(revision, command.command)
-        self.outcomes.add([RememberedOutcome(command.id, command.fingerprint, revision, outcome)])
+            return first.outcome_for(command)
+        write = command.command
+        outcome = self._put_or_delete(revision, write) if type(write) is Put else self._write(revision, write)
+        in_series = self.past.is_stamped and is_in_series(command.id) is not None
+        self.outcomes.put(RememberedOutcome(command.id, command.fingerprint, revision, outcome, in_series))
         return outcome
 
     def _write(self, revision: int, command: Write | RetryableCommand | RenewLease | CreateToken) -> WriteOutcome:

@@ -243,7 +243,12 @@ class Expiry:
         while len(samples) > 1 and now - samples[1][0] >= OUTCOME_S:
             samples.popleft()
         sampled_s, revision = samples[0]
-        return revision if now - sampled_s >= OUTCOME_S and revision >= store.outcomes.oldest_revision else 0
+        if now - sampled_s < OUTCOME_S:
+            return 0
+        if revision >= store.outcomes.oldest_revision:
+            return revision
+        samples.popleft()  # It has done its work, and finding the oldest outcome is too slow for each tick.
+        return 0
 
 
 def _take(names: list[str], count: int) -> dict[str, None]:

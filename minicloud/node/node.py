@@ -314,17 +314,19 @@ class Node:
         """Like :meth:`propose`, but call ``on_outcome`` instead of firing a Deferred. The callback may run before this returns."""
         driver = self._driver
         rejection = driver.rejection()
+        is_put = type(command) is Put
         if rejection is None and type(command) is IdempotentRequest:
+            is_put = type(command.command) is Put
             if self._was_paused():
                 rejection = too_old()
             elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):
                 rejection = OutcomesFull()
-        if rejection is None and type(command) is not Put and driver.raft.lead is not None:
+        if rejection is None and not is_put and driver.raft.lead is not None:
             admitted = self._shares.admit(command, on_outcome)
             rejection, on_outcome = (admitted, on_outcome) if isinstance(admitted, NodeError) else (None, admitted)
         if rejection is None:
             driver.proposals.propose(command, timeout_s, on_outcome, signature)
-            if type(command) is not Put:
+            if not is_put:
                 self._waiters.proposed(command)
             driver.wake()
         elif self.lobby.is_open:

@@ -46,7 +46,7 @@ from minicloud.kv.leases import lease_bytes
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.past import MAX_PAST_BYTES
 from minicloud.kv.records import extras_of
-from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES, owner_of
+from minicloud.kv.remembered import MAX_REMEMBERED_BYTES, MAX_REMEMBERED_OUTCOMES, is_in_series, owner_of
 from minicloud.kv.sizes import (
     KEY_OVERHEAD_BYTES,
     TIMER_BYTES,
@@ -94,6 +94,9 @@ SPARED_RESULTS = 1000
 
 VITAL_OUTCOMES = 1.1
 """Deletes, renewals and locks may exceed the limit on the number of remembered outcomes by this factor."""
+
+SERIES_OUTCOMES = 1.05
+"""The same for a new series. So clients that have filled the store with single outcomes do not keep out those that need only a few."""
 
 MAX_TRIED_KEYS = 5000
 """Limit on the keys that one drain tries out. That takes about 20 ms. Further commands wait for the next drain."""
@@ -260,12 +263,14 @@ class Quota:
         count = len(store.outcomes) + self._raft.log.last_index - store.applied_index + waiting
         if count < OPEN_SHARE * MAX_REMEMBERED_OUTCOMES * SMALLEST_SCALE or store.outcomes.get(command.id) is not None:
             return False
-        if self._raft.lead is None:
+        if self._raft.lead is None or store.outcomes.of_series(command.id) is not None:
             return False
         is_vital = _frees_or_renews(store, command.command) or _is_conditional_lease(command.command)
         limit = int(MAX_REMEMBERED_OUTCOMES * self._scale())
         if is_vital:
             return count >= limit * VITAL_OUTCOMES
+        if store.past.is_stamped and is_in_series(command.id):
+            limit = int(limit * SERIES_OUTCOMES)
         owner = owner_of(command.id)
         return count >= limit or bool(owner and has_its_share(store.outcomes.counts[owner], count, limit))
 
@@ -321,7 +326,7 @@ class _Room:
         ):
             pass  # a retry only returns the first outcome
         elif isinstance(write, KeyWrite):
-            error = self._write(write, is_remembered=write is not command)
+            error = self._write(write, command.id if isinstance(command, IdempotentRequest) else None)
         elif isinstance(write, Stage):
             error = self._stage(write)
         elif isinstance(write, GrantLease):
@@ -334,17 +339,19 @@ class _Room:
                 self._request_ids.add(command.id)
         return error
 
-    def _write(self, write: KeyWrite, is_remembered: bool) -> NodeError | None:
+    def _write(self, write: KeyWrite, request_id: str | None) -> NodeError | None:
         effect = self._trial.effect_of(self._index + 1, write)
         size = self._size + effect.growth_bytes
         is_beyond = effect.growth_bytes > 0 and 0 < self._limit < size
         if is_beyond and not (size <= self._lock_limit and _is_lock(write, effect)):
             return StoreFull(self._size, self._limit, self._voter)
-        if is_remembered and effect.result_bytes:
+        replaced = self._store.outcomes.of_series(request_id) if request_id else None
+        more_bytes = effect.result_bytes - (0 if replaced is None else replaced.result_bytes)
+        if request_id and more_bytes > 0:
             spared = min((1 - BULKY_SHARE) * self._max_result_bytes, SPARED_RESULTS * effect.result_bytes)
-            if self.result_bytes + effect.result_bytes + spared > self._max_result_bytes:
+            if self.result_bytes + more_bytes + spared > self._max_result_bytes:
                 return ResultsFull(effect.result_bytes)
-            self.result_bytes += effect.result_bytes
+            self.result_bytes += more_bytes
         self._size = size
         self._trial.keep(effect)
         if isinstance(write, ConsulSteps) and any(step.verb == "delete-tree" for step in write.steps):

@@ -73,6 +73,8 @@ from minicloud.wire.limits import (
     MAX_REVISIONS,
 )
 
+_FOR_MANY_KEYS = frozenset((PutMany, Transaction, Rewrite, Stage, ConsulSteps))
+
 
 def check_command(command: LoggedCommand) -> None:
     """Raise WireError if the command is invalid. Members run the same check when they decode an entry."""
@@ -95,10 +97,7 @@ def check_size(command: Command) -> None:
     if type(command) is ConsulSteps and len(command.steps) == 1:
         return  # it fits like a Put
     inner = command.command if isinstance(command, IdempotentRequest) else command
-    if (
-        isinstance(inner, PutMany | Transaction | Rewrite | Stage | ConsulSteps)
-        and len(ENCODER.encode(inner)) > MAX_MANY_BYTES
-    ):
+    if type(inner) in _FOR_MANY_KEYS and len(ENCODER.encode(inner)) > MAX_MANY_BYTES:
         raise WireError(f"the encoded command has more than {MAX_MANY_BYTES} bytes")
 
 

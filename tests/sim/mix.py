@@ -70,6 +70,8 @@ class Mix:
         self.renews = True
         """Whether holders of locks renew them."""
         self._clients = clients
+        self._series: dict[str, KeyedRequest] = {}
+        """The newest request of each series."""
         self._locks: list[Fence] = []
         """All keys with a TTL that were created by clients, as far as these know. Some are lost by now."""
 
@@ -82,12 +84,22 @@ class Mix:
             self._clients.write(command, via, key).on_settled = self._settled
             return
         is_reused = self.keyed_requests and random.random() < REUSED_SHARE
-        name = random.choice(self.keyed_requests).command.id if is_reused else f"request {len(self.keyed_requests)}"
+        name = random.choice(self.keyed_requests).command.id if is_reused else self._new_id()
         keyed = KeyedRequest(key, IdempotentRequest(name, b"%d" % len(self.keyed_requests), command), random)
         self.keyed_requests.append(keyed)
+        if name.startswith("minicloud:") and not is_reused:
+            self._series[name.rpartition(":")[0]] = keyed
         self._send(keyed, via)
         if random.random() < TWICE_SHARE:
             self._send(keyed, self._any_node(random))
+
+    def _new_id(self) -> str:
+        """Every other id is in a series. It goes on once its client is done with a request, although an attempt may still be under way."""
+        number = len(self.keyed_requests)
+        if number % 2 == 0:
+            return f"request {number}"
+        idle = (name for name, newest in self._series.items() if newest.is_done)
+        return next(idle, f"minicloud:{number:032x}") + f":{number:024x}"
 
     def repeat_all(self) -> list[Call]:
         """Send all requests with an Idempotency-Key again, through all nodes in turn. This must not change anything."""

@@ -113,6 +113,9 @@ class Model:
         """The keys that the current entry has written so far, in order."""
         self._remembered: dict[str, tuple[int, bytes, Outcome]] = {}
         """Revision, fingerprint and outcome of each request with an Idempotency-Key."""
+        self._series: dict[str, tuple[int, bytes, Outcome, str]] = {}
+        """The same and the id, for the request with the highest number in each series."""
+        self._knows_series = False
 
     @property
     def applied_index(self) -> int:
@@ -139,6 +142,7 @@ class Model:
         if is_founding:
             self.past.found()
         stamped, command = (command, command.command) if isinstance(command, Stamped) else (None, command)
+        self._knows_series |= stamped is not None
         self.past.begin_entry(self.revisions[-1], stamped)
         before, self._records, self._written = self._records, dict(self._records), {}
         self.outcomes.append(None if command is None else self._apply(self.revisions[-1], command))
@@ -174,11 +178,20 @@ class Model:
             return self._restore(revision, command)
         if not isinstance(command, IdempotentRequest):
             return self._write(revision, command)
+        if command.id not in self._remembered and self._knows_series and command.id.startswith("minicloud:"):
+            return self._write_in_series(revision, command)
         if command.id not in self._remembered:
             outcome = self._write(revision, command.command)
             self._remembered[command.id] = revision, command.fingerprint, outcome
         first, fingerprint, outcome = self._remembered[command.id]
         return outcome if fingerprint == command.fingerprint else KeyReused(first)
+
+    def _write_in_series(self, revision: int, command: IdempotentRequest) -> Outcome:
+        _, name, number = command.id.split(":")
+        if name not in self._series or int(number, 16) > int(self._series[name][3].split(":")[2], 16):
+            self._series[name] = revision, command.fingerprint, self._write(revision, command.command), command.id
+        first, fingerprint, outcome, id_ = self._series[name]
+        return outcome if (id_, fingerprint) == (command.id, command.fingerprint) else KeyReused(first)
 
     def _expire(self, revision: int, command: Expire) -> None:
         for key, ttl_revision in command.keys:
@@ -193,6 +206,7 @@ class Model:
         for id_, (first, _, _) in list(self._remembered.items()):
             if first <= command.outcomes_through:
                 del self._remembered[id_]
+        self._series = {name: last for name, last in self._series.items() if last[0] > command.outcomes_through}
 
     def _restore(self, revision: int, command: Stage | Restore | Abandon) -> Outcome:
         if isinstance(command, Abandon):

@@ -19,7 +19,7 @@ from minicloud.http.messages import NO_STORE, Response, json_response
 from minicloud.http.problems import Code, Problem
 from minicloud.kv import plans
 from minicloud.kv.commands import MAX_EDIT_BYTES, MAX_EDITS, Edit, IdempotentRequest, Rewrite
-from minicloud.kv.outcomes import Conflict, KeyReused, Outcome, RewriteDone
+from minicloud.kv.outcomes import Conflict, Outcome, RewriteDone
 from minicloud.kv.past_reads import NotKept, Search
 from minicloud.kv.plans import EditPlan, Obstructed
 from minicloud.kv.ranges import KeyRange
@@ -158,7 +158,7 @@ def _earlier_response(site: Site, keyed: IdempotentRequest | None) -> Response |
     earlier = keyed and site.node.store.outcomes.get(keyed.id)
     if keyed is None or not earlier:
         return None
-    done = _done(earlier.outcome if earlier.fingerprint == keyed.fingerprint else KeyReused(earlier.revision))
+    done = _done(earlier.outcome_for(keyed))
     return json_response(ChangesDocument(done.added + done.changed, done.deleted, done.revision))
 
 

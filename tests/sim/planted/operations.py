@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from minicloud.kv import keyspace, operations, store
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.outcomes import DeletePrefixDone, FenceLost
+from minicloud.kv.remembered import RememberedOutcomes
 from minicloud.kv.store import Store
 from minicloud.kv.ttl_clock import TtlClock
 from minicloud.kv.views import FrozenView
@@ -57,6 +58,17 @@ def fingerprints_ignored(patcher: Patcher) -> None:
         return original(self, index, command if known is None else replace(command, fingerprint=known.fingerprint))
 
     patcher.set(Store, "_apply_once", apply_once)
+
+
+@bug("A late copy of a request is applied again after the next request of its series has replaced its outcome.")
+def series_accepts_lower_numbers(patcher: Patcher) -> None:
+    original = RememberedOutcomes.get
+
+    def get(self, request_id):
+        found = original(self, request_id)
+        return found if found is not None and found.id == request_id else None
+
+    patcher.set(RememberedOutcomes, "get", get)
 
 
 @bug("A snapshot does not bring back the outcomes of earlier requests.")

@@ -1,6 +1,7 @@
 """Which requests are retried, and on which server. Nothing is written twice."""
 
 from io import BytesIO
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from minicloud.client import (
 )
 from minicloud.client.requests import SLOWEST_UPLOAD
 from minicloud.client.routing import REPEAT_S
+from minicloud.kv.remembered import is_in_series
 from tests.support.scripted_servers import (
     NO_LEADER,
     PUT_DONE,
@@ -225,6 +227,47 @@ def test_each_write_has_its_own_idempotency_key(network: Network) -> None:
     network.result(client.put("k", b"v"))
     network.result(client.put("k", b"v"))
     assert len(ids(network)) == 2
+
+
+def series_of(network: Network) -> list[str]:
+    """Return the name of the series of each request."""
+    return [seen.headers["idempotency-key"].split(":")[1] for seen in network.seen]
+
+
+def test_writes_in_a_row_form_one_series_even_through_new_clients(network: Network) -> None:
+    network.serve(A, always=DONE)
+    for _ in range(20):
+        network.result(network.client(A).put("k", b"v"))
+    keys = [seen.headers["idempotency-key"] for seen in network.seen]
+    assert all(map(is_in_series, keys))
+    assert (len(set(series_of(network))), sorted(set(keys))) == (1, keys)
+
+
+def test_a_slow_write_keeps_its_series_to_itself(network: Network) -> None:
+    network.serve(A, silence, always=DONE)
+    slow = network.start(network.client(A, B).put("slow", b"v"))
+    network.serve(B, always=DONE)
+    for _ in range(2):
+        network.result(network.client(B).put("k", b"v"))
+    network.result(slow)
+    first, *others, retry = series_of(network)
+    assert first == retry != others[0] == others[1]
+
+
+def test_a_forked_child_has_its_own_series(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    network.serve(A, always=DONE)
+    network.result(network.client(A).put("k", b"v"))
+    monkeypatch.setattr("minicloud.client.series.os", SimpleNamespace(getpid=lambda: -1))
+    network.result(network.client(A).put("k", b"v"))
+    assert len(set(series_of(network))) == 2
+
+
+def test_a_series_that_another_process_uses_is_given_up(network: Network) -> None:
+    network.serve(A, problem(422, "idempotency_key_reused", "used"), always=DONE)
+    with pytest.raises(ErrorResponse):
+        network.result(network.client(A).put("k", b"v"))
+    network.result(network.client(A).put("k", b"v"))
+    assert len(set(series_of(network))) == 2
 
 
 def test_a_repeated_write_returns_the_first_outcome_even_if_that_is_a_failed_condition(network: Network) -> None:

@@ -168,3 +168,13 @@ def test_an_endless_line_in_a_chunked_body_is_rejected(stage, line):
 def test_repeated_headers_are_joined_to_a_list(stage, received_headers):
     stage.exchange(b'GET /u HTTP/1.1\r\nIf-Match: "1" \r\nIF-MATCH:\t"2"\r\n\r\n')
     assert received_headers == [{b"if-match": b'"1", "2"'}]
+
+
+@pytest.mark.parametrize(
+    ("more", "joined"), [(b"", b""), (b"Idempotency-Key: a\r\n", b", a")], ids=["one line", "two lines"]
+)
+def test_requests_that_differ_only_in_their_idempotency_key_each_keep_their_own(stage, received_headers, more, joined):
+    keys = [b"a", b"b", b"c d", b"a"]
+    for key in keys:
+        stage.exchange(PUT + b"Idempotency-Key: " + key + b"\r\n" + more + b"\r\n")
+    assert received_headers == [{b"host": b"example.com", b"idempotency-key": key + joined} for key in keys]

@@ -14,6 +14,7 @@ from minicloud.kv.commands import (
     IdempotentRequest,
     Precondition,
     Put,
+    Stamped,
     Transaction,
 )
 from minicloud.kv.outcomes import AddDone, ExpireDone, KeyReused, PreconditionNotMet
@@ -117,3 +118,44 @@ def test_repeated_outcomes_and_outcomes_out_of_order_are_rejected():
     builder.remember([first, second])
     with pytest.raises(ValueError, match="ends at entry 1, but contains revision 2"):
         builder.finish(1)
+
+
+# Series
+
+
+def numbered(number, command=None, name="a", owner=""):
+    return IdempotentRequest(f"{owner}minicloud:{name * 32}:{number:024x}", b"", command or Add("n", 1))
+
+
+@pytest.mark.parametrize("between", [lambda store: store, restored], ids=["at once", "after a snapshot"])
+def test_a_series_has_one_outcome_and_rejects_lower_numbers(between):
+    store = between(store_of(Stamped(numbered(9), 1), numbered(10), numbered(16)))
+    assert len(store.outcomes) == 1
+    assert store.apply(4, numbered(16)) == AddDone(3, 3, created=False)
+    assert [store.apply(index, numbered(index + 4)) for index in (5, 6, 7)] == [KeyReused(3)] * 3
+    assert store.apply(8, Stamped(numbered(17), 1)) == AddDone(8, 4, created=False)
+    assert len(store.outcomes) == 1
+
+
+def test_a_series_replaces_no_outcome_of_another_series_or_token():
+    slow = [numbered(1, name="b"), numbered(1, owner="7\t"), IdempotentRequest(numbered(1).id[:-24], b"", Add("n", 1))]
+    store = store_of(Stamped(Delete("n"), 1), *slow, *map(numbered, range(1, 100)))
+    assert [store.apply(200 + place, each).value for place, each in enumerate(slow)] == [1, 2, 3]
+    assert store.outcomes.counts == {"": 3, "7\t": 1}
+
+
+def test_before_format_6_each_id_has_its_own_outcome_and_keeps_it_afterwards():
+    store = restored(store_of(numbered(2), numbered(1)))
+    assert (store.get("n").value, len(store.outcomes)) == (b"2", 2)
+    store.apply(3, Stamped(numbered(3), 1))
+    assert store.apply(4, numbered(2)) == AddDone(1, 1, created=True)
+    assert store.get("n").value == b"3"
+
+
+def test_a_series_is_as_old_as_its_newest_request_and_frees_the_results_that_it_replaces():
+    store = store_of(Stamped(numbered(1, Transaction(then=(Get("n"),))), 1), numbered(1, name="b"), numbered(2))
+    assert store.outcomes.result_bytes == 0
+    assert store.apply(4, Expire(outcomes_through=2)) == ExpireDone(4, 0, 1)
+    assert store.apply(5, numbered(1)) == KeyReused(3)
+    store.apply(6, Expire(outcomes_through=3))
+    assert (len(store.outcomes), store.outcomes.counts) == (0, {})

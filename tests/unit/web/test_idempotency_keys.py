@@ -92,3 +92,30 @@ def test_without_room_for_outcomes_only_writes_with_a_new_key_return_503(world, 
 def test_a_key_has_1_to_128_characters(world, node, value):
     assert world.ask("PUT", "/kv/a", {"Idempotency-Key": value}, b"x", node=node).problem == "bad_request"
     assert world.value("a") is None
+
+
+def numbered(number, name="a"):
+    return {"Idempotency-Key": f"minicloud:{name * 32}:{number:024x}"}
+
+
+@pytest.mark.parametrize(("method", "target", "headers", "body"), WRITES[:7])
+def test_a_late_copy_of_an_earlier_request_of_a_series_changes_nothing(world, node, method, target, headers, body):
+    world.ask(method, target, headers | numbered(1), body, node=node)
+    world.put("a", b"7", headers=numbered(2))
+    assert world.ask(method, target, headers | numbered(1), body, node=node).problem == "idempotency_key_reused"
+    assert world.value("a") == b"7"
+
+
+def test_a_series_goes_on_and_can_begin_although_single_outcomes_have_taken_all_places(world, monkeypatch):
+    monkeypatch.setattr("minicloud.node.quota.MAX_REMEMBERED_OUTCOMES", 20)
+    codes = [world.ask("PUT", "/kv/a", {"Idempotency-Key": str(number)}, b"").code for number in range(21)]
+    assert codes == [200] * 20 + [503]
+    assert {world.ask("PUT", "/kv/a", numbered(number), b"").code for number in range(30)} == {200}
+    assert world.ask("PUT", "/kv/a", numbered(1, name="b"), b"").code == 503, "series have a limit, too"
+
+
+def test_a_series_needs_room_for_only_one_result(world, monkeypatch):
+    monkeypatch.setattr("minicloud.node.quota.MAX_REMEMBERED_BYTES", 2000)
+    world.put("a", b"x" * 1000)
+    for number in range(3):
+        assert world.ask("POST", "/txn", JSON | numbered(number), b'{"then":[{"get":{"key":"a"}}]}').code == 200
