@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 from minicloud import __version__
-from tests.bench import clients, distance, failover, growth, locks, rates, streams
+from tests.bench import clients, distance, failover, growth, locks, rates, retries, streams
 from tests.bench.load import Missing
 from tests.bench.run import Run
 
@@ -23,6 +23,8 @@ PARTS = {
     "other-requests": rates.measure_other_requests,
     "consul-routes": rates.measure_consul_routes,
     "tokens": rates.measure_tokens,
+    "idempotency": retries.measure_idempotency,
+    "sustained": retries.measure_sustained,
     "clients": clients.measure_clients,
     "locks": locks.measure_locks,
     "distance": distance.measure_distance,

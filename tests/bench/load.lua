@@ -2,7 +2,11 @@
 -- Arguments: the method, the path with %s for the key, the first key, the number of keys, and the ports of the nodes on this machine, one
 -- for each thread.
 local VALUE = string.rep("v", 100)
-local method, path, first, keys, number, only_request
+local method, path, first, keys, number, only_request, before_series, after_series
+
+-- The word SERIES in a header becomes the end of the name of a series, and a number. wrk does not tell which connection a request is for.
+-- So the series take turns, and there are so many that none has two requests at a time.
+local SERIES = 1024
 
 local threads = 0
 
@@ -31,11 +35,15 @@ function init(arguments)
   number = 0
   wrk.headers["Content-Type"] = method == "TXN" and "application/json" or nil
   only_request = keys == 1 and build(0)
+  before_series, after_series = (only_request or ""):match("^(.*)SERIES(.*)$")
   wrk.thread.addr = wrk.lookup("127.0.0.1", arguments[4 + thread_number])[1]
 end
 
 function request()
   number = number + 1
+  if before_series then
+    return string.format("%s%04x:%024x%s", before_series, number % SERIES, number, after_series)
+  end
   return only_request or build(number - 1)
 end
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import secrets
 import shutil
 import subprocess
 import sys
@@ -64,12 +65,18 @@ def wrk(
     token: str = "",
     first_key: int = 0,
     keys: int = 1,
+    in_series: bool = False,
 ) -> Load:
-    """Load nodes with PUTs, GETs or transactions (TXN) of numbered keys, with one thread for each node."""
+    """Load nodes with PUTs, GETs or transactions (TXN) of numbered keys, with one thread for each node.
+
+    ``in_series``: whether each request has a new Idempotency-Key like those of our clients. Only for one node and one key.
+    """
     ports = ports[:connections]
     options = [f"-t{len(ports)}", f"-c{connections}", f"-d{seconds}s", "--timeout", "30s", "-s", str(SCRIPT)]
     if token:
         options += ["-H", f"Authorization: Bearer {token}"]
+    if in_series:
+        options += ["-H", f"Idempotency-Key: minicloud:{secrets.token_hex(14)}SERIES"]
     arguments = [method, path, *map(str, (first_key, keys, *ports))]
     command = [program("wrk", "Debian's wrk"), *options, f"http://127.0.0.1:{ports[0]}", "--", *arguments]
     return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=Load)
