@@ -83,7 +83,7 @@ class DiskRoom:
         if self.reserve_bytes:
             (at_s, appended), storage = self._measured, self._storage
             if is_exact or self._now() > at_s + FRESH_S or storage.appended_bytes > appended + self.reserve_bytes // 8:
-                self._measured = self._now(), storage.appended_bytes
+                self._measured = -math.inf if storage.has_garbage else self._now(), storage.appended_bytes
                 needed = max(0, snapshot_bytes_of(self._store()) - self.written_bytes) + self.reserve_bytes
                 self._spare_bytes = storage.room() - needed
         return self._spare_bytes

@@ -10,6 +10,7 @@ commands wait until those in flight are applied. Each is then tried out, so only
 from __future__ import annotations
 
 import math
+import sys
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
@@ -104,6 +105,9 @@ MAX_TRIED_KEYS = 5000
 MIN_PAST_BYTES = 8 * 1024 * 1024
 """A low ``max_store_bytes`` does not take the limit on the past below this, so that a delete of the whole store can be undone."""
 
+PAST_COPIES = 2
+"""The past is in the newest snapshot, and needs room in the next. On a tight disk, it shrinks to leave a second reserve for writes."""
+
 WARNING_INTERVAL_S = 60.0
 """Shortest time between two warnings that the store is full."""
 
@@ -160,7 +164,19 @@ class Quota:
         if self.budget.configured_bytes:  # It says little about the memory, so this node's own counts, too.
             automatic = evolve(self.budget, configured_bytes=None).max_store_bytes
             share_bytes = min(filter(None, (automatic, max(share_bytes, MIN_PAST_BYTES * PAST_SHARE))))
-        return min(MAX_PAST_BYTES, 1 + share_bytes // PAST_SHARE) if share_bytes else MAX_PAST_BYTES
+        limit = min(MAX_PAST_BYTES, 1 + share_bytes // PAST_SHARE) if share_bytes else MAX_PAST_BYTES
+        past, room = self._store().past, self._tightest()[1]
+        if room.spare_bytes + PAST_COPIES * past.bytes_used < 0:
+            return limit  # The disk would be short even without the past.
+        fitting = past.bytes_used + (room.spare_bytes - room.reserve_bytes) // PAST_COPIES
+        return max(1, min(limit, past.limit_bytes if room.frees_space else fitting))
+
+    def _tightest(self) -> tuple[str, Room]:
+        """Return the node whose disk ends the writes first, and its room."""
+        spare_bytes, (_, node_id, room) = int(min(self._disk.spare_bytes(), sys.maxsize)), self._disk.followers
+        if room is None or spare_bytes <= room.spare_bytes:
+            return self._raft.node_id, Room(spare_bytes, self._disk.reserve_bytes, self._frees_space())
+        return node_id, room
 
     @property
     def is_settled(self) -> bool:
@@ -221,12 +237,10 @@ class Quota:
         if isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None:
             return None  # a retry must learn the first outcome
         is_vital = len(write) <= MAX_LOCK_BYTES and (_frees_or_renews(store, write) or _keeps_locks(write))
-        node_id, room = self._disk.followers[1:]
-        if room is None or self._disk.spare_bytes() <= room.spare_bytes:
-            node_id, room = self._raft.node_id, Room(0, self._disk.reserve_bytes, self._frees_space())
+        node_id, room = self._tightest()
         if is_vital and spare_bytes + room.reserve_bytes / 2 >= 0:
             return None
-        if room.frees_space:
+        if room.frees_space or store.past.bytes_used > self.past_limit():
             return DiskBusy(node_id)
         self._is_disk_short = self._disk.spare_bytes() < self._disk.reserve_bytes  # not merely a huge write
         return DiskShort(node_id, store_bytes=store_bytes(store), max_store_bytes=self.limit()[0])

@@ -89,8 +89,9 @@ class Stamps:
         if now < self._looks_s or not store.past.bytes_used:
             return False
         self._looks_s = now + COUNT_S
-        if store.past.bytes_used > self._limit_bytes():
-            return now >= self._counted_s + COUNT_S  # a smaller node has become a voter
+        if store.past.bytes_used > self._limit_bytes():  # a smaller node has become a voter, or a disk is tight
+            self._has_logged_limit = False
+            return True
         age_ms = store.past.shortest_age_ms
         return age_ms is not None and now - self._tidied_s >= min(MAX_TIDY_S, age_ms / 1000 / TIDIES_PER_AGE)
 

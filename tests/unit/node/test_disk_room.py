@@ -20,9 +20,9 @@ def little_preallocation(monkeypatch):
     monkeypatch.setattr("minicloud.storage.log.AHEAD_BYTES", 1000)
 
 
-def small_disks(voters=1, limit=None, disk_bytes=DISK):
+def small_disks(voters=1, limit=None, disk_bytes=DISK, segment=2**24):
     limits = tuple((f"n{number + 1}", limit) for number in range(voters) if limit)
-    world = world_of(voters, disk_bytes=disk_bytes, store_limits=limits, snapshot_entries=None, segment_bytes=2**24)
+    world = world_of(voters, disk_bytes=disk_bytes, store_limits=limits, snapshot_entries=None, segment_bytes=segment)
     for process in world.up:
         process.disk.files.capacity = DISK
     elect(world, "n1")
@@ -101,6 +101,28 @@ def test_a_leader_whose_disk_is_short_lets_another_voter_lead():
     world.run(0.5)
     assert leader_of(world).node_id != "n1"
     assert not isinstance(run(world, Put("k", VALUE)), NodeError)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("tight", [["n1"], ["n2", "n3"]])
+def test_the_past_gives_way_to_writes_on_a_large_disk_that_is_nearly_full(tight, monkeypatch):
+    monkeypatch.setattr("minicloud.node.disk_room.MAX_RESERVE_BYTES", DISK // 16)
+    world = small_disks(3, disk_bytes=100 * DISK, segment=DISK // 32)
+    for process in world.up:
+        process.disk.files.capacity = DISK if process.node_id in tight else 100 * DISK
+    for number in range(60):
+        assert not isinstance(run(world, Put(f"blobs/{number % 10}", VALUE)), NodeError)
+        world.run(0.05)
+    assert leader_of(world).node_id == "n1" and leader_of(world).node.store.past.bytes_used > 5 * len(VALUE)
+
+
+def test_the_past_stays_if_it_is_not_what_fills_the_disk():
+    world = small_disks()
+    for _ in range(2):
+        run(world, Put("k", b"v"))
+    world.process("n1").disk.files.capacity = used_bytes(world.process("n1")) + 10_000
+    world.run(3.0)
+    assert isinstance(run(world, Put("k", b"v")), DiskShort) and leader_of(world).node.store.past.bytes_used
 
 
 def shrink_disk(world, node_id):
