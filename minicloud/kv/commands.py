@@ -216,11 +216,14 @@ class Rewrite(_Command, frozen=True, tag="rewrite"):
     """No key occurs twice."""
     guard: Guard | None = None
     fence: Fence | None = None
+    memo: tuple[int, int, int] | None = None
+    """Only copied to the outcome, for a retry of an undo: where it goes back to, and how many keys it has written and deleted before."""
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
         sizes = [len(edit.key) + len(edit.value or b"") for edit in self.edits]
         guard_bytes = 0 if self.guard is None else len(self.guard.prefix)
+        sizes += [REVISION_BYTES] if self.memo else []
         return sum(sizes) + OPERATION_OVERHEAD_BYTES * (1 + len(sizes)) + guard_bytes + len(self.fence or ())
 
 

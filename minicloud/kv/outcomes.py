@@ -159,6 +159,8 @@ class RewriteDone(_Outcome, frozen=True, tag="rewrite"):
     """Number of keys that it has created."""
     changed: int
     deleted: int
+    memo: tuple[int, int, int] | None = None
+    """See Rewrite."""
 
 
 class Conflict(_Outcome, frozen=True, tag="conflict"):

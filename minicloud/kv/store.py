@@ -253,7 +253,7 @@ class Store(Keyspace):
             else:
                 self._set(edit.key, old, edit.value, 0, RecordExtras(flags=edit.flags))
                 added, changed = added + (old is None), changed + (old is not None)
-        return RewriteDone(revision, added, changed, deleted)
+        return RewriteDone(revision, added, changed, deleted, command.memo)
 
     def _transact(self, revision: int, command: Transaction) -> TransactionDone | TransactionFailed:
         outcome = transact(revision, command, self.get, partial(self._write_key, revision))

@@ -234,7 +234,7 @@ def _check_rewrite(command: Rewrite) -> None:
     if size > MAX_EDIT_BYTES and len(edits) > 1:
         raise WireError(f"at most {MAX_EDIT_BYTES} bytes of keys and values can change at once, not {size}")
     check_flags([edit.flags for edit in edits])
-    _check_numbers([edit.revision for edit in edits])
+    _check_numbers([*(edit.revision for edit in edits), *(command.memo or ())])
     if command.guard is not None:
         _check_prefix(command.guard.prefix)
         _check_numbers((command.guard.revision, command.guard.keys))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from hashlib import blake2b
 from typing import Any, ClassVar, Literal
@@ -18,8 +19,8 @@ from msgspec.structs import replace
 from minicloud.http.messages import NO_STORE, Response, json_response
 from minicloud.http.problems import Code, Problem
 from minicloud.kv import plans
-from minicloud.kv.commands import MAX_EDIT_BYTES, MAX_EDITS, Edit, IdempotentRequest, Rewrite
-from minicloud.kv.outcomes import Conflict, Outcome, RewriteDone
+from minicloud.kv.commands import MAX_EDIT_BYTES, MAX_EDITS, Edit, IdempotentRequest, Rewrite, Transaction
+from minicloud.kv.outcomes import Conflict, FenceLost, Outcome, RewriteDone
 from minicloud.kv.past_reads import NotKept, Search
 from minicloud.kv.plans import EditPlan, Obstructed
 from minicloud.kv.ranges import KeyRange
@@ -86,6 +87,9 @@ def _shown(text: str) -> _Shown | None:
     return found and _Shown(int(found[1]), int(found[2]), found[3])
 
 
+_BEGIN = 1
+"""Before an undo in several steps, an empty Rewrite with this number records its moment. A retry goes on to the same one."""
+
 _PLAN = OptionKind("the plan of a dry run", _shown, matching(_SHOWN.pattern))
 
 
@@ -118,48 +122,66 @@ async def _rewrite(site: Site, request: KvRequest[RewriteOptions], find: Callabl
     site.node.check_age()
     await confirmed(site.node, options.timeout_s)
     check_format(site)
-    keyed = _keyed(request)
-    if (earlier := _earlier_response(site, keyed)) is not None:
-        return earlier
+    if (done := _earlier(site, request)) is not None:
+        return await _replay(site, request, done)
     try:
         plan = await find()
         _compare(site, plan, options.if_plan)
     except Obstructed as refusal:
-        if (earlier := _earlier_response(site, keyed)) is None:
+        if (done := _earlier(site, request)) is None:
             raise rejected(refusal.conflict) from None
-        return earlier
+        return await _replay(site, request, done)
+    if (done := _earlier(site, request)) is not None:  # it was applied during the search
+        return await _replay(site, request, done)
     document = ChangesDocument(0, 0, plan.revision, plan.skipped[:MAX_EDITS])
     document.at = plan.at if isinstance(options, UndoOptions) else UNSET
     if options.dry_run:
         document.written, document.deleted = len(plan.edits) - plan.deleted, plan.deleted
         document.changes, document.plan = _changes(plan), f"{plan.revision}-{plan.at}-{plan.digest}"
     elif plan.edits:
-        await _write(site, request, plan, keyed if plan.is_one_step else None, document)
-    elif (earlier := _earlier_response(site, keyed)) is not None:  # it was applied during the search
-        return earlier
+        await _write(site, request, plan, document)
+    elif options.fence is not None:
+        store = site.node.store
+        if isinstance(lost := store.look_up(authorize(store, request, Transaction(fence=options.fence))), FenceLost):
+            raise rejected(lost)
     return json_response(document, header_lines=NO_STORE)
 
 
-def _keyed(request: KvRequest[RewriteOptions]) -> IdempotentRequest | None:
-    """Return the wrapper for a request with an ``Idempotency-Key``.
+def _keyed(request: KvRequest[RewriteOptions], command: Rewrite, number: int = 0) -> IdempotentRequest | None:
+    """Wrap a command of a request with an ``Idempotency-Key``: its last step, or with the number _BEGIN, the one before all steps.
 
     Its fingerprint is that of the request, not of the command: after the first attempt, the same undo would have other edits.
     """
-    keyed = only_once(request, Rewrite(()))
+    keyed = only_once(request, Rewrite(()), number)
     if request.options.dry_run or not isinstance(keyed, IdempotentRequest):
         return None
     wish = astuple(evolve(request.options, timeout_s=0.0, forward=False, redirect=False))
     described = repr((request.route, wish)).encode("utf-8") + request.body
-    return replace(keyed, fingerprint=blake2b(described, digest_size=len(keyed.fingerprint)).digest())
+    return replace(keyed, fingerprint=blake2b(described, digest_size=len(keyed.fingerprint)).digest(), command=command)
 
 
-def _earlier_response(site: Site, keyed: IdempotentRequest | None) -> Response | None:
-    """Return the response to a request that was carried out before, or raise its Problem."""
+def _earlier(site: Site, request: KvRequest[RewriteOptions], number: int = 0) -> RewriteDone | None:
+    """Return the outcome of a command that was carried out before, or raise its Problem. See ``_keyed``."""
+    keyed = _keyed(request, Rewrite(()), number)
     earlier = keyed and site.node.store.outcomes.get(keyed.id)
-    if keyed is None or not earlier:
-        return None
-    done = _done(earlier.outcome_for(keyed))
-    return json_response(ChangesDocument(done.added + done.changed, done.deleted, done.revision))
+    return None if keyed is None or not earlier else _done(earlier.outcome_for(keyed))
+
+
+async def _replay(site: Site, request: KvRequest[RewriteOptions], done: RewriteDone) -> Response:
+    """Respond to a retry. The skipped keys may be too many to remember, so they are looked up again."""
+    options, document = request.options, ChangesDocument(0, 0, 0)
+    _count(document, done)
+    if isinstance(options, UndoOptions) and options.prefix is not None and document.at is not UNSET:
+        with suppress(Problem):
+            plan = await finish(site, request, plans.undo_prefix(site.node.store, options.prefix, document.at))
+            document.skipped = plan.skipped[:MAX_EDITS]
+    return json_response(document, header_lines=NO_STORE)
+
+
+def _count(document: ChangesDocument, done: RewriteDone) -> None:
+    document.at, written, deleted = done.memo or (UNSET, 0, 0)
+    document.written, document.deleted = written + done.added + done.changed, deleted + done.deleted
+    document.revision = done.revision
 
 
 def _done(outcome: Outcome) -> RewriteDone:
@@ -197,24 +219,24 @@ def _action(edit: Edit) -> Literal["add", "change", "delete"]:
     return "delete" if edit.value is None else "change" if edit.revision else "add"
 
 
-async def _write(
-    site: Site,
-    request: KvRequest[RewriteOptions],
-    plan: EditPlan,
-    keyed: IdempotentRequest | None,
-    document: ChangesDocument,
-) -> None:
+async def _write(site: Site, request: KvRequest[RewriteOptions], plan: EditPlan, document: ChangesDocument) -> None:
     """Propose the steps of a plan, and count them in ``document``."""
     options, signature = request.options, signature_of(site, request)
     if isinstance(options, UndoOptions) and not signature.note:
         undone = f"undo of revision {options.revision}" if options.revision else f"undo: back to revision {plan.at}"
         signature = replace(signature, note=undone)
+    begin = None if plan.is_one_step else _keyed(request, Rewrite((), memo=(plan.at, 0, 0)), _BEGIN)
+    if begin is not None and _done(await site.node.propose(begin, options.timeout_s)).memo != (plan.at, 0, 0):
+        raise Code.NOT_CAUGHT_UP("Another attempt of this undo has just begun; try again.")
+    left = len(plan.edits)
     for edits in plan.steps():
+        left -= len(edits)
+        memo = None if document.at is UNSET else (plan.at, document.written, document.deleted)
         try:
             site.node.check_age(has_begun=True)
-            command = authorize(site.node.store, request, Rewrite(edits, plan.guard, options.fence))
-            proposed = command if keyed is None else replace(keyed, command=command)
-            done = _done(await site.node.propose(proposed, options.timeout_s, signature))
+            command = authorize(site.node.store, request, Rewrite(edits, plan.guard, options.fence, memo))
+            keyed = None if left else _keyed(request, command)
+            done = _done(await site.node.propose(keyed or command, options.timeout_s, signature))
         except Problem as problem:
             if not (count := document.written + document.deleted):
                 raise
@@ -223,9 +245,7 @@ async def _write(
             raise problem.amended(detail, written=document.written, deleted=document.deleted, at=plan.at) from None
         site.operations.puts += done.added + done.changed
         site.operations.deletes += done.deleted
-        document.written += done.added + done.changed
-        document.deleted += done.deleted
-        document.revision = done.revision
+        _count(document, done)
     if len(plan.edits) > 1:
         site.log_change(request, f"wrote {document.written} keys and deleted {document.deleted}")
 
@@ -282,7 +302,10 @@ async def _plan_undo(site: Site, request: KvRequest[UndoOptions]) -> EditPlan:
     if options.revision is not None:
         return await _plan_revision(site, request, options.revision)
     name, at = options.key or options.prefix or "", None
-    if (when := options.at if options.if_plan is None else When(options.if_plan.at)) is not None:
+    when = options.at if options.if_plan is None else When(options.if_plan.at)
+    if (begun := _earlier(site, request, _BEGIN)) is not None and begun.memo is not None:
+        when = When(begun.memo[0])
+    if when is not None:
         at = await resolve(site, request, when, name, is_prefix=not options.key)
     if at is not None and not options.key:
         return await finish(site, request, plans.undo_prefix(site.node.store, name, at))

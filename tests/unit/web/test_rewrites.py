@@ -135,11 +135,41 @@ def test_a_retry_does_not_undo_the_undo(world, accident):
     assert undo(world, "key=other", once).problem == "idempotency_key_reused"
 
 
+@pytest.mark.parametrize("edits_in_a_step", [1, 10])
+def test_a_retry_gets_the_first_response_and_leaves_newer_writes(world, accident, monkeypatch, edits_in_a_step):
+    monkeypatch.setattr(plans, "MAX_EDITS", edits_in_a_step)
+    world.put("app/same?ttl=1h")
+    once, query = {"Idempotency-Key": "once"}, f"prefix=app/&at={accident}"
+    first = undo(world, query, once)
+    assert (counts(first), first.json["at"], first.json["skipped"]) == ((2, 1), accident, ["app/same"])
+    world.put("app/changed", b"newer")
+    assert undo(world, query, once).json == first.json
+    assert world.value("app/changed") == b"newer"
+
+
+def test_a_retry_of_a_stopped_undo_goes_on_to_the_same_moment(world, monkeypatch):
+    monkeypatch.setattr(plans, "MAX_EDITS", 1)
+    world.fill(["app/a", "app/b"])
+    world.pass_time(2.0)
+    world.ask("DELETE", "/kv?prefix=app/")
+    once, steps = {"Idempotency-Key": "once"}, plans.EditPlan.steps
+    with monkeypatch.context() as patch:
+        patch.setattr(plans.EditPlan, "steps", lambda plan: [next(steps(plan))])
+        undo(world, "prefix=app/&at=1s", once)
+    assert state(world) == {"app/a": b"v"}
+    world.pass_time(2.0)
+    assert undo(world, "prefix=app/&at=2s", once).problem == "idempotency_key_reused"
+    assert counts(undo(world, "prefix=app/&at=1s", once)) == (1, 0)
+    assert state(world) == {"app/a": b"v", "app/b": b"v"}
+
+
 def test_an_undo_and_an_apply_honour_a_fence(world, accident):
     fence = f"fence=lock:{world.put('lock?ttl=1h')}"
     assert counts(undo(world, f"key=other&{fence}")) == (1, 0)
     world.ask("DELETE", "/kv/lock")
     assert undo(world, f"key=other&{fence}").problem == apply(world, {"a": "1"}, fence).problem == "fence_lost"
+    assert undo(world, f"prefix=none/&at=1&{fence}").problem == "fence_lost"
+    assert apply(world, {"added": "new", "changed": "new", "same": "v"}, fence).problem == "fence_lost"
 
 
 def test_a_token_learns_no_key_of_a_revision_beyond_its_prefixes():
