@@ -44,6 +44,18 @@ class LoopTransport(BaseTransport):
         task.add_done_callback(lambda _: self._background.discard(cancel))
         return cancel
 
+    async def finishing(self, work: Coroutine[Any, Any, _Result], grace_s: float) -> _Result:
+        """See :class:`Transport`."""
+        task = asyncio.create_task(work)
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())  # Otherwise, asyncio logs the error.
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            await asyncio.wait((task,), timeout=grace_s)
+            raise
+        finally:
+            task.cancel()
+
 
 class _LoopConnection(Connection, asyncio.Protocol):
     def __init__(self) -> None:

@@ -63,6 +63,10 @@ class BaseTransport(ABC):
     async def _doze(self, signal: Signal, is_ready: Callable[[], bool], seconds: float) -> None:
         """Unless ``is_ready``, sleep until the signal, for at most ``seconds``, which may be infinite."""
 
+    async def finishing(self, work: Coroutine[Any, Any, _Result], grace_s: float) -> _Result:
+        """See :class:`Transport`."""
+        return await work
+
     def drop_connections(self, server: str) -> None:  # noqa: B027
         """See :class:`Transport`. Connections that belong to the user's library stay."""
 

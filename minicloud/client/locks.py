@@ -185,7 +185,9 @@ class LockState(Renewed):
         request = evolve(request, delay_s=request.delay_s + wait_s, queues=wait_s > 0)
         sent_at = self._transport.now()
         try:
-            response = await self._keys_until(until, wait_s)._send(request, wait_s)
+            sending = self._keys_until(until, wait_s)._send(request, wait_s)
+            # A request to join that is abandoned on a new connection can reach the node after the one that leaves.
+            response = await (sending if mode == "resume" else self._transport.finishing(sending, self._silence_s))
             create_revision = responses.acquired(response)
         except (ErrorResponse, Unavailable) as error:
             if _has_no_queues(error):

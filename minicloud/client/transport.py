@@ -106,6 +106,9 @@ class Transport(Protocol):
     def start(self, work: Coroutine[Any, Any, None]) -> Callable[[], object]:
         """Run a coroutine in the background. Return a function that cancels it, unless it runs in a thread."""
 
+    async def finishing(self, work: Coroutine[Any, Any, _Result], grace_s: float) -> _Result:
+        """Run a coroutine. On asyncio, it may go on for ``grace_s`` after the caller is cancelled, and the caller waits for that."""
+
     def drop_connections(self, server: str) -> None:
         """Make the next request to a server use a new connection."""
 

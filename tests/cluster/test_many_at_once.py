@@ -60,6 +60,34 @@ def test_a_burst_finishes_although_it_takes_longer_than_the_timeout(monkeypatch)
     assert most == HTTPX_CALLS_AT_ONCE
 
 
+def test_a_cancelled_lock_is_left_only_after_the_request_to_join_has_arrived():
+    arrived = []
+
+    async def respond(request):
+        if not sent.is_set():
+            sent.set()
+            for _ in range(200):
+                await asyncio.sleep(0)
+        arrived.append(request.method)
+        return written(request)
+
+    async def hold(kv):
+        async with kv.lock("lock", ttl=3600):
+            pytest.fail("it was cancelled")
+
+    async def work():
+        async with AsyncClient(transport=httpx.MockTransport(respond)) as kv:
+            holding = asyncio.create_task(hold(kv))
+            await sent.wait()
+            holding.cancel()
+            await asyncio.wait([holding])
+            assert holding.cancelled()
+
+    sent = asyncio.Event()
+    asyncio.run(work())
+    assert arrived == ["POST", "POST", "DELETE"]
+
+
 def test_a_call_behind_calls_that_hang_times_out_but_a_lock_is_renewed():
     renewed = asyncio.Event()
 
