@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeAlias
 
-from twisted.internet.defer import maybeDeferred
+from twisted.internet.defer import Deferred, fail
 from twisted.python.failure import Failure
 
 from minicloud.consul.api import NO_LEADER, ConsulApi
@@ -52,9 +52,8 @@ def _finish(
 ) -> Result:
     if not isinstance(outcome, NodeError):
         return respond(api, request, outcome)
-    forward: Callable[..., Any] = api.site.forwarder.try_leader
     again = partial(write, api, request, command, respond)
-    relayed = maybeDeferred(forward, Failure(outcome), request)
+    relayed: Deferred[Any] = fail(outcome).addErrback(api.site.forwarder.try_leader, request)
     relayed.addBoth(partial(request.resume, _hold, api, request, again))
     return UNCANCELLABLE
 
