@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_line
 from minicloud.http.output import Stream
 from minicloud.http.problems import Problem
+from minicloud.kv.records import Change
 from minicloud.web.limits import STREAM_RETRY_MS
 
 _LINES = NO_STORE + b"X-Accel-Buffering: no\r\n"
@@ -36,8 +37,17 @@ def retry_later(problem: Problem) -> Response:
 def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -> bytes:
     """Encode one event. When a client reconnects, it sends the last ``event_id`` back as ``Last-Event-ID``."""
     id_line = b"id: %b\n" % event_id if event_id else b""
-    return b"event: %b\n%bdata: %b\n" % (
-        name,
-        id_line,
-        json_line(document),
-    )  # an event ends with two newlines; json_line adds the first
+    # an event ends with two newlines; json_line adds the first
+    return b"event: %b\n%bdata: %b\n" % (name, id_line, json_line(document))
+
+
+class EncodedChanges:
+    """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
+
+    _latest: tuple[Sequence[Change], bytes] = ((), b"")
+
+    def of(self, changes: Sequence[Change], encode: Callable[[Sequence[Change]], bytes]) -> bytes:
+        """Return ``encode(changes)``."""
+        if changes is not self._latest[0]:
+            self._latest = changes, encode(changes)
+        return self._latest[1]

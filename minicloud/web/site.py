@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from typing import Any
 
@@ -20,12 +20,12 @@ from minicloud.http.places import Places, QueuedPlaces
 from minicloud.http.problems import Code, Problem
 from minicloud.http.sender import Sender
 from minicloud.http.server import Server
-from minicloud.kv.records import Change
 from minicloud.node.errors import NodeError, NodeStopping
 from minicloud.node.node import Node
 from minicloud.raft.configuration import Member
 from minicloud.status import RaftStatusDocument
 from minicloud.web.access import MEMBER_PROOF, AccessControl
+from minicloud.web.event_stream import EncodedChanges
 from minicloud.web.events.rates import Rates
 from minicloud.web.events.stream import Events
 from minicloud.web.forwarding import Forwarder
@@ -115,8 +115,7 @@ class Site:
         )
         self.forwarder = Forwarder(node, sender, settings, self.access_control, rates.forwarded, lasting)
         self.polls, self.heartbeats = LongPolls(node, reactor), Heartbeats(node, reactor)
-        self.encoded_changes: tuple[Sequence[Change], bytes] = ((), b"")
-        """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
+        self.encoded_changes = EncodedChanges()
         self._leader: Member | None = None
         self._own_line = b"Minicloud-Node: %b\r\n" % node.node_id.encode("ascii")
         self._node_lines = self._own_line

@@ -22,6 +22,7 @@ from minicloud.kv.records import Change, Record
 from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node.errors import HistoryCompacted, NodeError, NodeStopping
 from minicloud.node.node import Node
+from minicloud.node.watches import Watch
 from minicloud.web.event_stream import EVENTS_TYPE, RETRY_LINE, encode_event, event_stream
 from minicloud.web.exports import is_many, send_keys
 from minicloud.web.heartbeats import event_id, id_block
@@ -52,12 +53,11 @@ def position_of(text: str) -> Position | None:
     return Position(int(match[1]), int(match[2])) if match[2] else Position(int(match[1]))
 
 
-def encode_changes(site: Site, changes: Sequence[Change], is_cut: bool) -> bytes:
-    """Return an event for each change. ``is_cut``: whether the watch has more changes of the last revision."""
-    if changes and changes is not site.encoded_changes[0]:
-        ends = [*(change.revision != following.revision for change, following in pairwise(changes)), not is_cut]
-        site.encoded_changes = changes, b"".join(map(partial(_event, site.node), changes, ends))
-    return site.encoded_changes[1] if changes else b""
+def _encode_changes(node: Node, watch: Watch, changes: Sequence[Change]) -> bytes:
+    """Return an event for each change that was just taken from a watch."""
+    is_cut = watch.has_more and _is_cut(node, watch.keys, changes[-1])
+    ends = [*(change.revision != following.revision for change, following in pairwise(changes)), not is_cut]
+    return b"".join(map(partial(_event, node), changes, ends))
 
 
 def _is_cut(node: Node, keys: WatchedKeys, last: Change) -> bool:
@@ -187,6 +187,7 @@ class _ChangeSender:
         self._is_scheduled = False
         """Whether ``_send`` is scheduled for a later reactor turn."""
         self._watch = site.node.watch(keys, self._continue, after)
+        self._encode = partial(_encode_changes, site.node, self._watch)
         self._watch.on_snapshot = partial(stream.turns.run, self._send_position)
         stream.on_room = self._continue
         stream.on_end = self._end
@@ -208,8 +209,7 @@ class _ChangeSender:
         except NodeError as error:
             self._disconnect(error)
             return
-        is_cut = bool(changes) and watch.has_more and _is_cut(self._site.node, watch.keys, changes[-1])
-        stream.write(encode_changes(self._site, changes, is_cut))
+        stream.write(self._site.encoded_changes.of(changes, self._encode) if changes else b"")
         if watch.has_more:
             self._is_scheduled = True
             stream.turns.do_next_turn(self._take_turn)
