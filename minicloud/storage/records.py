@@ -56,13 +56,6 @@ def write_record(files: Files, name: str, instance_id: str, record: Struct) -> N
     replace_whole(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload))
 
 
-def remove_record(files: Files, name: str) -> None:
-    """Remove a record if it exists. Returns once the change is on disk. Raises OSError."""
-    if files.exists(name + RECORD_SUFFIX):
-        files.remove(name + RECORD_SUFFIX)
-        files.sync_dir("")
-
-
 def record_paths(files: Files) -> list[str]:
     """Return the files of all records."""
     return [name for name in files.list("") if name.endswith(RECORD_SUFFIX)]

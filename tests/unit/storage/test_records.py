@@ -8,7 +8,7 @@ from msgspec import Struct
 from minicloud.storage.errors import Damaged, UnsupportedFormat
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity
-from minicloud.storage.records import read_record, record_paths, remove_record, write_record
+from minicloud.storage.records import read_record, record_paths, write_record
 from tests.support.memory_files import MemoryFiles
 
 
@@ -31,11 +31,9 @@ def folder(files):
     return files
 
 
-def test_a_record_is_read_until_it_is_removed(folder):
+def test_a_record_is_read_if_it_was_written(folder):
     assert read_record(folder, "note", "one", LaterNote) == LaterNote("Größe", 3)
-    remove_record(folder, "note")
-    remove_record(folder, "note")
-    assert read_record(folder, "note", "one", LaterNote) is None
+    assert read_record(folder, "other", "one", LaterNote) is None
 
 
 def test_fields_of_a_later_version_are_ignored(folder):
