@@ -63,6 +63,14 @@ class Address:
             return None
 
 
+def ip_version(host: str) -> int | None:
+    """Return 4 or 6, or None for a host name. ``fe80::1%eth0`` must count as an address: a name lookup would drop the ``%eth0``."""
+    try:
+        return ipaddress.ip_address(host).version
+    except ValueError:
+        return None
+
+
 def parse_address(text: str) -> Address:
     """Parse ``host:port``; IPv6 hosts are in brackets.
 

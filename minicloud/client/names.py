@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import os
 import socket
 from collections.abc import Callable
@@ -11,6 +10,7 @@ from urllib.parse import urlsplit
 
 from attrs import define, field
 
+from minicloud.addresses import ip_version
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.transport import Signal, Transport
 
@@ -68,7 +68,7 @@ class Names:
     async def look_up(self, server: str, wait_s: float) -> FailedAttempt | None:
         """Look the server's name up again. Return a FailedAttempt if it has no address after ``wait_s``."""
         name = urlsplit(server).hostname or ""
-        if self._resolver is None or _is_address(name):
+        if self._resolver is None or ip_version(name):
             return None
         host = self._hosts.setdefault(server, _Host())
         if host.asking_process != os.getpid():
@@ -98,11 +98,3 @@ def resolve_in_thread(name: str, done: Callable[[list[str] | OSError], None]) ->
             done([f"{each[0]}%{each[3]}" if len(each) == 4 and each[3] else str(each[0]) for *_, each in found])
 
     Thread(target=resolve, name="minicloud lookup", daemon=True).start()
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True

@@ -33,6 +33,7 @@ from twisted.web.error import SchemeNotSupported
 from twisted.web.iweb import IAgentEndpointFactory, IPolicyForHTTPS
 from zope.interface import implementer
 
+from minicloud.addresses import ip_version
 from minicloud.text import one_line
 
 NEXT_ADDRESS_AFTER_S: Final = 0.05
@@ -85,7 +86,7 @@ class HttpEndpoints:
             raise ValueError(f"certificates cannot contain the name {name!r}; use another name with HTTPS") from error
 
     def _plain(self, host: str, port: int) -> IStreamClientEndpoint:
-        version = _ip_version(host)
+        version = ip_version(host)
         if version is None:
             return _NamedHostEndpoint(self.reactor, host, port, self.connect_timeout_s)
         endpoint = TCP4ClientEndpoint if version == 4 else TCP6ClientEndpoint
@@ -219,14 +220,6 @@ def host_endpoint(reactor: Any, host: str, port: int, timeout_s: float) -> Hostn
 def _too_slow(_outcome: object, _timeout_s: float) -> NoReturn:
     # ``never_sent`` recognizes ConnectTimeout, but not Deferred's own timeout error.
     raise ConnectTimeout
-
-
-def _ip_version(host: str) -> int | None:
-    """Return 4 or 6, or None for a host name. ``fe80::1%eth0`` must count as an address: a name lookup would drop the ``%eth0``."""
-    try:
-        return ipaddress.ip_address(host).version
-    except ValueError:
-        return None
 
 
 class HandshakeFailed(Exception):

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import hmac
-import ipaddress
 import re
 import secrets
 from collections.abc import Hashable, Iterable
 from hashlib import sha256
 
+from minicloud.addresses import ip_version
 from minicloud.http.messages import Headers, Request
 from minicloud.http.problems import Code
 from minicloud.kv.tokens import MAX_TOKENS, Token
@@ -61,15 +61,7 @@ def host_of(authority: str) -> str | None:
 def is_host(text: str) -> bool:
     """Return whether clients would send an item of ``allowed_hosts`` in ``Host``. A port is ignored."""
     host = host_of(text) or text
-    return _HOST_NAME.fullmatch(host) is not None or _is_ip_address(host)
-
-
-def _is_ip_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
+    return _HOST_NAME.fullmatch(host) is not None or ip_version(host) is not None
 
 
 class AccessControl:
@@ -112,7 +104,7 @@ class AccessControl:
             raise Code.BAD_REQUEST("An HTTP/1.1 request must have one Host header (RFC 9112, section 3.2).")
         text = value.decode("latin-1")
         host = host_of(text)
-        if host is None or not (host in self._names or _is_ip_address(host)):
+        if host is None or not (host in self._names or ip_version(host)):
             raise Code.MISDIRECTED_REQUEST(
                 f"{text[:_MAX_SHOWN_CHARACTERS]!r} is not a name of this node; "
                 "if it should be, add it to allowed_hosts in the configuration."
