@@ -7,12 +7,7 @@ from collections.abc import Iterable
 
 from twisted.internet.defer import Deferred
 
-from minicloud.backups import (
-    FIRST_KEY_LINE,
-    BackupReader,
-    BackupStart,
-    BadBackup,
-)
+from minicloud.backups import FIRST_KEY_LINE, BackupReader, BackupStart, BadBackup
 from minicloud.inputs.entries import ImportedKey, from_line
 from minicloud.inputs.text import BadInput, Recoder
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT

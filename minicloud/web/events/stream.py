@@ -28,11 +28,7 @@ from minicloud.web.events.gathering import Gatherer
 from minicloud.web.events.overview import Overview
 from minicloud.web.events.polling import MemberPoller
 from minicloud.web.events.rates import Newest, Rates, T
-from minicloud.web.limits import (
-    CHECK_INTERVAL_S,
-    CLUSTER_INTERVAL_S,
-    SAMPLE_INTERVAL_S,
-)
+from minicloud.web.limits import CHECK_INTERVAL_S, CLUSTER_INTERVAL_S, SAMPLE_INTERVAL_S
 from minicloud.web.options import QueryOptions, integer, one_of, option
 
 _NUMBER = integer(0, 10**12 - 1)

@@ -14,13 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.backups import (
-    IF_RESAVED,
-    MAX_BACKUP_REVISION,
-    BackupStart,
-    BadBackup,
-    end_document,
-)
+from minicloud.backups import IF_RESAVED, MAX_BACKUP_REVISION, BackupStart, BadBackup, end_document
 from minicloud.http.messages import Response, Result, json_line, json_response
 from minicloud.http.problems import Code, Problem
 from minicloud.inputs.entries import ImportedKey
@@ -184,13 +178,7 @@ def _begin(site: Site, request: KvRequest) -> None:
     options=ClusterOptions,
     body=NDJSON_TYPE,
     returns=RestoreDocument,
-    otherwise=(
-        Code.BAD_BACKUP,
-        Code.RESTORE_LOST,
-        Code.UNSUPPORTED_MEDIA_TYPE,
-        *CHANGE_PROBLEMS,
-        Code.STORE_FULL,
-    ),
+    otherwise=(Code.BAD_BACKUP, Code.RESTORE_LOST, Code.UNSUPPORTED_MEDIA_TYPE, *CHANGE_PROBLEMS, Code.STORE_FULL),
     begin=_begin,
 )
 def raft_restore(site: Site, request: KvRequest[ClusterOptions]) -> Result:

@@ -356,9 +356,7 @@ def _page(node: Node, store: Store | EarlierKeys, options: ListOptions, keys: Ke
             items.append(msgspec.Raw(encoded))
         last = Place(name, rolled_up=record is None)
     page = PageDocument(
-        items=items,
-        revision=store.revision,
-        next_cursor=None if end is None else make_cursor(options.prefix, end),
+        items=items, revision=store.revision, next_cursor=None if end is None else make_cursor(options.prefix, end)
     )
     if options.delimiter:
         page.prefixes = prefixes

@@ -73,14 +73,7 @@ class DismissBody(msgspec.Struct, forbid_unknown_fields=True):
     cluster_id: Id
 
 
-@route(
-    "POST",
-    "/raft/join",
-    Access.WRITER,
-    options=ChangeOptions,
-    body=JoinBody,
-    is_vital=True,
-)
+@route("POST", "/raft/join", Access.WRITER, options=ChangeOptions, body=JoinBody, is_vital=True)
 @on_leader
 async def raft_join(site: Site, request: KvRequest[ChangeOptions]) -> Response:
     """Add a node as a member."""

@@ -41,13 +41,7 @@ def dashboard(site: Site, request: KvRequest) -> Response:
     return _send(site.pages.dashboard, request, REVALIDATE)
 
 
-@route(
-    "GET",
-    "/static/{name}",
-    Access.OPEN,
-    returns=tuple(CONTENT_TYPES.values()),
-    otherwise=(304, Code.UNKNOWN_PATH),
-)
+@route("GET", "/static/{name}", Access.OPEN, returns=tuple(CONTENT_TYPES.values()), otherwise=(304, Code.UNKNOWN_PATH))
 def static(site: Site, request: KvRequest) -> Response:
     """Return one of the dashboard's files."""
     pages, name = site.pages, unquote_to_bytes(request.rest)

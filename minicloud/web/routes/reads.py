@@ -21,13 +21,7 @@ from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.node import Node
 from minicloud.web.headers import CONDITIONS, is_outdated, mismatched, not_modified
 from minicloud.web.moments import PAST_PROBLEMS, WHEN, When, admit, not_kept, resolve
-from minicloud.web.options import (
-    REVISION,
-    TIMEOUT,
-    ReadOptions,
-    one_of,
-    option,
-)
+from minicloud.web.options import REVISION, TIMEOUT, ReadOptions, one_of, option
 from minicloud.web.problems import condition_failed
 from minicloud.web.request import KEY_TEMPLATE, KvRequest
 from minicloud.web.rights import reads_key

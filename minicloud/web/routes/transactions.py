@@ -33,8 +33,7 @@ Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type":
 """Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`text_of`."""
 Ttl = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [TTL.schema, {"type": "null"}]})]
 _Lease = Annotated[
-    msgspec.Raw,
-    msgspec.Meta(extra_json_schema={"anyOf": [REVISION.schema, LEASE.schema, {"type": "null"}]}),
+    msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [REVISION.schema, LEASE.schema, {"type": "null"}]})
 ]
 
 

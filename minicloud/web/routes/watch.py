@@ -88,9 +88,7 @@ def encode_current(node: Node, records: dict[str, Record]) -> bytes:
 
 
 _POSITION = OptionKind(
-    "a revision or the id of an event, such as 17 or 17.2",
-    position_of,
-    matching(ID_PATTERN, examples=["17", "17.2"]),
+    "a revision or the id of an event, such as 17 or 17.2", position_of, matching(ID_PATTERN, examples=["17", "17.2"])
 )
 
 
