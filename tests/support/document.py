@@ -12,10 +12,11 @@ from tests.support.processes import TOP
 
 GUIDES = (
     "README.md",
+    "docs/history.md",
+    "docs/locks.md",
     "docs/http.md",
     "docs/cloudctl.md",
     "docs/python.md",
-    "docs/locks.md",
     "docs/consul.md",
     "docs/moving.md",
     "docs/dashboard.md",
@@ -27,7 +28,6 @@ GUIDES = (
     "docs/security.md",
     "docs/monitoring.md",
     "docs/upgrading.md",
-    "docs/history.md",
     "docs/design.md",
     "docs/testing.md",
     "docs/benchmarks.md",
