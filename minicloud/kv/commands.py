@@ -473,7 +473,7 @@ class IdempotentRequest(_Command, frozen=True, tag="keyed"):
 
     def __len__(self) -> int:
         """Return the approximate size in a log, in bytes."""
-        return len(self.id) + len(self.fingerprint) + len(self.command)
+        return len(self.id) + len(self.fingerprint) + self.command.__len__()  # ``len`` is slower
 
 
 class Expire(_Command, frozen=True, tag="expire"):

@@ -30,7 +30,7 @@ MAX_FORGOTTEN_OUTCOMES = 10_000
 
 _NUMBER_DIGITS = 24
 
-is_in_series = re.compile(rf"(?:[0-9]+\t)?minicloud:[0-9a-f]{{32}}:[0-9a-f]{{{_NUMBER_DIGITS}}}").fullmatch
+is_in_series = re.compile(rf"(?:[0-9]+\t)?minicloud:[0-9a-f]{{32}}:[ -~]{{{_NUMBER_DIGITS}}}").fullmatch
 """Matches an id with an owner, the name of a series and a number. The width is fixed, so the ids of a series compare like their numbers."""
 
 
@@ -91,13 +91,12 @@ class RememberedOutcomes:
 
     def get(self, request_id: str) -> RememberedOutcome | None:
         """Return the outcome of the request with that id, or of a later one in its series. If there is none, the request is new."""
-        found = self._in_order.get(request_id) or self.of_series(request_id)
+        found = self._in_order.get(request_id) or self._in_order.get((request_id[:-_NUMBER_DIGITS],))
         return found if found is not None and found.id >= request_id else None
 
     def of_series(self, request_id: str) -> RememberedOutcome | None:
         """Return the one outcome of the series that an id belongs to, or None."""
-        found = self._in_order.get((request_id[:-_NUMBER_DIGITS],))
-        return found if found is not None and is_in_series(request_id) else None
+        return self._in_order.get((request_id[:-_NUMBER_DIGITS],))
 
     @property
     def oldest_revision(self) -> int:
@@ -120,21 +119,25 @@ class RememberedOutcomes:
                 raise ValueError(
                     f"outcomes are not in order: entry {each.revision} follows entry {self.newest_revision}"
                 )
-            if (earlier := self.put(each)) is not None:
+            place = (each.id[:-_NUMBER_DIGITS],) if each.in_series else each.id
+            if (earlier := self._in_order.setdefault(place, each)) is not each:
                 raise ValueError(f"entries {earlier.revision} and {each.revision} have the same request id")
+            self.result_bytes += each.result_bytes
+            self.counts[owner_of(each.id)] += 1
 
-    def put(self, newest: RememberedOutcome) -> RememberedOutcome | None:
-        """Remember the outcome of a new request. Return the one of its series that it replaces, or None."""
-        place = (newest.id[:-_NUMBER_DIGITS],) if newest.in_series else newest.id
-        earlier = self._in_order.pop(place, None)
-        self._in_order[place] = newest
+    def put(self, request: IdempotentRequest, revision: int, outcome: WriteOutcome, knows_series: bool) -> None:
+        """Remember the outcome of a new request, instead of the last one of its series."""
+        series = (request.id[:-_NUMBER_DIGITS],)
+        earlier = self._in_order.pop(series, None)
+        in_series = earlier is not None or (knows_series and is_in_series(request.id) is not None)
+        newest = RememberedOutcome(request.id, request.fingerprint, revision, outcome, in_series)
+        self._in_order[series if in_series else request.id] = newest
         if earlier is None:
-            self.counts[owner_of(newest.id)] += 1
+            self.counts[owner_of(request.id)] += 1
         elif type(earlier.outcome) is TransactionDone:
             self.result_bytes -= earlier.result_bytes
-        if type(newest.outcome) is TransactionDone:
+        if type(outcome) is TransactionDone:
             self.result_bytes += newest.result_bytes
-        return earlier
 
     def forget(self, through: int) -> int:
         """Forget the outcomes of entries up to that revision, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""

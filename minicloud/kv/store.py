@@ -78,7 +78,7 @@ from minicloud.kv.records import (
     is_permanent,
     with_extras,
 )
-from minicloud.kv.remembered import RememberedOutcome, RememberedOutcomes, is_in_series
+from minicloud.kv.remembered import RememberedOutcomes
 from minicloud.kv.rewrites import conflict_of
 from minicloud.kv.steps import StepTaker
 from minicloud.kv.tokens import Token, Tokens
@@ -205,8 +205,7 @@ class Store(Keyspace):
             return first.outcome_for(command)
         write = command.command
         outcome = self._put_or_delete(revision, write) if type(write) is Put else self._write(revision, write)
-        in_series = self.past.is_stamped and is_in_series(command.id) is not None
-        self.outcomes.put(RememberedOutcome(command.id, command.fingerprint, revision, outcome, in_series))
+        self.outcomes.put(command, revision, outcome, self.past.is_stamped)
         return outcome
 
     def _write(self, revision: int, command: Write | RetryableCommand | RenewLease | CreateToken) -> WriteOutcome:

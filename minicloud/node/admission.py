@@ -82,6 +82,11 @@ class Pauses:
         if now - begun_s > LONG_PAUSE_S:
             self._long_until_s = now
 
+    def follows_long_pause(self, tick_due_s: float) -> bool:
+        """Like :meth:`record` and then :meth:`has_just_ended`, but faster. The tick that is due will record the pause."""
+        now = self._now()
+        return now - tick_due_s > LONG_PAUSE_S or now < self._long_until_s + AFTER_PAUSE_S
+
     def has_just_ended(self, only_long: bool) -> bool:
         """Return whether a pause has ended just now."""
         return self._now() < (self._long_until_s if only_long else self._short_until_s) + AFTER_PAUSE_S

@@ -317,7 +317,7 @@ class Node:
         is_put = type(command) is Put
         if rejection is None and type(command) is IdempotentRequest:
             is_put = type(command.command) is Put
-            if self._was_paused():
+            if self._pauses.follows_long_pause(self._tick_due_s):
                 rejection = too_old()
             elif driver.quota.has_no_outcome_for(command, driver.proposals.pending):
                 rejection = OutcomesFull()

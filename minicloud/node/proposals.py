@@ -13,7 +13,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from minicloud.kv.commands import NOTE_BYTES_PER_CHARACTER, Command, Expire, LoggedCommand, Put
+from minicloud.kv.commands import NOTE_BYTES_PER_CHARACTER, Command, Expire, IdempotentRequest, LoggedCommand, Put
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.versions import Signature
 from minicloud.node.errors import (
@@ -34,7 +34,7 @@ from minicloud.raft.configuration import Member
 from minicloud.raft.entries import Entry
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
 from minicloud.raft.role import Role
-from minicloud.wire.commands import check_command, check_size, format_of
+from minicloud.wire.commands import check_command, check_keyed, check_size, format_of
 from minicloud.wire.entries import encode_entries
 from minicloud.wire.handshake import FORMAT, PAST_FORMAT
 
@@ -130,9 +130,12 @@ class Proposals:
 
     def propose(self, command: Command, timeout_s: float, on_outcome: OnOutcome, signature: Signature) -> None:
         """Propose a command in the next drain; see Node.submit."""
-        check_command(command)
-        if type(command) is not Put:
-            check_size(command)
+        if type(command) is IdempotentRequest and type(command.command) is Put:  # most writes of our clients
+            check_keyed(command)
+        else:
+            check_command(command)
+            if type(command) is not Put:
+                check_size(command)
         size = len(command)
         if signature.note:
             size += NOTE_BYTES_PER_CHARACTER * len(signature.note)

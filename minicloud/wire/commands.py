@@ -261,7 +261,8 @@ def _check_stamped(stamped: Stamped) -> None:
     check_command(stamped.command)
 
 
-def _check_keyed(command: IdempotentRequest) -> None:
+def check_keyed(command: IdempotentRequest) -> None:
+    """The part of :func:`check_command` for such a command."""
     if not 0 < len(command.id) <= MAX_REQUEST_ID_CHARACTERS:
         raise WireError(f"the id of a request has 1 to {MAX_REQUEST_ID_CHARACTERS} characters, not {len(command.id)}")
     if len(command.fingerprint) > MAX_FINGERPRINT_BYTES:
@@ -400,7 +401,7 @@ _CHECKS: dict[type, Callable[[Any], None]] = {
     Forget: _check_forget,
     Tidy: lambda command: None,
     Stamped: _check_stamped,
-    IdempotentRequest: _check_keyed,
+    IdempotentRequest: check_keyed,
     Expire: _check_expire,
     Stage: _check_stage,
     Restore: _check_restore,

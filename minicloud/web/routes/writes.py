@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import re
 from collections.abc import Callable, Coroutine
 from functools import partial, wraps
 from hashlib import blake2b
@@ -44,17 +43,18 @@ from minicloud.web.site import Site
 # Code shared by all writes: options, proposing, and forwarding to the leader.
 
 
-_IDEMPOTENCY_KEY_PATTERN = re.compile(rb"[ -~]{1,128}")
+_MAX_KEY_BYTES = 128
 
 IDEMPOTENCY_KEY = Header(
     "Idempotency-Key",
     "The same request with the same `Idempotency-Key` is applied only once.",
-    _IDEMPOTENCY_KEY_PATTERN.pattern.decode("ascii"),
+    f"[ -~]{{1,{_MAX_KEY_BYTES}}}",
     (Code.IDEMPOTENCY_KEY_REUSED,),
 )
 """Each route that calls ``propose`` declares this header."""
 
-_FINGERPRINT_BYTES = 16
+_new_fingerprint = blake2b(digest_size=16).copy
+"""Copying a hash is faster than making one."""
 
 _encode_command = msgspec.msgpack.Encoder().encode
 
@@ -144,17 +144,19 @@ def only_once(
 
     A request may propose several commands; ``number`` is this command's index. A retry numbers its commands the same way.
     """
-    if b"idempotency-key" not in request.headers or isinstance(command, RenewLease):
+    idempotency_key = request.headers.get(b"idempotency-key")
+    if idempotency_key is None or isinstance(command, RenewLease):
         return command
-    idempotency_key = request.headers[b"idempotency-key"]
-    if not _IDEMPOTENCY_KEY_PATTERN.fullmatch(idempotency_key):
+    text = idempotency_key.decode("latin-1")
+    if not (0 < len(text) <= _MAX_KEY_BYTES and text.isascii() and text.isprintable()):
         raise Code.BAD_REQUEST("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
     # Later commands need their own idempotency keys. Headers cannot contain a newline, so the suffix cannot collide with a client's key.
     suffix = f"\n{number}" if number else ""
     # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
     owner = "" if request.token is None else f"{request.token.owner_id}\t"
-    fingerprint = blake2b(_encode_command(command), digest_size=_FINGERPRINT_BYTES).digest()
-    return IdempotentRequest(owner + idempotency_key.decode("ascii") + suffix, fingerprint, command)
+    fingerprint = _new_fingerprint()
+    fingerprint.update(_encode_command(command))
+    return IdempotentRequest(owner + text + suffix, fingerprint.digest(), command)
 
 
 # Single keys
