@@ -138,7 +138,7 @@ async def _rewrite(site: Site, request: KvRequest[RewriteOptions], find: Callabl
     if options.dry_run:
         document.written, document.deleted = len(plan.edits) - plan.deleted, plan.deleted
         document.changes, document.plan = _changes(plan), f"{plan.revision}-{plan.at}-{plan.digest}"
-    elif plan.edits:
+    elif plan.edits or _keyed(request, Rewrite(())) is not None:
         await _write(site, request, plan, document)
     elif options.fence is not None:
         store = site.node.store
@@ -229,7 +229,8 @@ async def _write(site: Site, request: KvRequest[RewriteOptions], plan: EditPlan,
     if begin is not None and _done(await site.node.propose(begin, options.timeout_s)).memo != (plan.at, 0, 0):
         raise Code.NOT_CAUGHT_UP("Another attempt of this undo has just begun; try again.")
     left = len(plan.edits)
-    for edits in plan.steps():
+    # Even an outcome without changes must be remembered. Otherwise, a late copy of the request would take back newer writes.
+    for edits in plan.steps() if plan.edits else [()]:
         left -= len(edits)
         memo = None if document.at is UNSET else (plan.at, document.written, document.deleted)
         try:

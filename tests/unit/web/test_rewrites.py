@@ -147,6 +147,20 @@ def test_a_retry_gets_the_first_response_and_leaves_newer_writes(world, accident
     assert world.value("app/changed") == b"newer"
 
 
+@pytest.mark.parametrize("is_undo", [False, True])
+def test_a_retry_of_a_request_that_had_nothing_to_change_leaves_newer_writes(world, is_undo):
+    at, once = world.put("app/a", b"1"), {"Idempotency-Key": "once"}
+
+    def send():
+        return undo(world, f"prefix=app/&at={at}", once) if is_undo else apply(world, {"a": "1"}, headers=once)
+
+    first = send()
+    assert counts(first) == (0, 0)
+    world.put("app/a", b"newer")
+    assert send().json == first.json
+    assert world.value("app/a") == b"newer"
+
+
 def test_a_retry_of_a_stopped_undo_goes_on_to_the_same_moment(world, monkeypatch):
     monkeypatch.setattr(plans, "MAX_EDITS", 1)
     world.fill(["app/a", "app/b"])
