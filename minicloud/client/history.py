@@ -129,6 +129,10 @@ class HistoryMethods(KeyMethods):
         request = evolve(write_request("POST", target, headers, body, delay_s=wait_s), needs="0.4")
         if dry_run:
             request = evolve(request.without_idempotency_key(), only_reads=True)
+        elif (
+            wait_s
+        ):  # An undo of many keys goes in steps, so a retry's conflict does not prove that nothing was written.
+            request = evolve(request, overwrites=True)
         response = await self._send(request, request.delay_s)
         document = json_object(response)
         listed = responses.objects(response, document, "changes") if dry_run else []

@@ -88,7 +88,7 @@ class ClientRequest:
     streams: bool = False
     """Whether the response is read piece by piece. The timeout of the call then does not apply to the body."""
     overwrites: bool = False
-    """Whether the request is an import or a restore. Repeating it writes the same values again. Nodes reject an Idempotency-Key on it."""
+    """Whether the request is an import, a restore or a large undo. It may stop midway. Repeating it writes the same values again."""
     silence_s: float | None = None
     """How long a server may be silent before the next one is tried, if that differs from ``routing.SILENCE_S``."""
     connect_s: float | None = None

@@ -476,6 +476,14 @@ def test_a_transaction_that_only_reads_is_retried_without_an_idempotency_key(
     assert ["idempotency-key" in seen.headers for seen in network.seen] == [has_key] * 2
 
 
+@pytest.mark.parametrize("what", [{"prefix": "app/", "at": 3}, {"revision": 3}])
+def test_a_conflict_of_a_retry_does_not_prove_that_an_undo_in_steps_wrote_nothing(network: Network, what: Any) -> None:
+    network.serve(A, problem(504, "outcome_unknown", written=10_000), problem(409, "conflict"))
+    with pytest.raises(OutcomeUnknown):
+        network.result(network.client(A).undo(**what))
+    assert len(network.seen) == 2
+
+
 ACQUIRED = b'{"key":"k","fence":"k:12","create_revision":12,"revision":12}'
 
 
