@@ -19,8 +19,8 @@ from minicloud.client.routing import LONGEST_PAUSE_S, Router
 from minicloud.client.transport import Signal, Transport, run
 from minicloud.client.watching import CLOSING_S, ResumingWatch
 
-STALE_AFTER_S = 5.0
-"""Seconds of silence after which a mirror is stale. A node that has a leader sends a heartbeat every 2 s, and one may be late."""
+STALE_AFTER_S = 8.0
+"""Seconds of silence after which a mirror is stale. A node that has a leader sends a heartbeat every 2 to 5 s, and it may be late."""
 
 _log = logging.getLogger("minicloud")
 

@@ -7,6 +7,7 @@ import pytest
 
 from minicloud.client import Unauthorized, Unavailable
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
+from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
 from tests.support.scripted_servers import problem, silence
 
 A = "a:9001"
@@ -138,6 +139,11 @@ def test_a_new_listing_shows_as_a_whole_even_if_it_interrupts_a_revision_and_is_
     assert (settings, settings.is_stale) == (pair(1), True)
     node.send(synced(9))
     assert (settings, settings.is_stale) == (pair(9), False)
+
+
+def test_it_is_not_stale_between_the_heartbeats_of_a_node_with_many_watchers(network, settings):
+    network.advance(SLOW_HEARTBEAT_S + HEARTBEAT_S)  # One is skipped during an election.
+    assert not settings.is_stale
 
 
 def test_it_is_stale_until_a_node_shows_that_it_has_a_leader(network, node, settings):
