@@ -29,23 +29,18 @@ CHECKED_HEADERS = frozenset(
         b"content-encoding",
         b"content-range",
         b"expect",
-        b"idempotency-key",
         b"if-match",
         b"if-none-match",
         b"if-unmodified-since",
         *_OVERRIDES,
     )
 )
-"""``check_headers`` accepts every request that has none of these."""
-
-_RARE_HEADERS = CHECKED_HEADERS - {b"idempotency-key"}
+"""``check_headers`` accepts every request that has none of these, and no Idempotency-Key that its route does not declare."""
 
 
 def check_headers(request: KvRequest, declared: Declaration) -> None:
     """Raise Problem if the request has a header that its route cannot honour."""
     headers = request.headers
-    if b"idempotency-key" in declared.header_names and _RARE_HEADERS.isdisjoint(headers):
-        return  # nearly every write of our clients
     if _items(headers, b"expect") - {b"100-continue"}:
         raise Code.EXPECTATION_FAILED("Expect can only be 100-continue.")
     for name in _OVERRIDES:

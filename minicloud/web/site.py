@@ -208,7 +208,8 @@ class Site:
         request.is_admitted = True
         if token is not None and declared.rights is only_administrator:
             only_administrator(token, request)  # at once, because nothing else about the request matters
-        if not CHECKED_HEADERS.isdisjoint(headers):
+        has_stray_key = b"idempotency-key" in headers and b"idempotency-key" not in declared.header_names
+        if has_stray_key or not CHECKED_HEADERS.isdisjoint(headers):
             check_headers(request, declared)
         if declared.template == KEY_TEMPLATE:
             request.key = decode_key(request.rest)
