@@ -58,7 +58,8 @@ class MemoryAdapter(BaseAdapter):
 def test_schemathesis_finds_nothing(make_world, label, node, thorough):
     operation = OPERATIONS[label]
     # Most random timeouts are too long, and a short wait is enough.
-    query = {"timeout": "1s"} if "timeout" in {each.name for each in operation.query} else None
+    names = {"timeout", "wait"} if label == "POST /locks/{key}" else {"timeout"}
+    query = {each.name: "1s" for each in operation.query if each.name in names} or None
     valid, invalid = (operation.as_strategy(mode, query=query) for mode in GenerationMode)
     world = make_world(auth_token=TOKEN, auth_reads=True)
     session = requests.Session()
