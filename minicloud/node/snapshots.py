@@ -222,6 +222,8 @@ class SnapshotTaker:
         self._is_clean_up_due = False
         self._is_cleaning_up = False
         """Whether the snapshot under way is for :meth:`clean_up`."""
+        self._segment_end = math.inf
+        """The last entry of the segments that the next clean-up is to remove; infinite if none is due."""
         self._largest_bytes = storage.snapshot_bytes
         """The largest ``snapshot_bytes_of`` the store since the last clean-up."""
         self._shrunk_s = math.inf
@@ -251,7 +253,17 @@ class SnapshotTaker:
             self.clean_up()
         if store.past.forgotten_index and self._work is None:
             self._forget(store.past.forgotten_index, now)
-        return self._work is None and now >= self._not_before_s and self._cleans_up(store)
+        if self._work is not None or now < self._not_before_s:
+            return False
+        if not self._wants_clean_up(store):
+            self._segment_end = math.inf
+        elif self._segment_end == math.inf:
+            self._guarded(self._end_segment)
+        return self._cleans_up(store)
+
+    def _end_segment(self) -> None:
+        self._storage.begin_segment()
+        self._segment_end = self._raft.log.last_index
 
     def _forget(self, index: int, now: float) -> None:
         """Go on until no file has anything from before a Forget. The files tell whether that is so, so a restart changes nothing."""
@@ -266,6 +278,12 @@ class SnapshotTaker:
                 self.clean_up()
 
     def _cleans_up(self, store: Store) -> bool:
+        """Return whether a clean-up can begin. It waits until the old segments are applied: one entry would keep a whole segment."""
+        if self._segment_end == math.inf or store.applied_index < min(self._segment_end, self._raft.log.last_index):
+            return False
+        return self._wants_clean_up(store)
+
+    def _wants_clean_up(self, store: Store) -> bool:
         newest = self._raft.snapshot.index if self._raft.snapshot is not None else 0
         return (self._is_clean_up_due or self._room.needs_snapshot) and store.applied_index > newest
 
@@ -280,7 +298,7 @@ class SnapshotTaker:
         if not self._room.fits_snapshot():
             self._not_before_s = self._reactor.seconds() + FRESH_S
             return False
-        self._is_clean_up_due, self._is_cleaning_up = False, cleans_up
+        self._is_clean_up_due, self._is_cleaning_up, self._segment_end = False, cleans_up, math.inf
         index = store.applied_index
         term = self._raft.log.term_at(index)
         assert term is not None, f"the last applied entry, {index}, is not in the log"

@@ -116,6 +116,15 @@ def test_the_past_gives_way_to_writes_on_a_large_disk_that_is_nearly_full(tight,
     assert leader_of(world).node_id == "n1" and leader_of(world).node.store.past.bytes_used > 5 * len(VALUE)
 
 
+@pytest.mark.thorough
+def test_a_follower_frees_its_log_although_it_applies_entries_later_than_it_writes_them():
+    world = small_disks(3)
+    world.process("n1").disk.files.capacity = 100 * DISK
+    for number in range(2 * DISK // len(VALUE)):
+        assert not isinstance(run(world, Put(f"blobs/{number % 10}", VALUE)), NodeError), number
+        world.run(0.05)
+
+
 def test_the_past_stays_if_it_is_not_what_fills_the_disk():
     world = small_disks()
     for _ in range(2):
