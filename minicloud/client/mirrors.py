@@ -45,7 +45,7 @@ class MirrorSnapshot(Mapping[str, bytes]):
         return f"<{len(self)} keys at revision {self.revision}>"  # The values may be secrets.
 
 
-class _Listing(threading.local):
+class _Traversal(threading.local):
     """The snapshot whose keys this thread is going through. Their values must come from the same one.
 
     ``dict(mirror)`` and ``**mirror`` call ``keys()``, and then read each key, all within one instruction of the program. Python has no hook
@@ -65,7 +65,7 @@ def _instruction() -> object:
 
 
 class _ListedKeys(KeysView[str]):
-    def __init__(self, snapshot: MirrorSnapshot, listing: _Listing) -> None:
+    def __init__(self, snapshot: MirrorSnapshot, listing: _Traversal) -> None:
         super().__init__(snapshot)
         self._snapshot, self._listing = snapshot, listing
 
@@ -95,7 +95,7 @@ class _LiveView(Mapping[str, bytes]):
         self._cancel: Callable[[], object] | None = None
         self._has_ended = False
         self._changed = Signal()
-        self._listing = _Listing()
+        self._listing = _Traversal()
         self.error: ClientError | None = None
         """Why a node refuses to go on, such as Unauthorized; None if none does. The mirror is then stale, and keeps trying."""
 

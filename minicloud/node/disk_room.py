@@ -17,7 +17,7 @@ from minicloud.kv.trails import TRAIL_OVERHEAD_BYTES
 from minicloud.peer.interface import Network
 from minicloud.raft.core import Raft
 from minicloud.storage.storage import Storage
-from minicloud.wire.handshake import Room
+from minicloud.wire.handshake import DiskReport
 from minicloud.wire.limits import base64_bytes
 
 RESERVE_SHARE = 16
@@ -58,7 +58,7 @@ class DiskRoom:
         self._measured = -math.inf, 0
         """When ``_spare_bytes`` was measured, and ``Storage.appended_bytes`` then."""
         self._told: object = None
-        self.followers: tuple[float, str, Room | None] = math.inf, "", None
+        self.followers: tuple[float, str, DiskReport | None] = math.inf, "", None
         """On the leader: the spare bytes of the tightest follower that a majority needs, its id, and what it has told."""
 
     def exchange(self, raft: Raft, network: Network, frees_space: Callable[[], bool]) -> None:
@@ -66,7 +66,7 @@ class DiskRoom:
         self.followers = math.inf, "", None
         if raft.lead is not None:
             configuration = raft.log.configuration
-            rooms: list[tuple[float, str, Room | None]] = []
+            rooms: list[tuple[float, str, DiskReport | None]] = []
             for voter in filter(raft.is_active, configuration.voters):
                 room = network.room_of(voter)  # None for this node, too
                 rooms.append((math.inf if room is None else room.spare_bytes, voter, room))
@@ -76,7 +76,7 @@ class DiskRoom:
             spare = self.spare_bytes()
             if spare < math.inf and self._told != (raft.leader_id, self._measured):
                 self._told = raft.leader_id, self._measured
-                network.tell_room(raft.leader_id, Room(int(spare), self.reserve_bytes, frees_space()))
+                network.tell_room(raft.leader_id, DiskReport(int(spare), self.reserve_bytes, frees_space()))
 
     def spare_bytes(self, is_exact: bool = False) -> float:
         """Return the free space beyond the next snapshot and the reserve. It may be negative."""

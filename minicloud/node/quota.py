@@ -64,7 +64,7 @@ from minicloud.node.errors import DiskBusy, DiskShort, NodeError, ResultsFull, S
 from minicloud.node.settings import PAST_SHARE, SMALLEST_SCALE, MemoryBudget, buffer_scale
 from minicloud.raft.core import Raft
 from minicloud.raft.log import ENTRY_OVERHEAD_BYTES
-from minicloud.wire.handshake import Room
+from minicloud.wire.handshake import DiskReport
 
 GROWTH_PER_LOG_BYTE = (KEY_OVERHEAD_BYTES + TIMER_BYTES) // OPERATION_OVERHEAD_BYTES + 2
 """No entry adds more to the store than this multiple of its size in the log. The worst case is a transaction that creates counters."""
@@ -171,11 +171,11 @@ class Quota:
         fitting = past.bytes_used + (room.spare_bytes - room.reserve_bytes) // PAST_COPIES
         return max(1, min(limit, past.limit_bytes if room.frees_space else fitting))
 
-    def _tightest(self) -> tuple[str, Room]:
+    def _tightest(self) -> tuple[str, DiskReport]:
         """Return the node whose disk ends the writes first, and its room."""
         spare_bytes, (_, node_id, room) = int(min(self._disk.spare_bytes(), sys.maxsize)), self._disk.followers
         if room is None or spare_bytes <= room.spare_bytes:
-            return self._raft.node_id, Room(spare_bytes, self._disk.reserve_bytes, self._frees_space())
+            return self._raft.node_id, DiskReport(spare_bytes, self._disk.reserve_bytes, self._frees_space())
         return node_id, room
 
     @property

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.messages import Message
-from minicloud.wire.handshake import Claim, Room, Rulings
+from minicloud.wire.handshake import Claim, DiskReport, Rulings
 
 PeerIdentity: TypeAlias = tuple[str, str]
 """Node id and instance id. An empty instance id stands for any instance."""
@@ -119,10 +119,10 @@ class Network(Protocol):
     def has_outlived(self, node_id: str, twin_id: str) -> bool:
         """Return whether that node's process has answered since the first call with ``twin_id``, which names another. If not, ask it."""
 
-    def tell_room(self, to: str, room: Room) -> None:
+    def tell_room(self, to: str, room: DiskReport) -> None:
         """Tell a peer how much room this node's disk has."""
 
-    def room_of(self, node_id: str) -> Room | None:
+    def room_of(self, node_id: str) -> DiskReport | None:
         """Return what a peer has last told about its disk; None if it has told nothing since the link was opened."""
 
     def send(self, to: str, message: Message) -> bool:

@@ -30,9 +30,9 @@ from minicloud.raft.messages import Message
 from minicloud.wire.errors import WireError
 from minicloud.wire.handshake import (
     PAST_FORMAT,
+    DiskReport,
     HandshakeMessage,
     MemberList,
-    Room,
     decode_handshake,
     decode_members,
     decode_proof,
@@ -66,7 +66,7 @@ _PROOFS = b"%"
 """First byte of a line with new proofs, see ``Link.use_secrets``."""
 
 _ROOM = b"#"
-"""First byte of a line with a Room."""
+"""First byte of a line with a DiskReport."""
 
 _STILL_THERE = b">"
 _STILL_HERE = b"<"
@@ -144,7 +144,7 @@ class Link(LineProtocol):
         """The other side, once the handshake is complete."""
         self.is_member = False
         """Whether the other side is a member of our configuration. Set by the owner."""
-        self.room: Room | None = None
+        self.room: DiskReport | None = None
         """The newest that the other side has sent."""
         self.deliver: Deliver = _ignore
         """Called with the sender's id and each message."""
@@ -229,7 +229,7 @@ class Link(LineProtocol):
             proofs = tuple(sorted(self._proofs.of_tokens(self._secrets, tokens, is_ours=True)))
             self.send_line(_MEMBERS + encode_members(replace(members, token_proofs=proofs)))
 
-    def tell_room(self, room: Room) -> None:
+    def tell_room(self, room: DiskReport) -> None:
         """Send how much room our disk has, if the peer understands that."""
         if self.remote is not None and self.remote.format >= PAST_FORMAT and self.has_room:
             self.send_line(_ROOM + encode_handshake(room))

@@ -24,7 +24,7 @@ from minicloud.peer.link_factory import LinkFactory, fresh_nonce
 from minicloud.peer.proofs import Keyring
 from minicloud.peer.throttled_log import ThrottledLog
 from minicloud.raft.messages import AppendEntries, InstallSnapshot, Message
-from minicloud.wire.handshake import MemberList, Rejection, Room
+from minicloud.wire.handshake import DiskReport, MemberList, Rejection
 from minicloud.wire.messages import encode_message
 
 MAX_HANDSHAKES = 64
@@ -190,13 +190,13 @@ class PeerLinks:
         link = self._route(node_id)
         return link is not None and link.has_outlived(twin_id)
 
-    def tell_room(self, to: str, room: Room) -> None:
+    def tell_room(self, to: str, room: DiskReport) -> None:
         """Tell a peer how much room our disk has (see Network)."""
         for link in (self._dialled(to), self._accepted.get(to)):
             if link is not None and link.is_up:
                 link.tell_room(room)
 
-    def room_of(self, node_id: str) -> Room | None:
+    def room_of(self, node_id: str) -> DiskReport | None:
         """Return how much room a peer's disk has (see Network)."""
         link = self._route(node_id)
         return None if link is None else link.room

@@ -179,7 +179,7 @@ class MemberList(Struct, frozen=True, gc=False):
     """See ``LinkProofs.of_tokens``. Empty if the sender does not tell."""
 
 
-class Room(Struct, frozen=True, gc=False):
+class DiskReport(Struct, frozen=True, gc=False):
     """What a follower tells its leader about its disk, see :mod:`minicloud.node.disk_room`. Sent on an open link, from PAST_FORMAT on."""
 
     spare_bytes: Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
@@ -192,7 +192,7 @@ HandshakeMessage: TypeAlias = Hello | Challenge | Proof | Welcome | Rejection
 _DECODER: msgspec.json.Decoder[HandshakeMessage] = msgspec.json.Decoder(HandshakeMessage)
 _PROOFS_DECODER = msgspec.json.Decoder(Proof)
 _MEMBERS_DECODER = msgspec.json.Decoder(MemberList)
-_ROOM_DECODER = msgspec.json.Decoder(Room)
+_ROOM_DECODER = msgspec.json.Decoder(DiskReport)
 
 
 def rejection(code: str, detail: str, configuration_index: int = 0) -> Rejection:
@@ -201,7 +201,7 @@ def rejection(code: str, detail: str, configuration_index: int = 0) -> Rejection
     return Rejection(code, printable, configuration_index)
 
 
-def encode_handshake(message: HandshakeMessage | Room) -> bytes:
+def encode_handshake(message: HandshakeMessage | DiskReport) -> bytes:
     """Return the line, without the newline."""
     return ENCODER.encode(message)
 
@@ -220,8 +220,8 @@ def decode_proof(line: bytes) -> Proof:
     return decode_line(_PROOFS_DECODER, line, MAX_HANDSHAKE_LINE_BYTES, "proof")
 
 
-def decode_room(line: bytes) -> Room:
-    """Decode a Room. Raises WireError."""
+def decode_room(line: bytes) -> DiskReport:
+    """Decode a DiskReport. Raises WireError."""
     return decode_line(_ROOM_DECODER, line, MAX_HANDSHAKE_LINE_BYTES, "room")
 
 
