@@ -13,6 +13,9 @@ from tests.dashboard.browser import COMMAND_TIMEOUT_S, Page
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 
+LISTING = "path.startsWith('/kv?') && path.includes('keys_only')"
+"""A condition for ``Requests.hold``. Reads of a key's past have ``keys_only``, too."""
+
 INTERCEPT = """(() => {
     const real = window.fetch;
     const requests = window.requests = {holds: () => false, replacement: () => null, held: [], sent: [], finished: 0};

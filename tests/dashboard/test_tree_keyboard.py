@@ -4,10 +4,9 @@ import pytest_twisted
 
 from tests.dashboard.browser import CTRL, SHIFT, Browser
 from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.held_responses import Requests
+from tests.dashboard.held_responses import LISTING, Requests
 from tests.dashboard.keys_page import FOCUSED_ROW, ROWS, KeysPage
 
-LISTING = "path.includes('keys_only')"
 HOLD_TYPING_TIMER = """import('/static/keys/tree-keyboard.js').then(({TYPED_TOGETHER_MS}) => {
     const [set, clear] = [setTimeout, clearTimeout];
     window.timers = new Map();
@@ -150,7 +149,7 @@ async def test_end_loads_a_limited_number_of_pages_each_time(browser: Browser, n
         await keys.tree_loaded()
         await requests.until_finished()
         ends.append(int((await keys.page.evaluate(FOCUSED_ROW)).removeprefix("n")) + 1)
-        assert len(await requests.sent("keys_only")) <= time * (PAGES_BY_END + 2)
+        assert len(await requests.sent("values_up_to")) <= time * (PAGES_BY_END + 2)
         assert await keys.page.evaluate("document.querySelectorAll('#tree [role=treeitem]').length") < MAX_ROWS
     assert ends[-1] == number
     assert ends[0] < ends[1] < ends[2]

@@ -6,11 +6,10 @@ from attrs import field, frozen
 
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
-from tests.dashboard.held_responses import Requests
+from tests.dashboard.held_responses import LISTING, Requests
 from tests.dashboard.keys_page import ROWS, KeysPage
 
 COUNT = "document.getElementById('tree-count').textContent"
-LISTING = "path.includes('keys_only')"
 COUNTING = "path.includes('count=true')"
 CONFLICT = "status of 412"
 MISSING = "status of 404"
