@@ -531,17 +531,19 @@ class Connection(Protocol):
     def can_be_shed(self) -> bool:
         """Whether this connection may be closed to make room.
 
-        A client that does not read its responses may always be disconnected. Any other connection stays open if it was recently
+        A client that has stopped reading its responses may always be disconnected. Any other connection stays open if it was recently
         active, has a buffered request, is executing a write request, or is streaming a response.
         """
         if self._is_shed:
             return False
         now = self._server.now()
+        if self.output.is_blocked:  # so is that of every large download, now and then
+            return self.since + limits.ACTIVE_S <= now
         has_waited = self._only_reads and self._request is not None and self._request.started_at + limits.WAITED_S < now
         is_active = self.served > 0 and self.since + limits.ACTIVE_S > now and not has_waited
         is_at_work = self.phase in (_RESPONDING, Phase.STREAMING) and not self._only_reads
         is_waiting = self.phase is _IDLE and self._reader.unread_bytes > 0
-        return self.output.is_blocked or not (is_active or is_waiting or is_at_work)
+        return not (is_active or is_waiting or is_at_work)
 
     @property
     def only_waits(self) -> bool:

@@ -18,7 +18,7 @@ from minicloud.http.limits import (
     TURN_BUDGET_S,
     Phase,
 )
-from minicloud.http.messages import Response
+from minicloud.http.messages import Response, StreamedResponse
 from tests.support.memory_http import Connection, Transport, encode_request
 
 
@@ -86,6 +86,23 @@ def test_active_clients_keep_their_connections_and_new_ones_are_rejected(small):
     late.request("GET", "/")
     assert late.response().problem == "overloaded"
     assert not any(connection.closing for connection in active)
+
+
+@pytest.mark.parametrize("response", [Response(200, b"x"), StreamedResponse(200, begin=lambda stream: None)])
+def test_a_download_keeps_its_connection_until_its_client_stops_reading(make_stage, response):
+    stage = make_stage(max_connections=1)
+    stage.echo.routes[b"/backup"] = lambda request: response
+    download = stage.connect("10.0.0.1")
+    download.request("GET", "/backup")
+    for _ in range(3):
+        download.protocol.output.resumeProducing()
+        download.protocol.output.pauseProducing()
+        stage.clock.advance(ACTIVE_S - 1)
+        stage.connect("10.0.0.2").disconnect()
+    assert not download.transport.aborted
+    stage.clock.advance(1)
+    stage.connect("10.0.0.2")
+    assert download.transport.aborted
 
 
 BUSY, MODEST = {"Authorization": "Bearer busy"}, {"Authorization": "Bearer modest"}
