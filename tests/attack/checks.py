@@ -71,10 +71,11 @@ class SteadyClient(threading.Thread):
                 self.failures.append(f"{request.method}: {response.status} {response.body!r}")
 
     def _ask(self, request: Request) -> Response:
-        """Send a request. Retry it after retryable errors, for up to REQUEST_TIMEOUT_S."""
-        deadline_s = self._node_time_s() + REQUEST_TIMEOUT_S
+        """Send a request. Retry it after retryable errors, for up to REQUEST_TIMEOUT_S from the first one."""
+        deadline_s = None
         while True:
             response = self._connection.ask(request)
+            deadline_s = deadline_s or self._node_time_s() + REQUEST_TIMEOUT_S
             if self._connection.is_ending:
                 self._connection.close()
                 self._connection = self._connect()

@@ -81,6 +81,14 @@ class Neighbour(SteadyClient):
         assert response.status in (200, or_else), f"{method} {target}: {response.status} {response.body!r}"
         return response
 
+    def _expect_expiry(self, target: str) -> None:
+        """Fail if a read that is sent after the limit still finds it. A slow response does not make the expiry late."""
+        sent_s = begun_s = self._node_time_s()
+        while self._expect("GET", target, or_else=404).status == 200:
+            assert sent_s < begun_s + EXPIRY_LIMIT_S, f"{target} has expired late"
+            time.sleep(PAUSE_S)
+            sent_s = self._node_time_s()
+
     def _write_and_read(self, value: bytes) -> None:
         name = self._member.name
         key, lock = f"/kv/other/{name}/key", f"/locks/other/{name}/lock"
@@ -92,13 +100,10 @@ class Neighbour(SteadyClient):
         self._expect("DELETE", f"/leases/{lease}")
 
         # Nobody releases the lock or revokes the lease, so both must expire.
-        lease = self._expect("POST", "/leases?ttl=1s").json()["id"]
+        self._expect_expiry("/leases/" + str(self._expect("POST", "/leases?ttl=1s").json()["id"]))
         self._expect("POST", f"{lock}?ttl=1s")
-        deadline_s = self._node_time_s() + EXPIRY_LIMIT_S
         self._expect("POST", f"{lock}?ttl=1s&wait=20s")
-        while self._expect("GET", f"/leases/{lease}", or_else=404).status == 200 and self._node_time_s() < deadline_s:
-            time.sleep(PAUSE_S)
-        assert self._node_time_s() < deadline_s, "a lock or a lease has expired late"
+        self._expect_expiry(lock.replace("/locks/", "/kv/", 1))
 
         self._expect("POST", "/tokens", json.dumps({"name": name}).encode(), ADMINISTRATOR)
         self._expect("DELETE", f"/tokens/{name}", token=ADMINISTRATOR)
