@@ -36,8 +36,8 @@ GC_THRESHOLDS = (10_000, 10, 10)
 LONGEST_ID = 500
 """A longer parameter is not a part of its test's name."""
 
-REAL_PROCESSES = "tests/cluster/"
-"""Its tests are thorough unless they are marked quick. So are those in a browser, which take a second each."""
+COSTLY = ("tests/cluster/", "tests/sim/scenarios/")
+"""Their tests are thorough unless they are marked quick. So are those in a browser, which take a second each."""
 
 LONG = (
     "tests/shipped/guides/test_commands.py",
@@ -155,8 +155,8 @@ def thorough_only(items: list[pytest.Item]) -> Iterator[pytest.Item]:
 
 
 def is_costly(item: pytest.Item) -> bool:
-    is_real = item.nodeid.startswith(REAL_PROCESSES) or "browser" in item.fixturenames
-    return is_real and item.get_closest_marker("quick") is None
+    is_slow = item.nodeid.startswith(COSTLY) or "browser" in item.fixturenames
+    return is_slow and item.get_closest_marker("quick") is None
 
 
 def depends_on_thorough(item: pytest.Item) -> bool:

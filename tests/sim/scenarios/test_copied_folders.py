@@ -41,7 +41,6 @@ def is_rebuilt(world, node_id, old_instance_id):
     return member is not None and member.instance_id != old_instance_id and member.suffrage is Suffrage.VOTER
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("node_id", ["n1", "n3"], ids=["leader", "follower"])
 def test_a_clone_is_refused_and_changes_nothing(node_id, monkeypatch):
     monkeypatch.setattr(Twin, "switch_off", lambda twin: None)

@@ -228,7 +228,6 @@ def test_figure_8_an_entry_of_an_older_term_is_not_committed_by_counting():
     assert (read(world, "one"), read(world, "two")) == (0, 0)
 
 
-@pytest.mark.thorough
 def test_figure_8_older_entries_commit_with_the_first_one_of_the_leaders_own_term():
     """Case (e): once an entry of term 4 is on a majority, all earlier entries are committed, too."""
     world, traffic, newest, writes, own = figure_8()
@@ -376,12 +375,11 @@ def is_served_under(cuts, has_leader):
     return is_served
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("has_leader", [True, False])
-def test_writes_succeed_exactly_if_two_of_three_nodes_are_connected(has_leader, thorough):
+def test_writes_succeed_exactly_if_two_of_three_nodes_are_connected(has_leader):
     """Each of the six directions is open or cut. Writes succeed within 5 s exactly if two nodes are connected in both directions."""
     patterns = list(itertools.product((True, False), repeat=len(LINKS)))
-    for up in patterns if thorough else patterns[::3]:
+    for up in patterns:
         cuts = [pair for pair, is_up in zip(LINKS, up, strict=True) if not is_up]
         has_pair = any((a, b) not in cuts and (b, a) not in cuts for a, b in LINKS)
         assert is_served_under(cuts, has_leader) == has_pair, cuts

@@ -83,7 +83,6 @@ def test_nodes_with_bootstrap_expect_found_one_cluster_as_soon_as_all_have_met(o
     assert problems(world, *THREE) == [""] * 3
 
 
-@pytest.mark.thorough
 def test_more_nodes_than_expected_found_one_cluster() -> None:
     names = (*THREE, "n4", "n5")
     world = without_cluster(names, bootstrap_expect=3)
@@ -98,7 +97,6 @@ def test_a_node_that_expects_only_itself_does_not_wait() -> None:
     world.until(lambda: leads(world.process("n1")), 0.1, "it leads")
 
 
-@pytest.mark.thorough
 def test_a_wiped_minority_with_bootstrap_expect_founds_nothing_and_rejoins() -> None:
     world = world_of(voters=5, has_join_url=True, has_bootstrap_expect=True)
     elect(world)
@@ -163,7 +161,6 @@ def test_a_wiped_founder_without_join_url_acknowledges_nothing_and_rejoins(down_
     assert isinstance(put.error, NotLeader)
 
 
-@pytest.mark.thorough
 def test_a_wiped_founder_gives_way_to_members_that_are_not_upgraded_yet() -> None:
     """Its new cluster uses a format that they do not support."""
     world = world_of(founding_format=FORMAT - 1)
@@ -220,7 +217,6 @@ def test_empty_founders_join_the_one_with_data_or_with_the_smallest_id(with_data
     world.until(lambda: not any(each.rivals.known.is_searching for each in world.up), ELECTION_S, "none searches")
 
 
-@pytest.mark.thorough
 def test_of_founders_with_data_one_goes_on() -> None:
     world = three_founders()
     store_alone(world, *THREE)
@@ -249,7 +245,6 @@ def second_cluster(has_data: bool) -> World:
     return world
 
 
-@pytest.mark.thorough
 def test_a_cluster_with_a_quorum_stops_all_nodes_of_one_that_its_wiped_members_have_founded() -> None:
     """It lists only two of them. No node of it is in their join_url."""
     world = second_cluster(has_data=True)
@@ -270,7 +265,6 @@ def test_a_cluster_with_a_quorum_stops_all_nodes_of_one_that_its_wiped_members_h
     assert problems(world, "n1", "n3", "n4", "n5") == [""] * 4
 
 
-@pytest.mark.thorough
 def test_all_members_of_an_empty_second_cluster_join_the_first() -> None:
     world = second_cluster(has_data=False)
     start(world, "n3", "n4", "n5")
@@ -278,7 +272,6 @@ def test_all_members_of_an_empty_second_cluster_join_the_first() -> None:
     assert problems(world, *others(world)) == [""] * 6
 
 
-@pytest.mark.thorough
 def test_a_node_that_has_left_an_empty_cluster_is_no_old_copy_to_its_former_leader() -> None:
     world = second_cluster(has_data=False)
     assert leads(world.process("n1"))
@@ -298,7 +291,6 @@ def test_a_node_that_has_left_an_empty_cluster_is_no_old_copy_to_its_former_lead
     assert wait_for_voters(world, *others(world)) == CLUSTER_ID
 
 
-@pytest.mark.thorough
 def test_one_retired_machine_does_not_stop_a_cluster_even_while_that_restarts() -> None:
     world = second_cluster(has_data=True)
     start(world, "n5")

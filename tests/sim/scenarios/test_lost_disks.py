@@ -68,7 +68,6 @@ def test_a_node_with_a_damaged_folder_rebuilds_itself_from_its_peers(harm: str, 
         damaged += 1
 
 
-@pytest.mark.thorough
 def test_a_damaged_node_needs_a_majority() -> None:
     world = world_of(has_join_url=True)
     leader = elect(world)
@@ -90,7 +89,6 @@ def test_a_damaged_node_needs_a_majority() -> None:
     wait_until_rejoined(world, old)
 
 
-@pytest.mark.thorough
 def test_at_most_three_damaged_folders_are_kept() -> None:
     world = world_of(has_join_url=True)
     elect(world)
@@ -162,7 +160,6 @@ def test_a_founder_that_lost_its_disk_joins_its_cluster() -> None:
     assert not world.counts["founded another"]
 
 
-@pytest.mark.thorough
 def test_a_founder_that_lost_its_disk_waits_while_it_is_cut_off() -> None:
     world, old = lose_founder()
     for other in ("n2", "n3"):
@@ -200,7 +197,6 @@ def test_a_founder_that_crashed_while_joining_leaves_its_second_cluster() -> Non
     assert wait_until_rejoined(world, old).storage.identity.cluster_id == CLUSTER_ID
 
 
-@pytest.mark.thorough
 def test_a_founder_that_lost_its_disk_does_not_lead_alone_while_it_catches_up() -> None:
     """The cluster had only one node at first. That node loses its disk and joins again. It gets the beginning of the log, in which it is
     the only voter, and is then cut off. It must neither lead nor confirm reads, not even after a restart."""
@@ -247,7 +243,6 @@ def test_the_second_cluster_does_not_accept_members_of_the_first() -> None:
     wait_until_rejoined(world, old)
 
 
-@pytest.mark.thorough
 def test_a_founder_with_new_keys_is_suspended_when_the_others_return() -> None:
     """It keeps its keys and shows instructions. When the operator has followed them, it is a member again."""
     world, old = lose_founder()
@@ -323,7 +318,6 @@ def reach_recovered_cluster() -> tuple[World, Call]:
     return world, last
 
 
-@pytest.mark.thorough
 def test_old_members_stop_serving_when_they_reach_the_recovered_cluster() -> None:
     """They are a majority of the old cluster."""
     world, _last = reach_recovered_cluster()
@@ -331,7 +325,6 @@ def test_old_members_stop_serving_when_they_reach_the_recovered_cluster() -> Non
     assert not world.process("n2").node.status().problem
 
 
-@pytest.mark.thorough
 def test_the_operator_can_keep_the_old_members_instead_of_the_recovered_cluster() -> None:
     """Only they have the newest writes. The reason that they report says how to keep them."""
     world, last = reach_recovered_cluster()

@@ -297,7 +297,6 @@ def test_an_unreachable_new_node_does_not_change_the_quorum():
     check(world)
 
 
-@pytest.mark.thorough
 def test_a_new_node_asks_again_if_the_others_do_not_know_of_its_addition():
     """The leader adds a node and crashes. Only the new node has received that entry, and the next leader never contacts it."""
     world, traffic, leader = start()
@@ -313,7 +312,6 @@ def test_a_new_node_asks_again_if_the_others_do_not_know_of_its_addition():
     world.until(lambda: world.configuration.is_voter("n4"), 20.0, "it has joined")
 
 
-@pytest.mark.thorough
 def test_a_learner_is_promoted_only_when_it_has_caught_up():
     """A new node gets heartbeats, but no entries. It stays a learner. Then it gets entries, but its responses take longer than an
     election timeout, while clients write. It still stays a learner. It becomes a voter when its responses are fast."""

@@ -42,7 +42,6 @@ def test_large_values_commit_over_a_slow_link_without_an_election(values, value_
     check(world)
 
 
-@pytest.mark.thorough
 def test_consecutive_large_values_are_sent_only_once():
     """The first byte of the second value arrives after more than an election timeout."""
     world = world_of()

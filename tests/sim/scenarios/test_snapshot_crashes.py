@@ -211,7 +211,6 @@ def test_a_node_recovers_from_a_crash_at_every_step_of_taking_a_snapshot(role, i
     check(world)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_power_loss", [False, True])
 def test_a_follower_recovers_from_a_crash_at_every_step_of_installing_a_snapshot(is_power_loss):
     """A follower installs a snapshot of several chunks, which replaces its log and its store. Whenever it crashes, it starts with its

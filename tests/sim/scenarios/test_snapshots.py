@@ -46,7 +46,6 @@ def start(**settings: Any) -> tuple[World, Traffic]:
     return world, Traffic(world)
 
 
-@pytest.mark.thorough
 def test_a_follower_installs_two_snapshots_in_a_row():
     """While a follower receives a snapshot, the leader takes another one and compacts its log beyond the first. The follower installs
     both, in order."""
@@ -165,7 +164,6 @@ def test_a_snapshot_of_a_part_of_the_log_keeps_the_later_entries():
     check(world)
 
 
-@pytest.mark.thorough
 def test_a_partial_snapshot_of_a_former_leader_is_removed():
     """A leader is cut off after half of a snapshot. The next leader still has all entries, and sends these. The partial snapshot must
     be removed, because no node will send the rest."""
@@ -189,7 +187,6 @@ def test_a_partial_snapshot_of_a_former_leader_is_removed():
     check(world)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_a_partial_snapshot_is_removed_when_the_transfer_stops(is_removed: bool):
     """A follower gets half of a snapshot, and then only heartbeats, because its leader has a bug. Or it is removed and gets nothing.
@@ -211,7 +208,6 @@ def test_a_partial_snapshot_is_removed_when_the_transfer_stops(is_removed: bool)
     check(world)
 
 
-@pytest.mark.thorough
 def test_the_leader_keeps_the_entries_that_follow_a_snapshot_in_transfer():
     """While a follower receives a snapshot, clients write and the leader takes another one. The follower must be able to continue
     from the first."""

@@ -136,7 +136,6 @@ def begin_segment(world: World, node_id: str, is_carried: bool) -> None:
         settle(world)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("is_carried", "every"), [(False, EVERY_NTH_BYTE), (True, 2 * EVERY_NTH_BYTE)])
 def test_a_node_with_a_torn_tail_catches_up(is_carried, every, notes):
     """The same with whole nodes: the node starts, logs what it has removed, and gets the missing entries from the leader."""

@@ -66,7 +66,6 @@ def test_a_key_expires_although_no_leader_lasts_until_a_regular_checkpoint():
     assert not exists(world)
 
 
-@pytest.mark.thorough
 def test_the_simulator_sees_a_key_expire_in_time_despite_elections():
     expire_despite_elections()
 
@@ -115,7 +114,6 @@ def miss_a_snapshot(world):
     fall_behind(world, Traffic(world), "n2")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("absence", [pause, miss_a_snapshot])
 def test_a_node_that_catches_up_agrees_with_the_leader_and_expires_keys_in_time(absence):
     world = cluster_with_key(7, **SMALL)
@@ -132,7 +130,6 @@ def test_a_node_that_catches_up_agrees_with_the_leader_and_expires_keys_in_time(
     check(world)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("snapshot_entries", [1, None])
 def test_a_long_ttl_needs_few_entries_and_loses_little_when_all_nodes_restart(snapshot_entries):
     world = cluster_with_key(HOUR_S, voters=1, snapshot_entries=snapshot_entries)
