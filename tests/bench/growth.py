@@ -35,10 +35,7 @@ def measure_store(run: Run) -> None:
         columns = rate_columns([full, f"with {EMPTY_KEYS:,} keys"])
         print_head("store", "memory for each key", *columns, "99th percentile, full and empty")
         for system in systems:
-            leader = system.cluster.members[system.cluster.leader()]
-            before = leader.metrics()[MEMORY]
-            _fill(system, run.keys)
-            bytes_per_key = (leader.metrics()[MEMORY] - before) / run.keys
+            bytes_per_key = _fill(system, run.keys)
             with run.minicloud("empty", system.cluster.command) as empty:
                 loads = run.alternate(
                     {
@@ -81,14 +78,21 @@ def _write(system: Minicloud, seconds: int, keys: int, first_key: int = 0) -> Lo
     return wrk("PUT", [system.leader()], CLIENTS, seconds, first_key=first_key, keys=keys)
 
 
-def _fill(system: Minicloud, keys: int) -> None:
-    """Write each key with a PUT. The last turn writes its keys again when it has reached the end."""
-    written = 0
+def _fill(system: Minicloud, keys: int) -> float:
+    """Write each key with a PUT, and return the leader's memory for each.
+
+    The last turn writes its keys again when it has reached the end. That gives them a past, so it counts only if it is the only one.
+    """
+    leader = system.cluster.members[system.cluster.leader()]
+    written, before, bytes_per_key = 0, leader.metrics()[MEMORY], None
     while written < keys:
         turn = _write(system, TURN_S, keys - written, written)
         assert turn.succeeded and not turn.failed, turn
         written += turn.succeeded
+        if written <= keys or bytes_per_key is None:
+            bytes_per_key = (leader.metrics()[MEMORY] - before) / min(written, keys)
     system.cluster.wait_caught_up()
+    return bytes_per_key
 
 
 def measure_recovery(run: Run) -> None:
