@@ -38,21 +38,16 @@ def revisions_not_compared(patcher: Patcher) -> None:
 
 @bug("A condition is compared with the revision that created the key.")
 def creation_compared(patcher: Patcher) -> None:
-    original = Store.apply
+    original = keyspace.Keyspace._put_or_delete
 
-    def apply(self, index, command):
+    def put_or_delete(self, revision, command):
         held = self.get(command.key)
         if held is None or command.precondition.revisions is None:
-            return original(self, index, command)
+            return original(self, revision, command)
         holds = held.create_revision in command.precondition.revisions
-        always = type(command.precondition)(exists=holds)
-        return original(self, index, type(command)(*_but_condition(command), always))
+        return original(self, revision, replace(command, precondition=type(command.precondition)(exists=holds)))
 
-    patcher.set(Store, "apply", apply)
-
-
-def _but_condition(command):
-    return (command.key, command.value) if hasattr(command, "value") else (command.key,)
+    patcher.set(keyspace.Keyspace, "_put_or_delete", put_or_delete)
 
 
 @bug("A delete always reports that the key existed.")
