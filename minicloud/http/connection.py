@@ -69,6 +69,8 @@ class Connection(Protocol):
         self.is_half_closed = False
         """Whether the client sends no more. It may still wait for its responses (RFC 9112, section 9.6), or it may be gone."""
         self._is_shed = False
+        self._was_of_member = False
+        """Whether the last finished request came from a cluster member."""
         self._is_reading_paused = False
         """Whether reading is paused, because the client has sent too much while its request is in progress."""
         self._is_body_paused = False
@@ -386,6 +388,7 @@ class Connection(Protocol):
         self._request = None
         self.since = now
         self.served += 1
+        self._was_of_member = request.is_from_member
         if request.on_end and self.stream is None:
             request.end()
         if self._reader.is_heavy:
@@ -573,6 +576,8 @@ class Connection(Protocol):
         """Close the connection now, or after the response to its write. Return False if that may take long."""
         if self._is_shed or self.phase is _STREAMING or self.phase in ENDED:
             return False
+        if self.phase is _IDLE and self._was_of_member:
+            return False  # Twisted's client drops a 503 that arrives with the last response. Its next write would have no outcome.
         if self.phase is _IDLE or self._only_reads:
             self.shed()
         elif self._request is None or self.lasting_request is not None:

@@ -129,6 +129,17 @@ def test_a_busy_client_gives_a_connection_to_one_that_has_few(make_stage, state,
     assert sum(connection.closing for connection in busy) == 1
 
 
+def test_a_member_keeps_a_connection_on_which_it_may_forward_the_next_write(make_stage):
+    stage = make_stage(max_connections=8)
+    stage.echo.begins[b"/forwarded"] = lambda request: setattr(request, "is_from_member", True)
+    stage.echo.routes[b"/forwarded"] = lambda request: Response(204)
+    follower = [stage.connect("10.0.0.1") for _ in range(6)]
+    for connection in follower:
+        connection.request("PUT", "/forwarded")
+    stage.connect("10.0.0.1").request("GET", "/", MODEST)
+    assert [(len(connection.responses), connection.closing) for connection in follower] == [(1, False)] * 6
+
+
 def test_a_busy_client_costs_no_other_its_waiting_read(make_stage):
     stage = make_stage(max_connections=8)
     _, cancelled = park(stage, stage.connect("10.0.0.1"), "GET", MODEST)
