@@ -85,7 +85,7 @@ stage_coverage() {
   need_extra test
   export COVERAGE_FILE="$WORK/coverage"
   python -m pytest --no-skips -n 2 --cov --cov-report= tests/unit/{raft,kv,storage,wire} tests/unit/node/test_quota.py \
-    tests/unit/web/test_{history,rewrites}.py
+    tests/unit/web/routes/test_{history,rewrites}.py
   local package
   for package in raft kv storage wire; do
     python -m coverage report --include="minicloud/$package/*" --fail-under="$MIN_COVERAGE"
@@ -109,8 +109,8 @@ stage_lowest() {
   once lowest conda_forge "$WORK/lowest" "python=$(sed -n 's/^python_requires = >=//p' setup.cfg)" pip
   once "lowest-$DEPENDENCIES" "$python" -m pip install --no-compile --constraint "$WORK/lowest.txt" -e . "${PYTEST[@]}"
   need_programs
-  "$python" -m pytest --no-skips tests/unit/{cli,client,config,consul,http,inputs,metrics,peer,service,wire} \
-    tests/unit/web/test_{keys,single_keys,admin,followers,docs}.py tests/cluster/test_{failover,cloudctl,life}.py
+  "$python" -m pytest --no-skips tests/unit/{cli,client,config,consul,http,identity,inputs,metrics,peer,service,wire} \
+    tests/unit/web/test_{keys,followers,docs}.py tests/unit/web/routes/test_{single_keys,admin}.py tests/cluster/test_{failover,cloudctl,life}.py
 }
 
 # The costly stages
@@ -174,7 +174,7 @@ stage_windows() {
   [ -x "${MINICLOUD_WINDOWS_PYTHON:-}" ] || fail "set MINICLOUD_WINDOWS_PYTHON to a program that runs Windows' Python with this clone"
   "$MINICLOUD_WINDOWS_PYTHON" -c 'import sys; sys.exit(sys.platform != "win32")' || fail "$MINICLOUD_WINDOWS_PYTHON is not Windows' Python"
   "$MINICLOUD_WINDOWS_PYTHON" -m pytest --no-skips -n 0 tests/cluster/test_windows.py tests/unit/http/test_tcp.py \
-    tests/unit/storage/test_{real_files,files_contract}.py tests/unit/service/test_{console,resources}.py tests/unit/cli/test_backups.py
+    tests/unit/storage/test_{real_files,files_contract}.py tests/unit/service/test_{console,resources}.py tests/unit/cli/commands/test_backups.py
 }
 
 # Checks the image and compose.yml. Debian's podman-compose is too old for profiles. With Docker, this one is not used.

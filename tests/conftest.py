@@ -61,6 +61,7 @@ LONG = (
     "tests/unit/node/",
     "tests/unit/web/",
     "tests/unit/service/",
+    "tests/unit/identity/",
 )
 """Files and folders that take more than five seconds. They begin first, since all tests of a file run in one process:
 otherwise the last one would keep one core busy while the others idle.

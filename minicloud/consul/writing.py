@@ -20,9 +20,9 @@ from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Command
 from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
+from minicloud.web.attributions import signature_of
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
-from minicloud.web.signatures import signature_of
 
 HOLD_S = 7.0
 """How long a write waits for a leader: the default of Consul's ``rpc_hold_timeout``."""

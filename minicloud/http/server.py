@@ -24,8 +24,8 @@ from minicloud.http.connection import Connection
 from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Headers, Request, Response, Result, request_timeout
 from minicloud.http.output import Output
-from minicloud.http.places import Places
 from minicloud.http.problems import Code, Problem
+from minicloud.http.slots import Slots
 from minicloud.http.turns import TurnBudget
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
@@ -105,7 +105,7 @@ class Server(protocol.Factory):
         """Size of all request bodies in memory."""
         self.max_body_bytes, self.max_unsent_bytes = sizes.body_bytes, sizes.unsent_bytes
         heavy = "requests with large headers, or with more requests behind them, are in progress."
-        self.heavy = Places(max(1, sizes.body_bytes // limits.HEAVY_BYTES), heavy, attrgetter("client"))
+        self.heavy = Slots(max(1, sizes.body_bytes // limits.HEAVY_BYTES), heavy, attrgetter("client"))
         self._maybe_gone: dict[Connection, None] = {}
         """See ``limits.MAX_MAYBE_GONE``. The oldest comes first."""
         self.count, self.report_requests = counts.count, counts.report

@@ -32,8 +32,8 @@ from minicloud.identity.first_content import FIRST_TERM, FirstContent
 from minicloud.identity.joining import (
     MAX_SETTLING_DELAY_S,
     IdInUse,
+    JoinContext,
     Joining,
-    Surroundings,
     ask_to_replace,
     join_request,
 )
@@ -52,7 +52,7 @@ from minicloud.storage.errors import DiskFull, StorageError
 from minicloud.storage.identity import Identity, is_recovered_from
 from minicloud.storage.storage import Storage
 from minicloud.tasks import NamedTasks
-from minicloud.wire.handshake import FORMAT, Claim, Rulings
+from minicloud.wire.handshake import FORMAT, Claim, ClusterDecisions
 
 FRESH_S = 0.1
 """Maximum age of the members' responses when we create a cluster. If they are older, we ask again: our process may have been
@@ -89,7 +89,7 @@ class _Meeting:
 
 
 class Participation:
-    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and Belonging).
+    """Brings a node into its cluster, and keeps it in the right one (implements IdentityEvents and IdentityHooks).
 
     ``on_failed`` is called with a StartError if the node cannot take part in a cluster, and with a StorageError if the disk fails.
     """
@@ -98,7 +98,7 @@ class Participation:
         self,
         storage: Storage,
         node: Node,
-        surroundings: Surroundings,
+        surroundings: JoinContext,
         on_failed: Callable[[Exception], object],
         process_id: str,
     ) -> None:
@@ -146,7 +146,7 @@ class Participation:
         )
 
     def describe(self, status: NodeStatus) -> None:
-        """See Belonging."""
+        """See IdentityHooks."""
         status.is_founding, status.bootstrap_expect = self._is_founding, self._bootstrap_expect
         status.suspended_for, status.other_clusters = tuple(self.rivals.known.suspended_for), self._warnings
 
@@ -402,7 +402,7 @@ class Participation:
         if is_recovered_from(cluster_id, self._node.cluster_id):
             self.claimed(node_id, cluster_id)
 
-    def rulings_told(self, node_id: str, rulings: Rulings) -> None:
+    def rulings_told(self, node_id: str, rulings: ClusterDecisions) -> None:
         """See IdentityEvents."""
         try:
             if self._node.is_running:
@@ -411,7 +411,7 @@ class Participation:
             self._node.driver.failed(error)
 
     def dismiss(self, cluster_id: str) -> None:
-        """See Belonging."""
+        """See IdentityHooks."""
         try:
             self.rivals.dismiss(cluster_id, self._warnings)
         except StorageError as error:

@@ -19,7 +19,7 @@ from minicloud.node.errors import Suspended, UnknownCluster
 from minicloud.storage.errors import DiskFull
 from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.storage import Storage
-from minicloud.wire.handshake import MAX_RIVALS, Rulings
+from minicloud.wire.handshake import MAX_RIVALS, ClusterDecisions
 
 RECORD = "rivals"
 
@@ -56,16 +56,16 @@ class Rivals:
         dismissed = record.dismissed if is_recovered_from(cluster_id, record.cluster_id) else ()
         return RivalsRecord(cluster_id, dismissed=dismissed, left=record.left)
 
-    def rulings(self) -> Rulings:
+    def rulings(self) -> ClusterDecisions:
         """Return what to tell the other members."""
         known = self.known
-        return Rulings(tuple(known.suspended_for), known.dismissed)
+        return ClusterDecisions(tuple(known.suspended_for), known.dismissed)
 
     def suspend_for(self, cluster_id: str, finding: str) -> None:
         """Give way to a rival. ``finding`` tells the operator why."""
         self._merge({cluster_id: finding}, ())
 
-    def hear(self, node_id: str, rulings: Rulings) -> None:
+    def hear(self, node_id: str, rulings: ClusterDecisions) -> None:
         """Adopt the rulings of another member."""
         found = {each: f"member {node_id} has given way to cluster {each}" for each in rulings.suspended_for}
         self._merge(found, rulings.dismissed)

@@ -173,15 +173,15 @@ class Conflict(_Outcome, frozen=True, tag="conflict"):
     """None if the key does not exist, or is missing from the permanent keys of a Guard."""
 
 
-class PastDone(_Outcome, frozen=True, tag="past"):
-    """A SetRule, RemoveRule, Forget or Tidy was applied."""
+class HistoryDone(_Outcome, frozen=True, tag="past"):
+    """A SetRule, RemoveRule, Forget or CompactHistory was applied."""
 
     revision: int
     """Revision of its log entry."""
     changed: bool
     """False if the rule was so already, or if there was none to remove."""
     more: bool
-    """Whether some keys are not done yet. The leader goes on by itself. To wait for the end, propose Tidy until this is False."""
+    """Whether some keys are not done yet. The leader goes on by itself. To wait for the end, propose CompactHistory until this is False."""
 
 
 class ResultsTooLarge(_Outcome, frozen=True, tag="results_too_large"):
@@ -311,7 +311,7 @@ WriteOutcome: TypeAlias = (
     | TokenDone
     | RewriteDone
     | Conflict
-    | PastDone
+    | HistoryDone
 )
 """The possible outcomes of a Write, and of the other commands that may have an ``Idempotency-Key``."""
 

@@ -15,7 +15,7 @@ class Author(Struct, gc=False, array_like=True, omit_defaults=True):
     """Who has written a record. Many records share one of these. It does not change once its log entry is applied."""
 
     name: str | None
-    """See ``Signature.by``."""
+    """See ``Attribution.by``."""
     keys: int = 1
     """How many permanent keys the log entry has changed. Without it, nobody could tell whether the past still has all of them."""
 

@@ -49,6 +49,6 @@ def _breach(store: Store, guard: Guard) -> Conflict | TooMany | None:
             count += 1
     if count == guard.keys:
         return None
-    trails = islice(store.past.trails.by_key.items(keys), MAX_DELETED_KEYS)
+    trails = islice(store.history.trails.by_key.items(keys), MAX_DELETED_KEYS)
     gone = next((key for key, trail in trails if trail.versions[-1].revision > guard.revision), guard.prefix)
     return Conflict(gone, "changed", None)

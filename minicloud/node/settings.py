@@ -21,8 +21,8 @@ DISK_SHARE = 8
 """By default, the store may use 1/DISK_SHARE of the disk. Files hold values in base64, and old values, too. There are two snapshots
 for a while, and during a restore each has two stores. The rest is for the log."""
 
-PAST_SHARE = 4
-"""The past of the keys may use 1/PAST_SHARE of a share. It fits into the log's share, even with its second copy: a snapshot is due
+HISTORY_SHARE = 4
+"""The past of the keys may use 1/HISTORY_SHARE of a share. It fits into the log's share, even with its second copy: a snapshot is due
 long before the log is as large as the store, see ``snapshots.LOG_SHARE``."""
 
 SMALLEST_SHARE_BYTES = 4 * _MIB

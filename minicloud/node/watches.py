@@ -26,7 +26,7 @@ from minicloud.kv.watch_buffer import (
     byte_size_of,
     fits_part,
 )
-from minicloud.node.errors import HistoryCompacted, NodeStopping
+from minicloud.node.errors import ChangesCompacted, NodeStopping
 
 MAX_TOLD = 300
 """Limit on the watchers notified in one drain, so that sending their responses blocks the reactor for only a few milliseconds."""
@@ -66,7 +66,7 @@ class Watch:
         """Return the next batch of changes, which may be empty. A batch is small enough to encode in a few milliseconds.
 
         Raises:
-            HistoryCompacted: the next changes are no longer in the buffer.
+            ChangesCompacted: the next changes are no longer in the buffer.
             NodeStopping: this node has stopped.
         """
         if self._next is None:
@@ -126,7 +126,7 @@ class Watches:
         store.changes = []
 
     def _begin_buffer(self, revision: int, position: Position) -> None:
-        """Begin a new buffer after ``revision``. The old buffer ended at ``position``. Existing watches fail with HistoryCompacted."""
+        """Begin a new buffer after ``revision``. The old buffer ended at ``position``. Existing watches fail with ChangesCompacted."""
         self._store.discarded.append(self.watch_buffer.free_in_steps())
         self.watch_buffer = WatchBuffer(revision, *self._buffer_limits)
         self._interrupt(position)
@@ -189,10 +189,10 @@ class Watches:
         if self._is_stopped:
             raise NodeStopping
         if not self.watch_buffer.covers(position):
-            raise HistoryCompacted(self.watch_buffer.start.revision)
+            raise ChangesCompacted(self.watch_buffer.start.revision)
         changes, following = self.watch_buffer.after(position, keys)
         if forgotten := [change.revision for change in changes if change.record is None and change.kind == "put"]:
-            raise HistoryCompacted(forgotten[-1])
+            raise ChangesCompacted(forgotten[-1])
         return changes, following
 
     # Called by the driver

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from attrs import field, frozen
 
-from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, Claim, Introduction, Rulings
+from minicloud.wire.handshake import FIRST_FORMAT, FORMAT, Claim, ClusterDecisions, Introduction
 
 
 class Presence(Protocol):
@@ -47,7 +47,7 @@ class LocalPeer:
     """Without it, this side acts like minicloud 0.2."""
     claim: Callable[[], Claim] = Claim
     """Returns what this node says about its cluster when it dials."""
-    rulings: Callable[[], Rulings] = Rulings
+    rulings: Callable[[], ClusterDecisions] = ClusterDecisions
     """Returns what this node tells the other members about other clusters."""
 
     @property

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.messages import Message
-from minicloud.wire.handshake import Claim, DiskReport, Rulings
+from minicloud.wire.handshake import Claim, ClusterDecisions, DiskReport
 
 PeerIdentity: TypeAlias = tuple[str, str]
 """Node id and instance id. An empty instance id stands for any instance."""
@@ -82,7 +82,7 @@ class IdentityEvents(Protocol):
         set, could not reach any member, and founded its own cluster.
         """
 
-    def rulings_told(self, node_id: str, rulings: Rulings) -> None:
+    def rulings_told(self, node_id: str, rulings: ClusterDecisions) -> None:
         """Adopt what a member has decided about other clusters. Called for each new link, and after each ``set_peers`` there."""
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:

@@ -29,7 +29,7 @@ from minicloud.raft.errors import ProtocolViolation
 from minicloud.raft.messages import Message
 from minicloud.wire.errors import WireError
 from minicloud.wire.handshake import (
-    PAST_FORMAT,
+    HISTORY_FORMAT,
     DiskReport,
     HandshakeMessage,
     MemberList,
@@ -231,7 +231,7 @@ class Link(LineProtocol):
 
     def tell_room(self, room: DiskReport) -> None:
         """Send how much room our disk has, if the peer understands that."""
-        if self.remote is not None and self.remote.format >= PAST_FORMAT and self.has_room:
+        if self.remote is not None and self.remote.format >= HISTORY_FORMAT and self.has_room:
             self.send_line(_ROOM + encode_handshake(room))
 
     def lacks_all(self, tokens: Sequence[str]) -> bool:

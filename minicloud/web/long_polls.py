@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from minicloud.kv.leases import Leases
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
-from minicloud.node.errors import HistoryCompacted, fire
+from minicloud.node.errors import ChangesCompacted, fire
 from minicloud.node.node import Node
 from minicloud.node.watches import Watch
 from minicloud.web.limits import MAX_POLL_PARTS, MAX_QUIET, POLLS_CHECK_S
@@ -97,7 +97,7 @@ class LongPolls:
                 try:
                     if watch.take():
                         return True
-                except HistoryCompacted:
+                except ChangesCompacted:
                     return True
                 if not watch.has_more:
                     return False

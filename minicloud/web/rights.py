@@ -34,7 +34,7 @@ from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
 from minicloud.web.problems import Unconfirmed, rejected, token_gone
 from minicloud.web.request import KvRequest
-from minicloud.wire.handshake import PAST_FORMAT
+from minicloud.wire.handshake import HISTORY_FORMAT
 from minicloud.wire.limits import MAX_INT
 
 _Command = TypeVar("_Command", bound=Command)
@@ -133,7 +133,7 @@ def check_owner(token: Token | None, lease: Lease) -> None:
 
 def new_lease(cluster_format: int, token: Token | None, command: GrantLease) -> GrantLease:
     """Return the command with what only an upgraded cluster understands."""
-    if cluster_format < PAST_FORMAT:
+    if cluster_format < HISTORY_FORMAT:
         return command
     return replace(command, owner_name="" if token is None else token.name, is_fenced=True)
 

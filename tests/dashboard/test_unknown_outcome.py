@@ -48,7 +48,7 @@ WITHOUT_EFFECT = [
     errors.ShareTaken(9000, "leases"),
     errors.UpgradeNeeded(),
     errors.ReadTimeout("late"),
-    errors.HistoryCompacted(3),
+    errors.ChangesCompacted(3),
     errors.ChangeInProgress(),
     errors.UnknownMember("n"),
     errors.UnknownCluster("c"),

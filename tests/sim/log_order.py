@@ -11,7 +11,17 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from minicloud.kv.commands import Abandon, Acquire, Command, Expire, Fence, IdempotentRequest, Leave, Tidy, Write
+from minicloud.kv.commands import (
+    Abandon,
+    Acquire,
+    Command,
+    CompactHistory,
+    Expire,
+    Fence,
+    IdempotentRequest,
+    Leave,
+    Write,
+)
 from minicloud.kv.outcomes import (
     Acquired,
     AddDone,
@@ -24,7 +34,7 @@ from minicloud.kv.outcomes import (
     TransactionDone,
 )
 from minicloud.raft.entries import Entry
-from tests.sim.past_model import agrees
+from tests.sim.history_model import agrees
 from tests.sim.violation import Violation
 from tests.support.stores import command_of
 
@@ -52,7 +62,9 @@ def check_log_order(calls: Sequence[Call], model: Model, entries: Iterable[Entry
         _check_result(call, model)
     _check_counts(
         calls,
-        Counter(command_of(entry) for entry in entries if not isinstance(command_of(entry), Expire | Tidy | None)),
+        Counter(
+            command_of(entry) for entry in entries if not isinstance(command_of(entry), Expire | CompactHistory | None)
+        ),
     )
     _check_repeats(done)
     _check_fences(done)
@@ -101,12 +113,12 @@ def _check_result(call: Call, model: Model) -> None:
 def _check_counts(calls: Sequence[Call], applied: Counter[Command]) -> None:
     """A write that returned is in the log once, one with an unknown outcome at most once, and a refused one never.
 
-    Abandon, Acquire, Leave and Tidy are left out, because leaders propose them, too.
+    Abandon, Acquire, Leave and CompactHistory are left out, because leaders propose them, too.
     """
     known = Counter(call.command for call in calls if call.status == "done" and call.command is not None)
     unknown = Counter(call.command for call in calls if call.status == "unknown" and call.command is not None)
     for command in applied | known:
-        if isinstance(command, Abandon | Acquire | Leave | Tidy):
+        if isinstance(command, Abandon | Acquire | Leave | CompactHistory):
             continue
         if not known[command] <= applied[command] <= known[command] + unknown[command]:
             detail = (

@@ -24,11 +24,11 @@ from minicloud.kv.commands import (
     Fence,
     Get,
     GrantLease,
+    HistoryCommand,
     IdempotentRequest,
     Leave,
     LoggedCommand,
     Operation,
-    PastCommand,
     Precondition,
     Put,
     PutMany,
@@ -52,13 +52,13 @@ from minicloud.kv.outcomes import (
     DeletePrefixDone,
     FenceLost,
     GetDone,
+    HistoryDone,
     KeyReused,
     LeaseDone,
     NoLease,
     NotAcquired,
     NotANumber,
     Outcome,
-    PastDone,
     PreconditionNotMet,
     PutDone,
     PutManyDone,
@@ -75,7 +75,7 @@ from minicloud.kv.outcomes import (
 from minicloud.kv.records import NO_EXTRAS, Change, ChangeKind, Record, RecordExtras, extras_of, with_extras
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
-from tests.sim.past_model import PastModel, is_kept
+from tests.sim.history_model import PastModel, is_kept
 
 INT64 = range(-(2**63), 2**63)
 
@@ -107,7 +107,7 @@ class Model:
         self.tokens: dict[str, Token] = {}
         self.others: list[object] = [self._others()]
         """The leases, delays, waiters and tokens after each entry, by index, as :func:`others_of` returns them."""
-        self.past = PastModel()
+        self.history = PastModel()
         self._records: dict[str, Record] = {}
         self._written: dict[str, None] = {}
         """The keys that the current entry has written so far, in order."""
@@ -140,16 +140,16 @@ class Model:
         """Apply the next entry. ``command`` is None for an entry without a command."""
         self.revisions.append(self.revisions[-1] + 1)
         if is_founding:
-            self.past.found()
+            self.history.found()
         stamped, command = (command, command.command) if isinstance(command, Stamped) else (None, command)
         self._knows_series |= stamped is not None
-        self.past.begin_entry(self.revisions[-1], stamped)
+        self.history.begin_entry(self.revisions[-1], stamped)
         before, self._records, self._written = self._records, dict(self._records), {}
         self.outcomes.append(None if command is None else self._apply(self.revisions[-1], command))
         self.states.append(self._records)
         self.others.append(self._others())
         changed = [key for key in self._written if before.get(key) != self._records.get(key)]
-        self.past.end_entry(self.revisions[-1], [(key, before.get(key), self._records.get(key)) for key in changed])
+        self.history.end_entry(self.revisions[-1], [(key, before.get(key), self._records.get(key)) for key in changed])
         self.changes.append(
             tuple(
                 self._change(self.revisions[-1], number, key, before.get(key), isinstance(command, Expire))
@@ -165,7 +165,7 @@ class Model:
     def _set(self, key: str, record: Record | None) -> None:
         """Replace the record of a key. None removes the key."""
         if record is not None:
-            self._records[key] = replace(record, time_ms=self.past.time_ms, author=self.past.author)
+            self._records[key] = replace(record, time_ms=self.history.time_ms, author=self.history.author)
         elif self._records.pop(key, None) is None:
             return
         self._written[key] = None
@@ -228,15 +228,15 @@ class Model:
         for key, (value, ttl_ms, flags) in self._staged.items():
             self._put(revision, key, value, ttl_ms, RecordExtras(flags=flags))
         self._records = {key: replace(record, time_ms=0, author=None) for key, record in self._records.items()}
-        self.past.restore(revision, self._records)
+        self.history.restore(revision, self._records)
         self._written = {}  # watchers have to start over, so they see no changes
         self.restores.append(revision)
         self.restore_id, self._staged = "", {}
         return RestoreDone(revision, count)
 
     def _write(self, revision: int, command: Command) -> Outcome:
-        if isinstance(command, PastCommand):
-            return PastDone(revision, self.past.apply(revision, command), more=False)
+        if isinstance(command, HistoryCommand):
+            return HistoryDone(revision, self.history.apply(revision, command), more=False)
         if not isinstance(command, Write):
             return self._coordinate(revision, command)
         if command.fence is not None and (lost := self._lost(command.fence)):

@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from minicloud.addresses import Address
 from minicloud.config import Settings
 from minicloud.errors import StartError
-from minicloud.identity.joining import MemberClient, Surroundings, rebuild
+from minicloud.identity.joining import JoinContext, MemberClient, rebuild
 from minicloud.identity.participation import Participation
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.node import Node
@@ -127,10 +127,10 @@ class AnyProcess(Protocol):
         """Call a function of the process if it still runs."""
 
 
-def _surroundings(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> Surroundings:
+def _surroundings(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> JoinContext:
     settings = machine.settings()
     members = MemberClient(settings.join_url, machine.http_addr, (), SimSender(process, clock))
-    return Surroundings(settings, members, clock, random, process.world.new_id)
+    return JoinContext(settings, members, clock, random, process.world.new_id)
 
 
 class Rebuilding:

@@ -15,9 +15,9 @@ from attrs import define, field
 
 from minicloud.kv.records import Change
 from minicloud.kv.watch_buffer import Position, WatchedKeys
-from minicloud.node.errors import HistoryCompacted, NodeError
+from minicloud.node.errors import ChangesCompacted, NodeError
 from tests.sim.clients import read_barrier
-from tests.sim.past_model import covers
+from tests.sim.history_model import covers
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -174,7 +174,7 @@ class Watcher:
         if not self._starts_over or self._random.random() < 0.5:  # the watch begins at the same place in both cases
             after = self.streams[-1].end
             if not node.watch_buffer.covers(after):
-                raise HistoryCompacted(node.watch_buffer.start.revision)
+                raise ChangesCompacted(node.watch_buffer.start.revision)
         self._starts_over = False
         connection.watch = node.watch(self._keys, lambda: self._on_changes(connection), after)
         self.streams[-1].beat(connection.watch.position)
@@ -194,7 +194,7 @@ class Watcher:
         """Connect to another node soon. Start over there if this node no longer had the next changes."""
         connection, self._connection = self._connection, None
         if connection is not None:
-            if isinstance(error, HistoryCompacted):
+            if isinstance(error, ChangesCompacted):
                 self._starts_over = True
                 snapshot, store = connection.process.raft.snapshot, connection.process.node.store
                 self.streams[-1].compacted = 0 if snapshot is None else snapshot.index, store.applied_index
@@ -304,7 +304,7 @@ def check_streams(streams: Iterable[Stream], model: Model) -> None:
             is_restored = any(
                 end.revision < restored_at <= model.revisions[applied_index] for restored_at in model.restores
             )
-            forgettings = model.past.states[applied_index].forgettings
+            forgettings = model.history.states[applied_index].forgettings
             is_forgotten = any(
                 (change.revision, change.number) > end and _concerns(change, keys) and change.record is not None
                 for each in forgettings

@@ -34,7 +34,7 @@ def state_of(store: Store) -> object:
 
 def past_of(store: Store) -> object:
     """Return the whole past of a store, with the order in which it will be dropped."""
-    frozen, trails = store.past.freeze(), store.past.trails
+    frozen, trails = store.history.freeze(), store.history.trails
     groups = [(name, each.bytes_used, *each.queue.items(KeyRange())) for name, each in trails.groups.by_name.items()]
     kept = [(key, replace(trail, group=trail.group.name)) for key, trail in trails.by_key.items(KeyRange())]
     return frozen and frozen.head, trails.bytes_used, *groups, *kept

@@ -9,9 +9,9 @@ from minicloud.kv.commands import Expire
 from minicloud.kv.ranges import KeyRange
 from minicloud.raft.entries import Entry
 from minicloud.raft.role import Role
-from minicloud.wire.handshake import CHECKPOINT_FORMAT, PAST_FORMAT
+from minicloud.wire.handshake import CHECKPOINT_FORMAT, HISTORY_FORMAT
+from tests.sim.history_model import check_past
 from tests.sim.model import Model, others_of
-from tests.sim.past_model import check_past
 from tests.sim.violation import Violation
 from tests.support.stores import command_of
 
@@ -55,7 +55,7 @@ class ExpectedStore:
         while (entry := self._entries.get(model.applied_index + 1)) is not None:
             if isinstance(command_of(entry), Expire):
                 self._check_time(process, command_of(entry))
-            model.apply(entry.data, is_founding=entry.index == 1 and entry.configuration.format >= PAST_FORMAT)
+            model.apply(entry.data, is_founding=entry.index == 1 and entry.configuration.format >= HISTORY_FORMAT)
             self._began[model.revisions[-1]] = self._now
             self._check_delay(process, entry)
         if store.applied_index == process.seen.get("compared", 0):

@@ -8,11 +8,11 @@ from tests.sim.planted import (
     disk,
     elections,
     forks,
+    history,
     leaks,
     leases,
     membership,
     operations,
-    past,
     reads,
     replication,
     restores,
@@ -40,7 +40,7 @@ for _each in (
     restores,
     forks,
     leases,
-    past,
+    history,
 ):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):

@@ -9,7 +9,7 @@ from minicloud.kv.outcomes import RestoreDone, RestoreLost, StageDone
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node import restores
-from minicloud.node.errors import HistoryCompacted
+from minicloud.node.errors import ChangesCompacted
 from tests.sim.stage import (
     ELECTION_S,
     SMALL,
@@ -119,7 +119,7 @@ def test_watchers_on_all_nodes_must_start_over_after_a_restore():
     propose(world, Put("k", b""))
     settle(world)
     for process, watch in zip(world.up, watches, strict=True):
-        with pytest.raises(HistoryCompacted):
+        with pytest.raises(ChangesCompacted):
             watch.take()
         resumed = process.node.watch(keys, lambda: None, Position(revision))
         assert [change.key for change in resumed.take()] == ["k"]

@@ -11,7 +11,7 @@ from minicloud.kv.commands import Delete, DeletePrefix, Put, PutMany, Restore, S
 from minicloud.kv.store import Store
 from minicloud.kv.watch_buffer import Position, WatchedKeys
 from minicloud.node import watches as watches_module
-from minicloud.node.errors import HistoryCompacted, NodeStopping
+from minicloud.node.errors import ChangesCompacted, NodeStopping
 from minicloud.node.reads import MAX_COMPLETED
 from minicloud.node.watches import MAX_TOLD, Watches
 from tests.sim.stage import (
@@ -52,7 +52,7 @@ class Reader:
         try:
             while self.watch.has_more:
                 self.changes += self.watch.take()
-        except (HistoryCompacted, NodeStopping) as error:
+        except (ChangesCompacted, NodeStopping) as error:
             self.error = error
             self.watch.stop()
 
@@ -196,7 +196,7 @@ def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
     for _ in range(6):
         stage.drain(Put("k", b""))
     reader.take()
-    assert isinstance(reader.error, HistoryCompacted)
+    assert isinstance(reader.error, ChangesCompacted)
     stage.drain(Put("idle", b""))
     assert idle.seen == [(7, 0, "idle")]
 
@@ -206,11 +206,11 @@ def test_a_restore_ends_all_watches_and_begins_a_new_history():
     stage.drain(Put("k", b"1"), Stage("r", 0, (("a", b"", 0), ("k", b"2", 0))))
     reader, other = Reader(stage.watch), Reader(stage.watch, WatchedKeys("other", is_prefix=False))
     stage.drain(Put("k", b"3"), Restore("r", 2), Put("k", b"4"))
-    assert isinstance(reader.error, HistoryCompacted)
-    assert isinstance(other.error, HistoryCompacted), "it may have had a key that is gone now"
+    assert isinstance(reader.error, ChangesCompacted)
+    assert isinstance(other.error, ChangesCompacted), "it may have had a key that is gone now"
     assert reader.error.revision == 4
     assert reader.seen == []
-    assert isinstance(Reader(stage.watch, after=Position(3)).error, HistoryCompacted)
+    assert isinstance(Reader(stage.watch, after=Position(3)).error, ChangesCompacted)
     resumed = Reader(stage.watch, after=Position(4))
     assert resumed.seen == [(5, 0, "k")]
     assert resumed.changes[0].previous_revision == 4
@@ -344,7 +344,7 @@ def test_after_a_restart_the_history_begins_at_the_newest_snapshot():
     seen = watch_on(world, "n1", after=Position(snapshot_index)).seen
     assert [revision for revision, _, _ in seen] == list(range(snapshot_index + 1, last + 1))
     too_old = watch_on(world, "n1", after=Position(snapshot_index - 1))
-    assert isinstance(too_old.error, HistoryCompacted)
+    assert isinstance(too_old.error, ChangesCompacted)
 
 
 def test_a_received_snapshot_ends_watches_because_the_changes_before_it_are_unknown():
@@ -354,7 +354,7 @@ def test_a_received_snapshot_ends_watches_because_the_changes_before_it_are_unkn
     reader = watch_on(world, node_id)
     fall_behind(world, Traffic(world), node_id)
     settle(world)
-    assert isinstance(reader.error, HistoryCompacted)
+    assert isinstance(reader.error, ChangesCompacted)
     assert reader.error.revision == world.process(node_id).node.watch_buffer.start.revision
     assert world.process(node_id).node.watchers == 0
 

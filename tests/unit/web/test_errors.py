@@ -31,7 +31,7 @@ def test_errors_of_a_write_have_their_own_responses(scripted, error, code, probl
 
 def test_every_error_of_the_node_has_a_code_and_an_explanation():
     special = {errors.NotLeader: [None], errors.ProposalLost: [None], errors.StoreFull: [9, 9, "n"]}
-    special |= {errors.TransferFailed: ["d", True], errors.HistoryCompacted: [7]}
+    special |= {errors.TransferFailed: ["d", True], errors.ChangesCompacted: [7]}
     for kind in errors.NodeError.__subclasses__():
         document = kind(*special.get(kind, [7, 7])).document()
         assert document["code"] in list(Code), kind

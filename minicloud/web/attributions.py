@@ -1,0 +1,48 @@
+"""Who makes a write, and why. The past of the keys records both."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from minicloud.http.problems import Code
+from minicloud.kv.history.versions import Attribution
+from minicloud.limits import MAX_NOTE_CHARACTERS
+from minicloud.web.options import percent_decode
+from minicloud.web.routing import Header
+
+if TYPE_CHECKING:
+    from minicloud.web.request import KvRequest
+    from minicloud.web.site import Site
+
+NOTE = Header(
+    "Minicloud-Note",
+    f"Why this change is made, for the history: up to {MAX_NOTE_CHARACTERS} characters, as percent-encoded UTF-8.",
+    "(?:[^%]|%[0-9A-Fa-f]{2})*",
+    (),
+)
+"""Each route that changes permanent keys declares this header."""
+
+_ADMINISTRATOR, _ANONYMOUS = Attribution("(admin)"), Attribution("(anonymous)")
+"""No token has a name with parentheses."""
+
+
+def signature_of(site: Site, request: KvRequest[Any]) -> Attribution:
+    """Return the signature for the commands of a request that may write. Raises Problem (400)."""
+    signature = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
+    if request.token is not None:
+        signature = Attribution(request.token.name)
+    if b"minicloud-note" not in request.headers:
+        return signature
+    return Attribution(signature.by, _note(request.headers[b"minicloud-note"]))
+
+
+def _note(raw: bytes) -> str:
+    note, decoded = None, percent_decode(raw)
+    with suppress(UnicodeDecodeError):
+        note = None if decoded is None else decoded.decode("utf-8")
+    if note is None:
+        raise Code.BAD_REQUEST("Minicloud-Note: expected percent-encoded UTF-8. Write a percent sign as %25.")
+    if len(note) > MAX_NOTE_CHARACTERS:
+        raise Code.BAD_REQUEST(f"Minicloud-Note: a note has at most {MAX_NOTE_CHARACTERS} characters, not {len(note)}.")
+    return note

@@ -1,0 +1,191 @@
+"""The past in a cluster: what the leader logs, and what a Forget leaves on the disks."""
+
+from base64 import b64encode
+
+import pytest
+
+from minicloud.kv.commands import Delete, Edit, Forget, Guard, Put, Rewrite, SetRule
+from minicloud.kv.history.reads import NotKept, key_at, versions_of
+from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
+from minicloud.kv.watch_buffer import Position, WatchedKeys
+from minicloud.node import snapshots
+from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
+from minicloud.node.settings import HISTORY_SHARE
+from minicloud.storage.files import names_in
+from minicloud.wire.handshake import FORMAT, LEASES_FORMAT
+from tests.sim.stage import ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
+
+SECRET = b"the password of the database!!"
+WHY = "a note that tells too much"
+
+
+@pytest.fixture(autouse=True)
+def short_wait(monkeypatch):
+    monkeypatch.setattr(snapshots, "FORGET_S", 0.5)
+
+
+def cluster(voters=3, **settings):
+    world = world_of(voters, all_operations=True, **settings)
+    elect(world, "n1")
+    return world
+
+
+def values(process, key="k"):
+    return [version.value for version in versions_of(process.node.store, key)]
+
+
+def submit(world, command, *signature):
+    leader = leader_of(world)
+    response = ask(leader, lambda: leader.node.propose(command, 1.0, *signature))
+    world.until(lambda: response.is_there, 2.0)
+    return response.error or response.result
+
+
+def has_secret(process):
+    """Return whether any file, or the log in memory, has the secret or its note."""
+    files, log = process.disk.files, process.raft.log
+    found = [repr(log.between(log.first_index, log.last_index)).encode()] if log.first_index <= log.last_index else []
+    for folder in ("log", "snapshots"):
+        for name in names_in(files, folder):
+            file = files.open_read(f"{folder}/{name}")
+            found.append(bytes(file.read(0, file.size())))
+            file.close()
+    return any(trace in each for trace in (SECRET, b64encode(SECRET), WHY.encode()) for each in found)
+
+
+def leak(world):
+    submit(world, Put("k", SECRET), Attribution("app", WHY))
+    propose(world, Put("k", b"new"))
+    settle(world)
+    assert all(map(has_secret, world.up))
+
+
+def test_writes_of_one_batch_keep_their_own_signatures():
+    world = cluster()
+    signatures = [
+        Attribution("a"),
+        Attribution("a"),
+        Attribution("a", "why"),
+        Attribution("a"),
+        Attribution("b"),
+        Attribution(),
+    ]
+    leader = leader_of(world)
+    leader.run("test", lambda: [leader.node.propose(Put("k", b""), 1.0, each) for each in signatures])
+    world.run(0.2)
+    for process in world.up:
+        assert [Attribution(each.by, each.note) for each in versions_of(process.node.store, "k")] == signatures[::-1]
+
+
+def test_an_upgraded_cluster_keeps_no_past_until_a_rule_is_set():
+    world = world_of(all_operations=True, founding_format=LEASES_FORMAT)
+    world.machines["n3"].format = LEASES_FORMAT
+    world.restart("n3")
+    leader = elect(world, "n1")
+    for command in (SetRule("", 1, 1), Forget("k"), Rewrite(())):
+        assert isinstance(submit(world, command), UpgradeNeeded)
+    world.machines["n3"].format = FORMAT
+    world.restart("n3")
+    world.until(lambda: leader.node.cluster_format == FORMAT, 5.0)
+    lost = propose(world, Put("k", b"1")).revision
+    propose(world, Put("k", b"2"))
+    assert (leader.node.store.history.rules, values(leader)) == ([], [b"2"])
+    propose(world, SetRule("", 10, 10**9))
+    propose(world, Delete("k"))
+    assert values(leader) == [None, b"2"]
+    with pytest.raises(NotKept):
+        key_at(leader.node.store, "k", lost)
+    check(world)
+
+
+def test_versions_age_in_an_idle_cluster_which_then_stays_idle():
+    world = cluster()
+    assert leader_of(world).node.store.history.rules == [DEFAULT_RULE]
+    propose(world, SetRule("", 10, 3000))
+    propose(world, Put("k", b"1"))
+    propose(world, Put("k", b"2"))
+    world.run(2.9)
+    assert all(values(process) == [b"2", b"1"] for process in world.up)
+    elect(world, "n2")
+    world.run(4.0)
+    assert all(values(process) == [b"2"] for process in world.up)
+    revision = leader_of(world).node.store.revision
+    world.run(3.0)
+    assert leader_of(world).node.store.revision == revision
+
+
+def test_the_smallest_voter_limits_the_past_and_a_rewrite_counts_against_the_quota():
+    world = cluster(store_limits=(("n3", 40_000),))
+    world.run(1.0)
+    for _ in range(10):
+        revision = propose(world, Put("k", b"v" * 3000)).revision
+    settle(world)
+    assert all(0 < process.node.store.history.bytes_used <= 40_000 // HISTORY_SHARE for process in world.up)
+    assert isinstance(submit(world, Rewrite((Edit("new", 0, b"v" * 39_000),), Guard("", revision, 1))), StoreFull)
+    assert (
+        submit(world, Rewrite((Edit("k", revision), Edit("new", 0, b"v" * 39_000)), Guard("", revision, 1))).added == 1
+    )
+
+
+@pytest.mark.parametrize("snapshot_entries", [None, 1, 3])
+@pytest.mark.parametrize("voters", [1, 3])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_idle_nodes_clear_their_disks_of_what_was_forgotten(voters, snapshot_entries, restarts):
+    world = cluster(voters, snapshot_entries=snapshot_entries, snapshot_trailing_entries=100, segment_bytes=2**20)
+    leak(world)
+    submit(world, Forget("k"), Attribution("(admin)"))
+    if restarts:
+        world.restart("n1")
+    world.run(3.0)
+    assert not any(map(has_secret, world.up))
+    world.restart("n1")
+    elect(world)
+    settle(world)
+    for process in world.up:
+        assert [(each.name, each.by) for each in process.node.store.history.forgettings] == [("k", "(admin)")]
+        assert values(process) == [b"new"]
+
+
+def test_a_deposed_leader_clears_entries_that_were_never_committed():
+    world = cluster(snapshot_entries=None, segment_bytes=1024)
+    old = leader_of(world)
+    isolate(world, "n1")
+    old.run("test", lambda: [old.node.submit(Put("k", SECRET), 0.1, lambda _: None) for _ in range(30)])
+    world.run(0.05)
+    assert has_secret(old)
+    world.until(lambda: world.leader not in (None, old), 5.0)
+    rejoin(world, "n1")
+    settle(world)
+    propose(world, Forget("", is_prefix=True))
+    world.run(3.0)
+    assert not has_secret(old)
+    world.restart("n1")
+    check(world)
+
+
+def test_a_node_that_was_down_forgets_when_it_is_back():
+    world = cluster(snapshot_entries=None)
+    leak(world)
+    world.kill("n3")
+    propose(world, Forget("k"))
+    world.run(2.0)
+    world.start("n3")
+    world.run(4.0)
+    assert not any(map(has_secret, world.up))
+
+
+def test_only_watchers_that_would_get_a_forgotten_value_must_start_over():
+    world = cluster(snapshot_entries=None)
+    node = leader_of(world).node
+    start = Position(node.store.revision)
+    propose(world, Put("other", b"1"))
+    leak(world)
+    propose(world, Forget("k"))
+
+    def values_after(position, name):
+        return [change.record.value for change in node.watch(WatchedKeys(name, True), lambda: None, position).take()]
+
+    with pytest.raises(ChangesCompacted) as raised:
+        values_after(start, "")
+    assert values_after(start, "other") == [b"1"]
+    assert values_after(Position(raised.value.revision), "") == [b"new"]

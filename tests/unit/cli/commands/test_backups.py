@@ -1,0 +1,186 @@
+"""``backup`` and ``restore``."""
+
+import hashlib
+import io
+import os
+import stat
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from minicloud.cli.formats.files import open_output
+from minicloud.client.transports.uploads import PIECE_BYTES
+from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+
+LINES = (
+    b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":7,"keys":2,"time":"2026-01-31T12:00:00Z"}\n'
+    b'{"key":"a","value":"1"}\n{"key":"b","value":"%b"}\n' % (b"2" * 3 * PIECE_BYTES)
+)
+BACKUP = LINES + b'{"keys":2,"sha256":"%b"}\n' % hashlib.sha256(LINES).hexdigest().encode()
+DAMAGED = BACKUP.replace(b'"1"', b'"3"')
+COUNT = document({"count": 2})
+RESTORED = document({"restored": 2, "revision": 9})
+
+
+def broken(request: Any) -> int:
+    """Send half of a backup, and close the connection."""
+    request.write(BACKUP[:150])
+    request.transport.loseConnection()
+    return silence(request)
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    path = tmp_path / "backup.ndjson"
+    path.write_bytes(BACKUP)
+    return path
+
+
+def test_a_backup_replaces_the_file_only_when_it_is_complete(network: Network, cloudctl: Cloudctl, file: Path) -> None:
+    network.serve(SERVER, COUNT, broken, COUNT, raw(200, DAMAGED), COUNT, raw(200, BACKUP))
+    file.write_bytes(b"older")
+    assert cloudctl("backup", str(file)).status == 5
+    damaged = cloudctl("backup", str(file))
+    assert (damaged.status, damaged.out) == (1, b"")
+    assert "is damaged at line 4: the checksum does not match" in damaged.err
+    assert file.read_bytes() == b"older"
+    done = cloudctl("backup", str(file))
+    assert (done.status, done.out, done.err) == (0, b"", "2 keys saved\n")
+    assert file.read_bytes() == BACKUP
+    assert list(file.parent.iterdir()) == [file]
+    if sys.platform != "win32":
+        assert stat.S_IMODE(file.stat().st_mode) == 0o600, "values may be secret"
+
+
+def test_two_backups_to_one_file_at_the_same_time_are_both_complete(tmp_path: Path) -> None:
+    """For example, if the nightly backup takes longer than a day."""
+    file = tmp_path / "backup.ndjson"
+    with open_output(str(file)) as slow:
+        with open_output(str(file)) as quick:
+            quick.write(BACKUP)
+            slow.write(b"not yet")
+            slow.flush()
+        assert file.read_bytes() == BACKUP
+        slow.write(b" complete")
+    assert file.read_bytes() == b"not yet complete"
+    assert list(tmp_path.iterdir()) == [file]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot sync a folder")
+def test_a_backup_is_synced_and_then_its_name(
+    network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network.serve(SERVER, COUNT, raw(200, BACKUP))
+    file.write_bytes(b"older")
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append((os.fstat(descriptor).st_ino, file.read_bytes())))
+    assert cloudctl("backup", str(file)).status == 0
+    assert synced == [(file.stat().st_ino, b"older"), (file.parent.stat().st_ino, BACKUP)]
+
+
+def test_backup_writes_nothing_but_the_backup_to_stdout(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, COUNT, raw(200, BACKUP))
+    assert cloudctl("backup", "-").out == BACKUP
+
+
+def test_a_stale_backup_needs_no_quorum(network: Network, cloudctl: Cloudctl, file: Path) -> None:
+    network.serve(SERVER, COUNT, raw(200, BACKUP))
+    assert cloudctl("backup", "--stale", str(file)).status == 0
+    assert ["stale" in seen.uri for seen in network.seen] == [True, True]
+
+
+def test_a_restore_sends_the_whole_file(network: Network, cloudctl: Cloudctl, file: Path) -> None:
+    network.serve(SERVER, RESTORED, RESTORED)
+    assert cloudctl("restore", "--yes", str(file)).out == b"2 keys restored, revision 9\n"
+    assert cloudctl("restore", "--yes", str(file), "-o", "json").out == b'{"restored": 2, "revision": 9}\n'
+    assert [seen.body for seen in network.seen] == [BACKUP] * 2
+    assert network.seen[0].headers["content-type"] == "application/x-ndjson"
+
+
+@pytest.mark.parametrize(
+    ("response", "warning"),
+    [
+        ({"revision": 9}, ""),
+        ({"revision": 9, "warning": "Not raised."}, "Warning: Not raised."),
+        ({"revision": 4}, "Warning: The revisions are now lower than in the backup"),
+    ],
+)
+def test_a_restore_warns_if_old_revisions_may_be_valid_again(
+    network: Network, cloudctl: Cloudctl, file: Path, response: dict[str, object], warning: str
+) -> None:
+    network.serve(SERVER, document({"restored": 2, **response}))
+    done = cloudctl("restore", "--yes", str(file))
+    assert (done.status, bool(done.err)) == (0, bool(warning))
+    assert done.err.startswith(warning)
+
+
+def test_a_restore_is_sent_again_until_a_node_has_carried_it_out(
+    network: Network, cloudctl: Cloudctl, file: Path
+) -> None:
+    network.serve(SERVER, NO_LEADER, problem(504, "outcome_unknown"), RESTORED)
+    assert cloudctl("restore", "--yes", str(file)).status == 0
+    assert [seen.body for seen in network.seen] == [BACKUP] * 3
+
+
+@pytest.mark.parametrize("content", [b"", BACKUP[:-10], DAMAGED, b"nonsense"])
+def test_nothing_of_a_damaged_file_is_sent(network: Network, cloudctl: Cloudctl, file: Path, content: bytes) -> None:
+    file.write_bytes(content)
+    done = cloudctl("restore", "--yes", str(file))
+    assert (done.status, network.seen) == (1, [])
+    assert f"{file} is damaged at line" in done.err
+
+
+def test_an_export_is_not_restored(network: Network, cloudctl: Cloudctl, file: Path) -> None:
+    file.write_bytes(b'{"key":"a","value":"1"}\n')
+    assert cloudctl("restore", "--yes", str(file)).err == "Error: this is an export; use 'cloudctl import'\n"
+    assert network.seen == []
+
+
+def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    """Type an answer."""
+
+    def ask(question: str) -> str:
+        print(question, end="")
+        return text
+
+    monkeypatch.setattr("sys.stdin", Terminal())
+    monkeypatch.setattr("click.termui.visible_prompt_func", ask)
+
+
+def test_a_restore_asks_first(
+    network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network.serve(SERVER, RESTORED)
+    answer(monkeypatch, "")
+    refused = cloudctl("restore", str(file))
+    assert (refused.status, network.seen) == (1, [])
+    assert (
+        "Replace all keys at http://127.0.0.1:9001 with the 2 keys in this backup from 2026-01-31T12:00:00Z? [y/N]"
+        in refused.err
+    )
+    assert refused.err.endswith("Nothing was changed.\n")
+    answer(monkeypatch, "y")
+    assert cloudctl("restore", str(file)).status == 0
+
+
+def test_a_restore_in_a_script_needs_the_option_yes(
+    network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
+    done = cloudctl("restore", str(file))
+    assert (done.status, network.seen) == (2, [])
+    assert "--yes" in done.err
+
+
+def test_progress_is_shown_on_a_terminal(
+    network: Network, cloudctl: Cloudctl, file: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stderr", terminal)
+    network.serve(SERVER, RESTORED, COUNT, raw(200, BACKUP))
+    assert cloudctl("restore", "--yes", str(file)).status == 0
+    assert cloudctl("backup", str(file)).status == 0
+    for what in ("checking", "restoring", "backing up"):
+        assert what in terminal.getvalue()

@@ -1,0 +1,93 @@
+"""``shell``, on a real terminal and with commands from a file."""
+
+import socket
+import stat
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from minicloud.cli.commands.shell import _read_words, split
+from tests.support.person import CTRL_C, CTRL_D, CTRL_U, TAB, UP, Person
+from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
+from tests.unit.cli.fake_node import fake_node
+
+PROMPT = b"minicloud> "
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[str]:
+    """A node with the key ``k``, whose value is ``value``."""
+    with fake_node() as server:
+        yield server
+
+
+@pytest.fixture
+def silent() -> Iterator[socket.socket]:
+    """A server that never responds."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(START_LIMIT_S)
+        yield server
+
+
+@pytest.mark.thorough
+def test_commands_are_read_from_a_file(node: str, tmp_path: Path) -> None:
+    lines = 'put "a key" v\n\nget k\nget "\ncloudctl delete k\nbench --help\nhelp\nnonsense\nquit\nget k\n'
+    done = subprocess.run(
+        [*PYTHON_M_CLOUDCTL, "-s", node, "shell"],
+        env=environment(HOME=str(tmp_path)),
+        input=lines,
+        capture_output=True,
+        text=True,
+        timeout=START_LIMIT_S,
+        check=False,
+    )
+    assert done.returncode == 2, "that of the last command"
+    assert done.stdout.startswith("a key: created, revision 4\nvaluek: deleted, revision 5\nUsage: cloudctl bench")
+    assert "Run a program while holding a lock." in done.stdout, "help lists the commands"
+    assert not done.stdout.endswith("value"), "quit ends the shell"
+    assert "cloudctl: No closing quotation\n" in done.stderr
+    assert "No such command 'nonsense'" in done.stderr
+    assert list(tmp_path.iterdir()) == [], "only a person needs a history"
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
+def test_a_person_has_completion_and_a_history(node: str, silent: socket.socket, tmp_path: Path) -> None:
+    get_in_vain = f"get k -s 127.0.0.1:{silent.getsockname()[1]}\n"
+    person = Person("shell", MINICLOUD_SERVER=node, HOME=str(tmp_path))
+    person.wait_for(PROMPT, then=get_in_vain.encode())
+    silent.accept()
+    person.wait_for(then=CTRL_C)
+    person.wait_for(b"Interrupted", PROMPT, then=b"ge" + TAB)
+    person.wait_for(b"get ", then=TAB)
+    person.wait_for(b"k ", then=b"\n")
+    person.wait_for(b"value\r\n", PROMPT, then=b"transfer " + TAB)
+    # Not Ctrl+C: readline loses a signal that arrives while it still shows the completion.
+    person.wait_for(b"node1 ", then=CTRL_U + b"put --tt" + TAB)
+    person.wait_for(b"put --ttl ", then=CTRL_U + CTRL_D)
+    assert person.status() == 0
+    (history,) = tmp_path.iterdir()
+    assert history.read_text() == f"{get_in_vain}get k \n"
+    assert stat.S_IMODE(history.stat().st_mode) == 0o600, "values may be secret"
+    person = Person("shell", MINICLOUD_SERVER=node, HOME=str(tmp_path))
+    person.wait_for(PROMPT, then=UP + b"\n")
+    person.wait_for(b"value\r\n", PROMPT, then=b"exit\n")
+    assert person.status() == 0
+
+
+def test_ctrl_c_at_the_prompt_drops_only_the_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    def type_ctrl_c(prompt: str) -> str:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("builtins.input", type_ctrl_c)
+    assert _read_words() == []
+
+
+def test_words_can_be_quoted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.platform", "linux")
+    assert split("""put 'a b' "c d" e\\ f #g""") == ["put", "a b", "c d", "e f", "#g"]
+    monkeypatch.setattr("sys.platform", "win32")
+    assert split(r"put k @C:\new\file") == ["put", "k", r"@C:\new\file"]

@@ -1,0 +1,406 @@
+"""``import`` and ``restore`` take files as people have them."""
+
+import hashlib
+import json
+import os
+from base64 import b64decode, b64encode
+from collections.abc import Callable
+from io import BytesIO
+from pathlib import Path
+from random import Random
+
+import pytest
+import yaml
+
+from minicloud.cli.formats.import_files import KeyFile
+from minicloud.inputs.entries import ImportedKey
+from minicloud.inputs.text import BadInput, TextFile
+from tests.support.saved_files import SAVED, powershell, random_text
+from tests.support.scripted_servers import Network, document, problem
+from tests.unit.cli.in_process import SERVER, Cloudctl, Result
+
+EXPORT = '{"key":"db/name","value":"Größe","revision":4}\n{"key":"db/port","value":"5432","expires_in":null}\n'
+KEYS = {"db/name": "Größe".encode(), "db/port": b"5432"}
+
+
+def backup_of(lines: str) -> str:
+    start = '{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":7,"keys":2}\n' + lines
+    return start + f'{{"keys":2,"sha256":"{hashlib.sha256(start.encode()).hexdigest()}"}}\n'
+
+
+BACKUP = backup_of(EXPORT)
+FILES = {
+    "export": EXPORT,
+    "backup": BACKUP,
+    "array": '[\n{"key": "db/name", "value": "Größe"},\n{"key": "db/port", "value": 5432}\n]\n',
+    "jq": '{\n"key": "db/name",\n"value": "Größe"\n}\n{\n"key": "db/port",\n"value": "5432"\n}\n',
+    "PowerShell's objects": '[{"Key": "db/name", "Value": "Größe"}, {"Key": "db/port", "Value": 5432}]\n',
+    "listing": '{"items": [\n{"key":"db/name","value":"Größe","size_bytes":7},\n{"key":"db/port","value":"5432"}\n], "revision": 4}\n',
+    "Consul": '[\n{"key":"db/name","flags":0,"value":"R3LDtsOfZQ=="},\n{"key":"db/port","flags":0,"value":"NTQzMg=="}\n]\n',
+    "etcd": '{"header":{"revision":3},"kvs":[{"key":"ZGIvbmFtZQ==","value":"R3LDtsOfZQ=="},{"key":"ZGIvcG9ydA==","value":"NTQzMg=="}]}\n',
+    "JSON settings": '{\n"db": {"name": "Größe", "port": 5432}\n}\n',
+    "edited JSON": '/* settings */\n{\n"db": {"name": "Größe", // a "name"\n"port": 5432,},\n}\n',
+    "edited lines": '// keys\n{"key":"db/name","value":"Größe"}\n# more\n{"key":"db/port","value":5432,},\n',
+    "YAML": "# settings\ndb:\n  name: Größe\n  port: 5432\n",
+    "YAML between markers": "---\ndb:\n  name: Größe\n  port: 5432\n---\n# nothing\n",
+    "TOML": '# settings\n[db] # first\nname = "Größe"\nport = 5_432\n',
+    "env": '# settings\ndb/name="Größe"\nexport db/port=5432 # default\n',
+}
+
+
+def read(content: str | bytes, chosen: str | None = None) -> dict[str, bytes]:
+    file = TextFile(BytesIO(content.encode() if isinstance(content, str) else content))
+    return {entry.key: entry.value for _, entry in KeyFile(file, chosen=chosen).entries()}
+
+
+@pytest.fixture
+def run(network: Network, cloudctl: Cloudctl, tmp_path: Path) -> Callable[..., Result]:
+    """Return a function that runs a command on a file with some content."""
+
+    def run(command: str, content: str | bytes, *options: str) -> Result:
+        (tmp_path / "file").write_bytes(content.encode() if isinstance(content, str) else content)
+        return cloudctl(command, str(tmp_path / "file"), *options)
+
+    network.serve(SERVER, always=document({"written": 2, "restored": 2, "revision": 9}))
+    return run
+
+
+def sent(network: Network) -> dict[str, bytes]:
+    lines = [json.loads(line) for seen in network.seen for line in seen.body.splitlines()]
+    return {
+        each["key"]: each["value"].encode() if "value" in each else b64decode(each["value_base64"]) for each in lines
+    }
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_each_format_is_detected_however_it_was_saved(name: str) -> None:
+    assert {how: read(save(FILES[name])) for how, save in SAVED.items()} == dict.fromkeys(SAVED, KEYS)
+
+
+def test_random_keys_are_the_same_in_every_format() -> None:
+    random = Random(1)
+    for _ in range(30):
+        values = {
+            f"k{number}{random_text(random, 'a é:#')}": random_text(random) for number in range(random.randint(1, 4))
+        }
+        pairs = [{"key": key, "value": value} for key, value in values.items()]
+        encoded = [{name: b64encode(text.encode()).decode() for name, text in pair.items()} for pair in pairs]
+        texts = [
+            "\n".join(json.dumps(pair, ensure_ascii=False) for pair in pairs),
+            json.dumps(pairs, indent=random.choice((None, 2))),
+            json.dumps([both | {"key": pair["key"], "flags": 0} for pair, both in zip(pairs, encoded, strict=True)]),
+            json.dumps({"header": {}, "kvs": encoded}),
+            json.dumps(values),
+            "---\n" + yaml.safe_dump(values, width=1000),
+        ]
+        for text in texts:
+            assert read(random.choice(list(SAVED.values()))(text)) == {k: v.encode() for k, v in values.items()}, text
+
+
+def test_settings_are_stored_as_they_are_written() -> None:
+    text = "a: 007\nb: no\nc: 1.10\nd:\ne: [1, x, '2']\nf: 12:30\ng: &g {on: 1}\nh: {<<: *g}\ni: !!binary /w==\n"
+    assert list(read(text).values()) == [b"007", b"no", b"1.10", b"", b'[1,"x","2"]', b"12:30", b"1", b"1", b"\xff"]
+    assert list(read(text))[-3:] == ["g/on", "h/on", "i"]
+
+
+def test_comments_and_anchors_of_yaml_are_no_dropped_values() -> None:
+    assert read("a: # none\nb: #section\n  c: &c ''\n  d: *c\n") == {"a": b"", "b/c": b"", "b/d": b""}
+
+
+def test_an_export_of_one_key_is_no_settings_whatever_its_name() -> None:
+    file = KeyFile(TextFile(BytesIO(b'{"key":"a","value":"1"}\n')), "keys.yaml")
+    assert list(file.entries()) == [(1, ImportedKey("a", b"1"))]
+
+
+def test_the_format_decides_what_is_ambiguous() -> None:
+    array, settings = '[{"key": "a", "value": "eA=="}]', '{"key": "a", "region": "eu"}'
+    assert (read(array), read(array, "consul")) == ({"a": b"eA=="}, {"a": b"x"})
+    with pytest.raises(BadInput, match="use --format json"):
+        read(settings)
+    assert read(settings, "json") == {"key": b"a", "region": b"eu"}
+
+
+def test_toml_keeps_fractions_and_times_as_they_are_written() -> None:
+    text = """a = 1.10
+    b = 0x10
+    c = [1_0.5, true, "x", inf, {d = 1}]
+    e = 1979-05-27 07:32:00.123456789Z
+    f = 1979-05-27
+    g = 'C:\\temp "C:\\temp"'
+    [h."i.j"]
+    k = false
+    """
+    assert read(text) == {
+        "a": b"1.10",
+        "b": b"16",
+        "c": b'[10.5,true,"x","inf",{"d":1}]',
+        "e": b"1979-05-27 07:32:00.123456789Z",
+        "f": b"1979-05-27",
+        "g": b'C:\\temp "C:\\temp"',
+        "h/i.j/k": b"false",
+    }
+
+
+def test_a_section_in_a_value_does_not_make_a_file_toml() -> None:
+    assert read("A='x\n[y]\n'\nB=z\n") == {"A": b"x\n[y]\n", "B": b"z"}
+
+
+def test_one_of_several_yaml_documents_can_be_chosen(run, network: Network) -> None:
+    text = "a: 1\n---\n---\n# staging\na: 2\n"
+    for options in ((), ("--document", "3")):
+        assert "its 2 YAML documents with --document N (1 at line 1, 2 at line 5)" in run("import", text, *options).err
+    assert "--document is for YAML" in run("import", "a=1", "--document", "1").err
+    assert (run("import", text, "--document", "2").status, sent(network)) == (0, {"a": b"2"})
+
+
+def test_a_file_that_only_python_dotenv_can_have_written_is_read_in_its_way() -> None:
+    assert read("A='^\\\\d+$'\nB='it\\'s'\n") == {"A": b"^\\d+$", "B": b"it's"}
+
+
+@pytest.mark.parametrize(("chosen", "value"), [((), b"\\\\d"), (("env",), b"\\\\d"), (("dotenv",), b"\\d")])
+def test_where_a_shell_and_python_dotenv_disagree_the_user_is_told(run, network: Network, chosen, value) -> None:
+    done = run("import", "A='\\d'\nB='\\\\d'\n", *(f"--format={each}" for each in chosen))
+    assert sent(network) == {"A": b"\\d", "B": value}
+    assert ("Line 2" in done.err and "--format dotenv" in done.err) == (not chosen)
+
+
+def properties(text: str, chosen: str | None = None) -> dict[str, bytes]:
+    file = KeyFile(TextFile(BytesIO(text.encode())), "App.Properties", chosen)
+    return {entry.key: entry.value for _, entry in file.entries()}
+
+
+def test_plain_properties_are_read() -> None:
+    text = "# a \\ 'comment'\r\n\r\n db.url = jdbc:x://a?b=c#d \"e\"\r\nempty= \r\n"
+    assert properties(text) == {"db.url": b'jdbc:x://a?b=c#d "e"', "empty": b""}
+
+
+@pytest.mark.parametrize(
+    "line", ['a="b"', "a = 'b'", "a=b #c", "a=caf\\u00e9", "a=C:\\\\data", "a=b,\\\n c=d", "a=b ", "a: b", "export a=b"]
+)
+def test_properties_that_mean_something_else_in_an_env_file_are_refused(line: str) -> None:
+    with pytest.raises(BadInput, match=r"line 2: .*\.properties and \.env files differ.*--format env"):
+        properties(f"first=1\n{line}\n")
+
+
+def test_the_format_makes_properties_an_env_file() -> None:
+    assert properties('a="b" #c', "env") == {"a": b"b"}
+
+
+def test_empty_values_of_consul_and_etcd() -> None:
+    assert read('[{"Key": "a/", "Flags": 0, "Value": null, "LockIndex": 0}]') == {"a/": b""}
+    assert read('{"header": {"revision": 1}}') == read("[]") == read("") == {}
+    assert read('{"header": {}, "kvs": [{"key": "YQ=="}]}', "etcd") == {"a": b""}
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (EXPORT + '\n{"key":"a","value":{}}', "line 4: value: expected text, a number, true or false, not an object"),
+        (EXPORT + '{"key":"a","value":"1","ttl":"soon"}', "line 3: ttl: expected a duration"),
+        (EXPORT + '{"key":"a","val', "line 3, column 12: JSON is malformed"),
+        ('{"kye":"a","value":"1"}', 'line 1: unknown field "kye"'),
+        ('[\n{"key":"a","value":"1"},\n{"value":"2"}]', "line 3: expected the field `key`"),
+        ('{\n/* a\nb */ "a": 1 "b": 2}', "line 3, column 13: JSON is malformed: expected ',' delimiter"),
+        ('{"path": "C:\\data"}', "expected \\\\ for each backslash"),
+        ("a: 1\nb:\xa02\nc: 3\n", "line 2: expected a space, found a no-break space"),
+        ('{"a": 1, "a": 2}', "the field `a` is given more than once"),
+        ('{"a/b": 1, "a": {"b": 2}}', 'two settings have the key "a/b"'),
+        ('{"a\\n": 1}', "a key must not contain control characters"),
+        ('[{"key":"a","flags":0,"value":"not base64!"}]', "line 1: value: expected base64"),
+        ('{"header": {}, "kvs": [{"key": "YQ=="}]}', "as with --keys-only"),
+        ("a: 1\na: 2\n", "line 2, column 1: expected valid YAML: the key 'a' occurs twice"),
+        ("ui:\n  color: #ff0000\n", "line 2: YAML drops text that begins with #"),
+        ("a: 1\npassword: &abc\n", "line 2: YAML drops text that begins with #"),
+        ("colors:\n- red\n- #ff0000\n", "line 3: YAML drops text that begins with #"),
+        ("passwords: [&abc]\n", "line 1: YAML drops text that begins with #"),
+        ("password:\n  &abc\n", "line 1: YAML drops text that begins with #"),
+        ("a: [!!binary /w==]\n", '"a": expected text, not !!binary'),
+        ("[a]\nb = text\n", "line 2, column 5: expected valid TOML: text needs straight quotes"),
+        ("[a]\nb =\xa01\n", "line 2, column 4: expected valid TOML: found a no-break space"),
+        ("```yaml\na: 1\n```\n", "line 1: expected no ```"),
+        ("[a]\nb = 1\nb = 2\n", "this name occurs twice"),
+        ('[a]\nb = "C:\\data"\n', "a backslash begins an escape"),
+        ('[a]\nb = ["C:\\temp"]\n', "line 2: in double quotes, a backslash begins an escape"),
+        ("A='it\\'s'\nB\n", "line 2: expected NAME=value"),
+        ("A=1\nB\n", "line 2: expected NAME=value"),
+        ('A=1\nB="C:\\temp"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ('A=1\nB=".\\temp\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ('A=1\nB="\\\\server\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ('a: 1\nb: "C:\\temp\\new"\n', "line 2: in double quotes, a backslash begins an escape"),
+        ("A=1\nOPTIONS=-Da=1 \\\n-Db=2\n", "line 2: a backslash does not join lines"),
+        ("A=1\nOPTIONS=a=1,\\\n  b=2\n", "line 2: a backslash does not join lines"),
+        ('app/a:{"x": 1}\n', "line 1: expected the output of 'consul kv export'"),
+        ('"ClusterID" : 1\n"Key" : "a"\n"Value" : "x"\n', "'etcdctl get -w json'"),
+        ('{"action":"get","node":{"key":"/a","value":"1"}}', "(API version 3)"),
+        ("key,value\na,1\n", "line 1: expected JSON, YAML, TOML or NAME=value"),
+        (b"A=1\nB=caf\xe9\n", "line 2: expected text in UTF-8 or UTF-16"),
+        (b"\x1f\x8b\x08\0", "compressed"),
+        (BACKUP.replace("5432", "5433"), "the backup is damaged at line 4"),
+        (powershell(EXPORT, "cp437"), "line 1: PowerShell's >"),
+    ],
+    ids=lambda each: repr(each[-20:]),
+)
+def test_an_error_names_its_cause_and_nothing_is_written(run, network: Network, content, message: str) -> None:
+    done = run("import", content)
+    assert (done.status, network.seen) == (1, [])
+    assert message in done.err
+
+
+SETTINGS = ["JSON settings", "edited JSON", "YAML", "YAML between markers", "TOML", "env"]
+UNCHANGED = document({"revision": 9, "written": 0, "deleted": 0, "changes": [], "plan": "p"})
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_apply_sends_the_same_keys_however_the_file_was_saved(run, network: Network, name: str) -> None:
+    network.serve(SERVER, always=UNCHANGED)
+    for how, save in SAVED.items():
+        assert run("apply", save(FILES[name]), "--prefix", "app/", "--check").status == 0, how
+        values = json.loads(network.seen.pop().body)["values_base64"]
+        assert {key: b64decode(value) for key, value in values.items()} == KEYS, how
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        *((FILES[name], "expected settings") for name in FILES if name not in SETTINGS),
+        (EXPORT.splitlines()[0], "this is an export"),
+        (EXPORT.splitlines()[1], "this is an export"),
+        (json.dumps(json.loads(EXPORT.splitlines()[0]), indent=2), "this is an export"),
+        ("- key: a\n  value: b\n", "expected settings"),
+        ("A=1\nB='\\\\d'\n", "line 2: in single quotes, python-dotenv reads two backslashes as one"),
+        ("a: 1\n---\na: 2\n", "--document N"),
+        ('{"a\\n": 1}', "control characters"),
+        *((empty, "--allow-empty") for empty in ("", "# nothing\n", "{}", "---\n")),
+    ],
+    ids=lambda each: repr(each[-20:]),
+)
+def test_apply_refuses_what_is_no_file_of_settings(run, network: Network, content: str, message: str) -> None:
+    done = run("apply", content, "--prefix", "app/", "--yes")
+    assert (done.status, network.seen) == (1, [])
+    assert message in done.err
+
+
+def test_apply_needs_a_prefix_that_ends_with_a_slash(run, network: Network) -> None:
+    for prefix in ((), ("--prefix", ""), ("--prefix", "app")):
+        assert (run("apply", "a: 1", "--yes", *prefix).status, network.seen) == (2, [])
+
+
+def test_apply_passes_its_options_on(run, network: Network) -> None:
+    network.serve(SERVER, always=UNCHANGED)
+    assert run("apply", "", "--prefix", "app/", "--allow-empty", "--fence", "k:1").out == b"Nothing to change.\n"
+    assert "allow_empty" in network.seen[-1].uri and "fence=k" in network.seen[-1].uri
+
+
+def test_aliases_cannot_make_a_huge_import(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minicloud.cli.formats.import_files.MAX_SETTINGS", 1000)
+    with pytest.raises(BadInput, match="at most 1000 settings"):
+        read("a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(50)))
+
+
+def test_a_pipe_is_checked_as_a_whole(run, cloudctl: Cloudctl, network: Network, monkeypatch) -> None:
+    for content, status in ((EXPORT + "wrong", 1), (FILES["YAML"], 0)):
+        reader, writer = os.pipe()
+        os.write(writer, powershell(content))
+        os.close(writer)
+        with open(reader) as pipe:
+            monkeypatch.setattr("sys.stdin", pipe)
+            assert cloudctl("import", "-").status == status
+        assert sent(network) == ({} if status else KEYS)
+
+
+def test_nodes_get_lines_that_older_releases_accept(run, network: Network) -> None:
+    assert (
+        run("import", '{"key":"a","value":true,"ttl":"1h30m"}\n{"key":"b","value_base64":"/w==","ttl":1.5}').err == ""
+    )
+    assert network.seen[0].body == (
+        b'{"key":"a","value":"true","expires_in":"5400s"}\n{"key":"b","value_base64":"/w==","expires_in":"1.5s"}\n'
+    )
+
+
+def test_another_encoding_can_be_named(run, network: Network) -> None:
+    assert run("import", FILES["env"].encode("cp1252"), "--encoding", "nonsense").status == 2
+    assert run("import", FILES["env"].encode("cp1252"), "--encoding", "windows-1252").status == 0
+    assert sent(network) == KEYS
+
+
+def test_a_part_of_a_backup_can_be_put_under_a_prefix(run, network: Network) -> None:
+    assert "no key in" in run("import", BACKUP, "--only", "users/").err
+    assert run("import", BACKUP, "--only", "db/p", "--only", "users/", "--prefix", "old/").status == 0
+    assert sent(network) == {"old/db/port": b"5432"}
+
+
+def test_a_dry_run_lists_the_keys_and_sends_nothing(run, network: Network) -> None:
+    done = run("import", FILES["Consul"], "--dry-run", "--prefix", "x/")
+    assert (done.status, done.out, network.seen) == (0, b"x/db/name\nx/db/port\n", [])
+    assert done.err == "2 keys would be written (format: consul). Nothing was changed.\n"
+
+
+def test_consuls_flags_are_kept_and_its_base64_is_never_taken_for_text(run, network: Network) -> None:
+    assert run("import", '[{"key":"a","flags":18446744073709551615,"value":"MQ=="}]').status == 0
+    assert network.seen[-1].body == b'{"key":"a","flags":18446744073709551615,"value_base64":"MQ=="}\n'
+    assert "--format consul" in run("import", '{"key":"a","flags":0,"value":"MQ=="}\n' * 2).err
+
+
+def test_what_an_import_does_not_keep_is_named(run) -> None:
+    assert "has locks" in run("import", '{"key":"a","value":"","lock":true}\n{"key":"b","value":""}').err
+    assert "become permanent" in run("import", FILES["etcd"].replace('"value"', '"lease":7,"value"')).err
+    assert "not expanded" in run("import", "A=${B}").err
+    assert "has no keys" in run("import", "").err, "a failed export leaves an empty file"
+
+
+def test_a_value_above_the_limit_of_the_nodes_is_found_before_any_write(run, network: Network) -> None:
+    network.serve(SERVER, always=problem(413, "value_too_large", "Too large."))
+    done = run("import", json.dumps({"a": "1", "b": "x" * 2000}))
+    assert (done.status, "The key 'b': Too large." in done.err) == (1, True)
+    assert [seen.headers["if-match"] for seen in network.seen] == [f'"{2**63 - 1}"']
+
+
+def test_a_node_s_error_names_the_place_in_the_file(run, network: Network) -> None:
+    network.serve(SERVER, always=problem(400, "bad_line", "No.", line=2, written=0))
+    assert "Line 3: No." in run("import", FILES["env"]).err
+    assert "The key 'db/port': No." in run("import", FILES["YAML"]).err
+
+
+@pytest.mark.parametrize("how", SAVED)
+def test_a_restore_sends_the_backup_as_it_was_written(run, network: Network, how: str) -> None:
+    assert run("restore", SAVED[how](BACKUP), "--yes").err == ""
+    assert network.seen[0].body == BACKUP.encode()
+
+
+@pytest.mark.parametrize("code_page", ["cp437", "cp850", "cp866"])
+def test_a_garbled_backup_is_repaired_if_its_checksum_confirms_that(run, network: Network, code_page: str) -> None:
+    damaged = run("restore", powershell(BACKUP.replace("5432", "5433"), code_page), "--yes")
+    assert (damaged.status, "PowerShell" in damaged.err, network.seen) == (1, True, [])
+    assert "That was undone" in run("restore", powershell(BACKUP, code_page), "--yes").err
+    assert network.seen[0].body == BACKUP.encode()
+    assert read(powershell(BACKUP, code_page)) == KEYS
+
+
+def test_a_backup_keeps_values_that_only_look_garbled() -> None:
+    assert read(powershell(backup_of(EXPORT.replace("Größe", "caf├⌐"))))["db/name"] == "caf├⌐".encode()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("line", ["{}: 1\r\n", "{}=1\r\n", '{{"key":"{}","value":1}}\r\n'])
+def test_joined_files_may_each_have_a_byte_order_mark(line: str, encoding: str) -> None:
+    assert read(b"".join(line.format(key).encode(encoding) for key in "ab")) == {"a": b"1", "b": b"1"}
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"A=1\r\n" + "B=2\r\n".encode("utf-16-le"),
+        b"a: 1\r\n" + "b: 2\r\n".encode("utf-16-le"),
+        "A=1\r\nB=2".encode("utf-16") + b"\r\nC=34\r\n",
+        "A=1\r\nB=2".encode("utf-16") + b"\nC=34\n",
+    ],
+    ids=["env", "YAML", "CRLF after UTF-16", "LF after UTF-16"],
+)
+def test_a_file_in_two_encodings_is_refused(content: bytes) -> None:
+    with pytest.raises(BadInput, match="line 2: expected text in one encoding"):
+        read(content)
+
+
+@pytest.mark.parametrize("text", ["a=C:\\temp\\\nb=1\n", 'a: "C:\\\\temp\\\\"\nb: 1\n', "a: 'C:\\temp\\'\nb: 1\n"])
+def test_a_windows_path_keeps_its_backslashes(text: str) -> None:
+    assert read(text) == {"a": b"C:\\temp\\", "b": b"1"}

@@ -1,0 +1,116 @@
+"""``export --format`` writes files that are read as the same keys."""
+
+import json
+import shutil
+import subprocess
+import sys
+from io import BytesIO
+from pathlib import Path
+from random import Random
+
+import click
+import pytest
+
+from minicloud.cli.formats.import_files import KeyFile
+from minicloud.cli.formats.settings_files import dump
+from minicloud.inputs.text import TextFile
+from tests.support.scripted_servers import Network, raw
+from tests.unit.cli.in_process import SERVER, Cloudctl
+
+NAMES = ["a", "b", "/", "/", "key", "value", "revision", "header", "<<", "=", "#", " ", "é", "1", "no", "x" * 130, "["]
+TEXTS = [*"'\"\\\\$`\n\t #=:~{}!*&", "C:", ".", "a", "n", "é", "007", "null", "$(x)", "${X}", "\n[a]\n", "---"]
+SPECIAL = ["\r", "\x85", "\u2028", "\ufeff", "\0", "\x1b", "\xa0", "😀"]
+
+
+def random_text(random: Random, pieces: list[str]) -> str:
+    return "".join(random.choices(pieces, k=random.randint(0, 4)))
+
+
+def as_apply_reads(content: bytes) -> dict[str, bytes]:
+    return {one.key: one.value for _, one in KeyFile(TextFile(BytesIO(content)), only_settings=True).entries()}
+
+
+def variables(count: int) -> dict[str, bytes]:
+    """Return random values that an env file can hold."""
+    random, values = Random(1), {}
+    for number in range(count):
+        one = {f"V{number}": random_text(random, TEXTS + SPECIAL).encode()}
+        try:
+            dump("env", one, "")
+        except click.ClickException:
+            continue
+        values |= one
+    assert len(values) > count / 2
+    return values
+
+
+@pytest.mark.parametrize("form", ["yaml", "json"])
+def test_random_keys_are_read_as_they_were(form: str) -> None:
+    random = Random(1)
+    for _ in range(200):
+        values = {random_text(random, NAMES): random_text(random, TEXTS + SPECIAL).encode() for _ in range(4)}
+        assert as_apply_reads(dump(form, values, "")) == values
+
+
+@pytest.mark.parametrize("form", ["yaml", "json"])
+@pytest.mark.parametrize(
+    "names", [[], ["key", "value", "revision"], ["header/revision"], ["a/" * 500], ["a", "a/b", "a/b/c", "a//d", "e/"]]
+)
+def test_keys_that_look_like_something_else_are_read_as_they_were(form: str, names: list[str]) -> None:
+    values = dict.fromkeys(names, b"1")
+    assert as_apply_reads(dump(form, values, "")) == values
+
+
+def test_yaml_holds_any_value() -> None:
+    values = {"binary": b"\xff\0", "like a path": b"C:\temp"}
+    assert as_apply_reads(dump("yaml", values, "")) == values
+
+
+def test_variables_are_read_as_they_were() -> None:
+    values = variables(1000)
+    assert as_apply_reads(dump("env", values, "")) == values
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
+def test_a_shell_reads_variables_as_text(tmp_path: Path) -> None:
+    values = variables(1000)
+    (tmp_path / "env").write_bytes(dump("env", values, ""))
+    script = ". ./env; printf '%s\\0' " + " ".join(f'"${name}"' for name in values)
+    done = subprocess.run([shutil.which("sh"), "-c", script], cwd=tmp_path, capture_output=True, check=True)
+    assert (done.stdout.split(b"\0")[:-1], done.stderr) == (list(values.values()), b"")
+
+
+def serve(network: Network, *lines: dict[str, object]) -> None:
+    body = "".join(f"{json.dumps(line | {'revision': 4})}\n" for line in lines)
+    network.serve(SERVER, always=raw(200, body.encode(), content_type="application/x-ndjson"))
+
+
+def test_the_keys_are_relative_and_those_that_expire_are_left_out(network: Network, cloudctl: Cloudctl) -> None:
+    serve(
+        network,
+        {"key": "app/db/port", "value": "5432", "flags": 7},
+        {"key": "app/motd", "value": "one\ntwo\n"},
+        {"key": "app/session", "value": "", "expires_in": "3s", "lease": 2},
+        {"key": "app/lock", "value": "", "expires_in": "3s", "lock": True},
+    )
+    done = cloudctl("export", "app/", "--format", "yaml")
+    assert done.out == b"---\ndb:\n  port: '5432'\nmotd: |\n  one\n  two\n"
+    assert done.err == "Left out: 2 keys with a TTL or a lease.\n"
+    assert cloudctl("export", "app", "--format", "yaml").status == 2
+
+
+@pytest.mark.parametrize(
+    ("form", "line"),
+    [
+        ("json", {"key": "app/B", "value_base64": "/w=="}),
+        ("env", {"key": "app/B", "value_base64": "/w=="}),
+        ("env", {"key": "app/db/port", "value": "1"}),
+        ("env", {"key": "app/B", "value": "a\r\n"}),
+        ("env", {"key": "app/B", "value": "it's `x`"}),
+    ],
+)
+def test_what_a_format_cannot_hold_is_refused_by_name(network, cloudctl, tmp_path: Path, form: str, line) -> None:
+    serve(network, {"key": "app/A", "value": "1"}, line)
+    done = cloudctl("export", "app/", "--format", form, "--to", str(tmp_path / "out"))
+    assert (done.status, list(tmp_path.iterdir())) == (1, [])
+    assert repr(line["key"]) in done.err and "app/A" not in done.err

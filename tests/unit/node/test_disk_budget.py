@@ -1,0 +1,189 @@
+"""A node keeps room on its disk for the next snapshot and for deletes, and gives space back."""
+
+import pytest
+from attrs import evolve
+
+from minicloud.kv.commands import Acquire, Delete, DeletePrefix, IdempotentRequest, Put, SetRule
+from minicloud.node import snapshots
+from minicloud.node.errors import DiskBusy, DiskShort, NodeError, StoreFull
+from minicloud.node.settings import DISK_SHARE, MemoryBudget
+from minicloud.wire.handshake import HISTORY_FORMAT
+from tests.sim.stage import ask, check, elect, isolate, leader_of, settle, world_of
+
+DISK = 400_000
+VALUE = b"v" * 4000
+NO_LIMIT = 10**9
+
+
+@pytest.fixture(autouse=True)
+def little_preallocation(monkeypatch):
+    monkeypatch.setattr("minicloud.storage.log.AHEAD_BYTES", 1000)
+
+
+def small_disks(voters=1, limit=None, disk_bytes=DISK, segment=2**24):
+    limits = tuple((f"n{number + 1}", limit) for number in range(voters) if limit)
+    world = world_of(voters, disk_bytes=disk_bytes, store_limits=limits, snapshot_entries=None, segment_bytes=segment)
+    for process in world.up:
+        process.disk.files.capacity = DISK
+    elect(world, "n1")
+    return world
+
+
+def run(world, command):
+    """Return the outcome or the error. Like a client, try again after a 503."""
+    for _ in range(20):
+        leader = leader_of(world)
+        response = ask(leader, lambda leader=leader: leader.node.propose(command, 5.0))
+        world.until(lambda response=response: response.is_there, 6.0)
+        if not isinstance(response.error, DiskBusy):
+            break
+        world.run(0.1)
+    return response.error or response.result
+
+
+def fill(world, keys=100):
+    """Write new keys, and return the first error."""
+    outcomes = (run(world, Put(f"blobs/{number}", VALUE)) for number in range(keys))
+    return next((outcome for outcome in outcomes if isinstance(outcome, NodeError)), None)
+
+
+def used_bytes(process):
+    return DISK - process.disk.files.room()
+
+
+def test_the_automatic_limit_respects_the_smaller_of_memory_and_disk():
+    memory = MemoryBudget(2**30)
+    assert MemoryBudget(2**30, disk_bytes=2**40).max_store_bytes == memory.max_store_bytes
+    assert MemoryBudget(2**30, disk_bytes=2**27).max_store_bytes == 2**27 // DISK_SHARE
+    assert MemoryBudget(2**30, 2**26, disk_bytes=2**27).max_store_bytes == 2**26
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("voters", [1, 3])
+def test_a_full_store_can_be_overwritten_for_ever(voters):
+    world = small_disks(voters)
+    assert isinstance(fill(world), StoreFull)
+    for _ in range(2 * DISK // len(VALUE)):
+        assert not isinstance(run(world, Put("blobs/0", VALUE)), NodeError)
+    settle(world)
+    check(world)
+
+
+def test_with_too_high_a_limit_writes_end_early_and_deletes_and_locks_go_on():
+    world = small_disks(limit=NO_LIMIT)
+    first = run(world, IdempotentRequest("id", b"", Put("k", VALUE)))
+    assert isinstance(fill(world), DiskShort)
+    assert run(world, IdempotentRequest("id", b"", Put("k", VALUE))) == first
+    for command in (Acquire("lock", b"", 60_000, "ticket"), Delete("blobs/0"), DeletePrefix("blobs/")):
+        assert not isinstance(run(world, command), NodeError)
+    world.run(1.5)
+    assert fill(world, keys=20) is None
+
+
+def test_a_store_without_room_for_its_snapshot_opens_and_can_be_emptied(monkeypatch):
+    monkeypatch.setattr(snapshots, "MIN_SHRINKAGE_BYTES", 10_000)
+    world = small_disks(disk_bytes=0)
+    assert fill(world, keys=60) is None
+    world.settings = evolve(world.settings, disk_bytes=DISK)
+    world.restart("n1")
+    elect(world).disk.files.capacity = DISK
+    assert isinstance(run(world, Put("blobs/0", VALUE)), DiskShort)
+    assert run(world, DeletePrefix("blobs/")).deleted == 60
+    world.run(snapshots.SETTLE_S + 0.5)
+    assert fill(world, keys=5) is None
+
+
+def test_a_leader_whose_disk_is_short_lets_another_voter_lead():
+    world = small_disks(3)
+    world.process("n1").disk.files.capacity = used_bytes(world.process("n1")) + 20_000
+    world.run(1.5)
+    assert isinstance(run(world, Put("k", VALUE)), DiskShort)
+    world.run(0.5)
+    assert leader_of(world).node_id != "n1"
+    assert not isinstance(run(world, Put("k", VALUE)), NodeError)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("tight", [["n1"], ["n2", "n3"]])
+def test_the_past_gives_way_to_writes_on_a_large_disk_that_is_nearly_full(tight, monkeypatch):
+    monkeypatch.setattr("minicloud.node.disk_budget.MAX_RESERVE_BYTES", DISK // 16)
+    world = small_disks(3, disk_bytes=100 * DISK, segment=DISK // 32)
+    for process in world.up:
+        process.disk.files.capacity = DISK if process.node_id in tight else 100 * DISK
+    for number in range(60):
+        assert not isinstance(run(world, Put(f"blobs/{number % 10}", VALUE)), NodeError)
+        world.run(0.05)
+    assert leader_of(world).node_id == "n1" and leader_of(world).node.store.history.bytes_used > 5 * len(VALUE)
+
+
+@pytest.mark.thorough
+def test_a_follower_frees_its_log_although_it_applies_entries_later_than_it_writes_them():
+    world = small_disks(3)
+    world.process("n1").disk.files.capacity = 100 * DISK
+    for number in range(2 * DISK // len(VALUE)):
+        assert not isinstance(run(world, Put(f"blobs/{number % 10}", VALUE)), NodeError), number
+        world.run(0.05)
+
+
+def test_the_past_stays_if_it_is_not_what_fills_the_disk():
+    world = small_disks()
+    for _ in range(2):
+        run(world, Put("k", b"v"))
+    world.process("n1").disk.files.capacity = used_bytes(world.process("n1")) + 10_000
+    world.run(3.0)
+    assert isinstance(run(world, Put("k", b"v")), DiskShort) and leader_of(world).node.store.history.bytes_used
+
+
+def shrink_disk(world, node_id):
+    process = world.process(node_id)
+    process.disk.files.capacity = used_bytes(process) + 100_000
+
+
+@pytest.mark.parametrize("other", ["short", "down"])
+def test_writes_end_before_the_followers_that_a_majority_needs_are_full(other):
+    world = small_disks(3, limit=NO_LIMIT)
+    world.process("n1").disk.files.capacity = 100 * DISK
+    shrink_disk(world, "n2")
+    if other == "short":
+        shrink_disk(world, "n3")
+    else:
+        isolate(world, "n3")
+    world.run(1.5)
+    error = fill(world)
+    assert isinstance(error, DiskShort) and "node n1" not in error.detail
+    for command in (Acquire("lock", b"", 60_000, "ticket"), SetRule("blobs/", 0, 0), DeletePrefix("blobs/")):
+        assert not isinstance(run(world, command), NodeError)
+    world.run(2.5)
+    assert fill(world, keys=2) is None
+    assert leader_of(world).node_id == "n1"
+
+
+def test_the_disks_of_a_minority_stop_no_writes():
+    world = small_disks(3, limit=NO_LIMIT)
+    shrink_disk(world, "n2")
+    world.run(1.5)
+    assert fill(world, keys=20) is None
+
+
+@pytest.mark.parametrize("link_format", [HISTORY_FORMAT - 1, HISTORY_FORMAT])
+def test_only_a_leader_that_understands_it_is_told_of_a_disk(link_format):
+    world = world_of(disk_bytes=DISK, format=link_format, founding_format=link_format)
+    world.process("n2").disk.files.capacity = DISK
+    leader = elect(world, "n1")
+    world.run(1.1)
+    assert (leader.room_of("n2") is not None) == (link_format == HISTORY_FORMAT)
+
+
+def test_space_comes_back_on_quiet_nodes_after_a_mass_delete(monkeypatch):
+    monkeypatch.setattr(snapshots, "MIN_SHRINKAGE_BYTES", 10_000)
+    world = small_disks(3, disk_bytes=0)
+    run(world, SetRule("blobs/", 0, 0))  # or the past would keep the values
+    assert fill(world, keys=20) is None
+    run(world, Put("kept", b"1"))
+    run(world, DeletePrefix("blobs/"))
+    assert all(used_bytes(process) > 20 * len(VALUE) for process in world.up)
+    world.run(snapshots.SETTLE_S + 0.5)
+    assert all(used_bytes(process) < len(VALUE) for process in world.up)
+    world.restart("n1")
+    check(world)
+    assert world.process("n1").node.store.get("kept").value == b"1"

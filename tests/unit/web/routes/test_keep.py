@@ -1,0 +1,78 @@
+"""``PUT /kv/<key>?keep=``: a new value for a key that keeps what else it has."""
+
+import json
+
+import pytest
+
+from minicloud.kv.commands import IdempotentRequest, Put, Transaction
+from minicloud.wire.commands import format_of
+from minicloud.wire.handshake import HISTORY_FORMAT
+from tests.support.world import RealWorld, new_cluster
+
+FLAGS = 2**64 - 1
+
+
+@pytest.fixture
+def world():
+    return RealWorld(new_cluster())
+
+
+def shown(world):
+    return world.ask("GET", "/kv/k?format=json").json
+
+
+def leased(world):
+    world.ask("PUT", f"/kv/k?lease={world.ask('POST', '/leases?ttl=1h').json['id']}", body=b"old")
+    world.ask("PUT", f"/v1/kv/k?flags={FLAGS}", body=b"old")
+
+
+def held(world):
+    session = json.loads(world.ask("PUT", "/v1/session/create").body)["ID"]
+    world.ask("PUT", f"/v1/kv/k?acquire={session}&flags={FLAGS}", body=b"old")
+
+
+def locked(world):
+    world.ask("POST", "/locks/k?ttl=1h", body=b"old")
+
+
+@pytest.mark.parametrize("create", [leased, held, locked])
+def test_only_the_value_changes(world, create):
+    create(world)
+    before = world.node().store.get("k")
+    assert world.ask("PUT", "/kv/k?keep=all", body=b"new").json["created"] is False
+    after = world.node().store.get("k")
+    assert (after.value, after.version) == (b"new", before.version + 1)
+    assert (after.extras, after.ttl_ms, after.ttl_revision) == (before.extras, before.ttl_ms, before.ttl_revision)
+
+
+def test_the_timer_goes_on(world):
+    world.ask("PUT", "/kv/k?ttl=3s", body=b"old")
+    world.pass_time(2.0)
+    world.ask("PUT", "/kv/k?keep=all", body=b"new")
+    assert shown(world)["value"] == "new"
+    world.pass_time(2.0)
+    assert shown(world)["code"] == "key_not_found"
+
+
+def test_the_flags_stay_while_the_expiry_changes(world):
+    leased(world)
+    world.ask("PUT", "/kv/k?keep=flags", body=b"new")
+    assert (shown(world)["flags"], shown(world)["expires_in"], "lease" in shown(world)) == (FLAGS, None, False)
+    world.ask("PUT", "/kv/k?keep=flags&ttl=1h", body=b"new")
+    assert (shown(world)["flags"], world.node().store.get("k").ttl_ms) == (FLAGS, 3_600_000)
+
+
+def test_a_missing_key_is_created(world):
+    assert world.ask("PUT", "/kv/k?keep=all", body=b"new").json["created"] is True
+
+
+@pytest.mark.parametrize("query", ["keep=all&ttl=1s", "keep=all&lease=5", "keep=ttl", "keep"])
+def test_a_contradiction_or_an_unknown_word_is_refused(world, query):
+    assert world.ask("PUT", f"/kv/k?{query}", body=b"new").json["code"] == "bad_parameter"
+
+
+def test_older_members_never_get_such_a_command():
+    put = Put("k", b"v", keep="flags")
+    assert {format_of(each) for each in (put, IdempotentRequest("a", b"", put), Transaction((), (put,)))} == {
+        HISTORY_FORMAT
+    }
