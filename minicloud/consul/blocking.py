@@ -16,8 +16,8 @@ from minicloud.http.messages import Response, Result
 from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.node import Node
 from minicloud.web.options import ReadOptions
+from minicloud.web.reading import read
 from minicloud.web.request import KvRequest
-from minicloud.web.routes.reads import read
 from minicloud.web.site import Site
 
 Respond: TypeAlias = Callable[[int], "Response | Deferred[Response]"]

@@ -20,7 +20,7 @@ from minicloud.http.problems import Code, Problem
 from minicloud.kv.commands import Command
 from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
-from minicloud.web.attributions import signature_of
+from minicloud.web.attributions import attribution_of
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
 
@@ -43,7 +43,7 @@ def write(api: ConsulApi, request: KvRequest, command: Command, respond: Respond
     if request.token is not None:
         command = authorize(api.node.store, request, command)
     on_outcome = partial(request.resume, _finish, api, request, command, respond)
-    api.node.submit(command, DEFAULT_TIMEOUT_S, on_outcome, signature_of(api.site, request))
+    api.node.submit(command, DEFAULT_TIMEOUT_S, on_outcome, attribution_of(api.site, request))
     return UNCANCELLABLE
 
 

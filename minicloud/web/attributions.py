@@ -27,7 +27,7 @@ _ADMINISTRATOR, _ANONYMOUS = Attribution("(admin)"), Attribution("(anonymous)")
 """No token has a name with parentheses."""
 
 
-def signature_of(site: Site, request: KvRequest[Any]) -> Attribution:
+def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
     """Return the signature for the commands of a request that may write. Raises Problem (400)."""
     signature = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
     if request.token is not None:

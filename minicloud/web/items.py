@@ -6,6 +6,7 @@ from msgspec import UNSET, Struct, UnsetType
 
 from minicloud.durations import format_ttl, parse_ttl_ms
 from minicloud.http.problems import Code
+from minicloud.kv.outcomes import AddDone, DeleteDone, PutDone
 from minicloud.kv.records import ExtraRecord, Record
 from minicloud.node.node import Node
 from minicloud.web.request import value_too_large
@@ -15,6 +16,9 @@ from minicloud.wire.errors import WireError
 
 VALUE_TYPE = b"application/octet-stream"
 """Content type of a value."""
+
+SANDBOX = b"Content-Security-Policy: sandbox\r\n"
+"""Stops a browser from running scripts in a value. Values are untrusted."""
 
 TTL_WITH_LEASE = "ttl and lease cannot be combined: a key with a lease ends when the lease does"
 
@@ -71,6 +75,39 @@ def item_without_value(node: Node, key: str, record: Record) -> KeyDocument:
         extras = record.extras
         shown.lease, shown.flags, shown.lock = extras.lease or UNSET, extras.flags or UNSET, extras.is_lock or UNSET
     return shown
+
+
+class PutDocument(Struct):
+    """Body of the response to a PUT."""
+
+    key: str
+    revision: int
+    created: bool
+
+
+class DeleteDocument(Struct):
+    """Body of the response to a DELETE."""
+
+    key: str
+    revision: int
+    deleted: bool
+
+
+class AddDocument(Struct):
+    """Body of the response to a POST with ``add``."""
+
+    key: str
+    value: int
+    revision: int
+
+
+def write_document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocument | DeleteDocument | AddDocument:
+    """Return the response body for a write of a key."""
+    if isinstance(outcome, PutDone):
+        return PutDocument(key, outcome.revision, outcome.created)
+    if isinstance(outcome, DeleteDone):
+        return DeleteDocument(key, outcome.revision, outcome.deleted)
+    return AddDocument(key, outcome.value, outcome.revision)
 
 
 def check_key(key: str) -> None:

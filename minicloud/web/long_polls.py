@@ -6,7 +6,6 @@ change" only after the leader has confirmed that, and it fails as soon as no lea
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 from attrs import define
@@ -15,18 +14,12 @@ from twisted.internet.interfaces import IDelayedCall
 
 from minicloud.kv.leases import Leases
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
-from minicloud.node.errors import ChangesCompacted, fire
+from minicloud.node.errors import ChangesCompacted
 from minicloud.node.node import Node
 from minicloud.node.watches import Watch
 from minicloud.web.limits import MAX_POLL_PARTS, MAX_QUIET, POLLS_CHECK_S
 from minicloud.web.options import ReadOptions
-
-
-def confirmed(node: Node, timeout_s: float) -> Deferred[None]:
-    """Fire when the store is current enough for a linearizable read."""
-    done: Deferred[None] = Deferred(lambda _: pending.cancel())
-    pending = node.begin_read(timeout_s, partial(fire, done))
-    return done
+from minicloud.web.reading import confirmed
 
 
 @define(eq=False)

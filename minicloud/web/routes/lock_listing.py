@@ -19,9 +19,9 @@ from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
 from minicloud.web.options import PART_OF_KEY, ReadOptions, integer, option
+from minicloud.web.reading import read
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
-from minicloud.web.routes.reads import read
 from minicloud.web.routing import Access, route
 from minicloud.web.site import Site
 

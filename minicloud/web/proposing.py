@@ -1,0 +1,101 @@
+"""How a route writes: the leader proposes a command, and a follower redirects or forwards the request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from functools import partial, wraps
+from typing import Any, ClassVar, TypeAlias, TypeVar
+
+from attrs import frozen
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from minicloud.http.messages import UNCANCELLABLE, Response, Result
+from minicloud.http.problems import Code
+from minicloud.kv.commands import Fence, RenewLease, RetryableCommand
+from minicloud.kv.outcomes import Outcome
+from minicloud.node.errors import NodeError
+from minicloud.web.attributions import attribution_of
+from minicloud.web.idempotency import only_once
+from minicloud.web.options import (
+    KEY,
+    REVISION,
+    LeaderOptions,
+    OptionKind,
+    matching,
+    option,
+)
+from minicloud.web.request import KvRequest
+from minicloud.web.rights import authorize
+from minicloud.web.site import Site
+
+_Command = TypeVar("_Command", bound=RetryableCommand | RenewLease)
+_Request = TypeVar("_Request", bound=KvRequest[Any])
+_Respond: TypeAlias = Callable[[Site, _Command, Outcome], Result]
+
+
+def _fence(text: str) -> Fence | None:
+    key, _, number = text.rpartition(":")
+    create_revision = REVISION.parse(number)
+    return None if create_revision is None else Fence(KEY.parse(key), create_revision)
+
+
+_FENCE = OptionKind(
+    "a key, a colon and its create_revision, such as lock:17",
+    _fence,
+    matching(r"[^\u0000-\u001f\u007f-\u009f]+:[0-9]{1,18}", examples=["lock:17"]),
+)
+
+
+@frozen
+class WriteOptions(LeaderOptions):
+    """The options of all writes of keys."""
+
+    problems: ClassVar = (*LeaderOptions.problems, Code.FENCE_LOST)
+
+    fence: Fence | None = option(_FENCE, "Only if this lock is still held. The format is `key:create_revision`.", None)
+
+
+def begin_write(site: Site, request: KvRequest[LeaderOptions]) -> Response | None:
+    """Redirect a write to the leader before its body is read, see ``Forwarder.redirect_early``."""
+    if request.method == b"PUT":
+        request.max_body_bytes = site.settings.max_value_bytes
+    return site.forwarder.redirect_early(request)
+
+
+def on_leader(
+    function: Callable[[Site, _Request], Coroutine[Any, Any, Response]],
+) -> Callable[[Site, _Request], Deferred[Response]]:
+    """Make a coroutine the function of a route. If it raises NotLeader, the whole request goes to the leader.
+
+    So after its first change, it must raise ``problem.amended(...)`` instead. PUT and DELETE use ``propose``, which is faster.
+    """
+
+    @wraps(function)
+    def respond(site: Site, request: _Request) -> Any:
+        done: Any = Deferred.fromCoroutine(function(site, request))
+        return done.addErrback(site.forwarder.try_leader, request)
+
+    return respond
+
+
+def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, respond: _Respond[_Command]) -> Result:
+    """Propose a command, or send the request to the leader."""
+    if request.token is not None:
+        command = authorize(site.node.store, request, command)
+    proposed = only_once(request, command) if b"idempotency-key" in request.headers else command
+    on_outcome = partial(request.resume, _finish, site, request, command, respond)
+    site.node.submit(proposed, request.options.timeout_s, on_outcome, attribution_of(site, request))
+    return UNCANCELLABLE
+
+
+def _finish(
+    site: Site,
+    request: KvRequest[LeaderOptions],
+    command: _Command,
+    respond: _Respond[_Command],
+    outcome: Outcome | NodeError,
+) -> Result:
+    if not isinstance(outcome, NodeError):
+        return respond(site, command, outcome)
+    return site.forwarder.try_leader(Failure(outcome), request)
