@@ -8,7 +8,8 @@ from __future__ import annotations
 import ipaddress
 import struct
 import sys
-from typing import Any, Final, NoReturn, cast
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
 
 from attrs import frozen
 from twisted.internet.address import HostnameAddress
@@ -33,6 +34,9 @@ from zope.interface import implementer
 
 from minicloud.addresses import ip_version
 from minicloud.text import one_line
+
+if TYPE_CHECKING:
+    from cryptography import x509
 
 NEXT_ADDRESS_AFTER_S: Final = 0.05
 """Delay before trying a host's next address, in seconds. Twisted waits this long even if the previous address refused at once.
@@ -306,7 +310,17 @@ class _DelayedProtocol(Protocol):
         if self._is_done:
             self._protocol.connectionLost(reason)
         elif not self.completed.called:
-            self.completed.errback(why_it_failed(reason.value))
+            self.completed.errback(why_it_failed(reason.value, self._certificate_chain()))
+
+    def _certificate_chain(self) -> list[x509.Certificate]:
+        """Return the server's certificate and those that have signed it, as far as OpenSSL has found them."""
+        from cryptography import x509
+
+        transport: Any = self.transport
+        try:
+            return list(transport.getHandle().get_verified_chain(as_cryptography=True) or ())
+        except (ValueError, x509.InvalidVersion):  # OpenSSL is the more lenient of the two parsers.
+            return []
 
     def _cancelled(self, completed: Deferred[IProtocol]) -> None:
         transport: Any = self.transport
@@ -318,15 +332,19 @@ def _handshake_too_slow(_outcome: object, timeout_s: float) -> NoReturn:
     raise _no_tls(f"nothing within {timeout_s:g} s")
 
 
-def why_it_failed(error: BaseException | None) -> HandshakeFailed:
-    """Return why a handshake failed."""
+def why_it_failed(error: BaseException | None, chain: Sequence[x509.Certificate] = ()) -> HandshakeFailed:
+    """Return why a handshake failed. OpenSSL's error does not tell an expired certificate from an unknown one, but ``chain`` does."""
     from service_identity import VerificationError
+
+    from minicloud.trust import why_chain_is_out_of_date
 
     if isinstance(error, VerificationError):
         remedy = "use a name from the certificate, or replace it"
         return CertificateRefused(f"its TLS certificate is not valid for this host name ({remedy})")
     words = _message(error)
     if "certificate verify failed" in words:
+        if out_of_date := why_chain_is_out_of_date(chain):
+            return CertificateRefused(out_of_date)
         remedy = (
             "to trust your own authority, give cloudctl --client or SSL_CERT_FILE, or set tls.ca in a node's config"
         )

@@ -8,6 +8,7 @@ Host names are not checked, because the acceptor cannot know the dialler's host 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeAlias
 
@@ -21,6 +22,8 @@ from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSS
 from twisted.protocols.tls import TLSMemoryBIOProtocol
 from zope.interface import implementer
 
+from minicloud.trust import EXPIRED, NOT_YET_VALID, why_out_of_date
+
 _Key: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
 
 RECORD_TYPES = (b"\x15", b"\x16")
@@ -32,7 +35,11 @@ ONLY_THEY_USE_TLS = f"it uses TLS between peers, and this node does not. {_SAME_
 _NOT_TLS = ("wrong version number", "packet length too long", "record layer failure", "http request")
 """What OpenSSL says of plain text."""
 
-_FLAWS = {9: "is not valid yet", 10: "has expired", 26: "lacks serverAuth or clientAuth in its extendedKeyUsage"}
+_FLAWS = {
+    NOT_YET_VALID: "is not valid yet",
+    EXPIRED: "has expired",
+    26: "lacks serverAuth or clientAuth in its extendedKeyUsage",
+}
 """By OpenSSL's ``X509_V_ERR_…``."""
 
 
@@ -141,8 +148,12 @@ def _read_key(path: str) -> _Key:
     return key
 
 
-def _as_openssl_says(connection: object, certificate: object, error: int, depth: int, is_good: int) -> bool:
+def _as_openssl_says(connection: object, certificate: crypto.X509, error: int, depth: int, is_good: int) -> bool:
     if is_good:
         return True
+    if error in (NOT_YET_VALID, EXPIRED):
+        with suppress(ValueError, x509.InvalidVersion):  # OpenSSL is the more lenient of the two parsers.
+            if reason := why_out_of_date(certificate.to_cryptography(), is_ca=depth > 0):
+                raise _Untrusted([("", "", reason)])
     flaw = _FLAWS.get(error, "is not signed by a CA in this node's tls.peer_ca")
     raise _Untrusted([("", "", f"its TLS certificate{', or its CA,' if depth and error in _FLAWS else ''} {flaw}")])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,6 +19,7 @@ from service_identity.cryptography import verify_certificate_hostname, verify_ce
 from minicloud.addresses import Address
 from minicloud.limits import CERTIFICATE_WARNING_S
 from minicloud.peer.tls import certificate_names
+from minicloud.trust import date_flaw
 
 _NO_CHECK_TIME = 0x200000
 """OpenSSL's ``X509_V_FLAG_NO_CHECK_TIME``."""
@@ -29,7 +30,15 @@ renew certificates do so by then."""
 
 _Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
+Flaw = str
+"""The kind of a flaw. Unlike its text, it has no date, so the flaws of two certificates can be compared."""
+
+EXPIRED: Flaw = "expired"
+NOT_VALID_YET: Flaw = "not valid yet"
+WRONG_NAME: Flaw = "wrong name"
+
 Usages = Mapping[str, x509.ObjectIdentifier]
+"""Extended key usages, by their names in messages."""
 
 FOR_HTTPS = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
 FOR_PEERS = FOR_HTTPS | {"clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
@@ -46,9 +55,14 @@ class CertificateExpiry:
     @classmethod
     def of(cls, certificates: Sequence[x509.Certificate]) -> CertificateExpiry:
         """Return when the first one expires, and when the first warning is due."""
-        spans = [(each.not_valid_before_utc.timestamp(), each.not_valid_after_utc.timestamp()) for each in certificates]
-        warnings = (end - min(CERTIFICATE_WARNING_S, (end - start) * WARNING_SHARE) for start, end in spans)
-        return cls(min(end for _, end in spans), min(warnings))
+        ends = []
+        warnings = []
+        for certificate in certificates:
+            end = certificate.not_valid_after_utc.timestamp()
+            lifetime_s = end - certificate.not_valid_before_utc.timestamp()
+            ends.append(end)
+            warnings.append(end - min(CERTIFICATE_WARNING_S, lifetime_s * WARNING_SHARE))
+        return cls(at=min(ends), warn_at=min(warnings))
 
 
 @frozen
@@ -80,25 +94,38 @@ class Chain:
         issuers = [each for each in self.authorities if any(_has_issued(each, own) for own in self.certificates)]
         return sorted(issuers, key=lambda each: each.not_valid_after_utc)[-1:]
 
-    def flaws(self, now: float, name: str, has_name: Callable[[x509.Certificate], bool], usages: Usages) -> set[str]:
-        """Return why others would reject the certificate at that Unix time. Each text follows "the certificate"."""
-        authority = self.authority_expiry
-        checks = {
-            "has expired": self.expiry.at < now,
-            "is not valid yet": self.certificates[0].not_valid_before_utc > datetime.fromtimestamp(now, UTC),
-            "is signed by a CA that has expired": authority is not None and authority.at < now,
-            "is not signed by a CA in the CA file": bool(self.authorities) and not self._is_trusted(),
-            f"does not name {name}": not has_name(self.certificates[0]),
-        }
-        own, *signers = *self.certificates, *self._issuer()
+    def flaws(
+        self, now: float, name: str, has_name: Callable[[x509.Certificate], bool], usages: Usages
+    ) -> dict[Flaw, str]:
+        """Return why others would reject the certificate at that Unix time. Each text follows the words "the certificate"."""
+        moment = datetime.fromtimestamp(now, UTC)
+        own = self.certificates[0]
+        found: dict[Flaw, str] = {}
+        for certificate in self.certificates:
+            if certificate.not_valid_after_utc < moment:
+                found.setdefault(EXPIRED, date_flaw(certificate, moment))
+        if moment < own.not_valid_before_utc:
+            found[NOT_VALID_YET] = date_flaw(own, moment)
+        for issuer in self._issuer():
+            if issuer.not_valid_after_utc < moment:
+                found["expired CA"] = f"is signed by a CA that {date_flaw(issuer, moment)}"
+        if self.authorities and not self._is_trusted():
+            found["unknown CA"] = "is not signed by a CA in the CA file"
+        if not has_name(own):
+            found[WRONG_NAME] = f"does not name {name}"
+        return found | {text: text for text in self._missing_usages(usages)}
+
+    def _missing_usages(self, usages: Usages) -> Iterator[str]:
+        own = self.certificates[0]
+        signers = [*self.certificates[1:], *self._issuer()]
         for word, usage in usages.items():
-            checks[f"lacks {word} in its extendedKeyUsage"] = not _allows(own, usage)
-            checks[f"is signed by a CA whose extendedKeyUsage lacks {word}"] = not all(
-                _allows(each, usage) for each in signers
-            )
+            if not _allows(own, usage):
+                yield f"lacks {word} in its extendedKeyUsage"
+            if not all(_allows(signer, usage) for signer in signers):
+                yield f"is signed by a CA whose extendedKeyUsage lacks {word}"
         key_usage = _extension(own, x509.KeyUsage)
-        checks["lacks digitalSignature in its keyUsage"] = key_usage is not None and not key_usage.digital_signature
-        return {flaw for flaw, applies in checks.items() if applies}
+        if key_usage is not None and not key_usage.digital_signature:
+            yield "lacks digitalSignature in its keyUsage"
 
     def _is_trusted(self) -> bool:
         store = crypto.X509Store()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from math import inf
@@ -26,8 +26,19 @@ from minicloud.config.secret_files import read_secrets
 from minicloud.errors import StartError
 from minicloud.peer.proofs import secret_from_token
 from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
-from minicloud.service.certificates import FOR_HTTPS, FOR_PEERS, CertificateExpiry, Chain, names_host, names_node
+from minicloud.service.certificates import (
+    FOR_HTTPS,
+    FOR_PEERS,
+    NOT_VALID_YET,
+    WRONG_NAME,
+    CertificateExpiry,
+    Chain,
+    Flaw,
+    names_host,
+    names_node,
+)
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
+from minicloud.trust import date_flaw, shown_date
 
 LOOK_INTERVAL_S = 0.5
 """Time between two looks at the files. A change takes effect within twice this time."""
@@ -92,6 +103,8 @@ class Credentials:
         """Called after a reload. ``https`` and ``peer_tls`` have been updated in place."""
         self._chains: dict[str, Chain] = {}
         """The certificates in use, by the prefix of their settings under ``tls``."""
+        self._lacks_own_address = False
+        """Whether the certificate for HTTPS does not name the host of ``advertise_addr``."""
         self._warned_at_s: dict[tuple[str, float], float] = {}
         self.expiries: dict[str, CertificateExpiry] = {}
         """When the certificates in use expire, by their setting under ``tls``."""
@@ -134,6 +147,19 @@ class Credentials:
     def failures(self) -> dict[str, bool]:
         """Return for each watched setting whether its files are bad, so that older contents are in use."""
         return {source.name: bool(source.problem) for source in self._sources}
+
+    def certificate_flaws(self) -> list[str]:
+        """Return a sentence for each reason why others refuse a certificate in use. For its expiry, see ``seconds_left``."""
+        now = datetime.fromtimestamp(self._wall_clock(), UTC)
+        sentences = []
+        if self._lacks_own_address:
+            host = self._settings.advertise_addr.host
+            sentences.append(f"The certificate in tls.cert does not name {host}, the host of advertise_addr.")
+        for prefix, chain in self._chains.items():
+            own = chain.certificates[0]
+            if now < own.not_valid_before_utc:
+                sentences.append(f"The certificate in tls.{prefix}cert {date_flaw(own, now)}.")
+        return sentences
 
     def start(self, on_changed: Callable[[], object]) -> None:
         """Begin to watch the files."""
@@ -187,7 +213,7 @@ class Credentials:
                     path=str(getattr(self._settings.tls, name)),
                     name=name,
                     expires="expires" if self._wall_clock() < expiry.at else "has expired",
-                    date=f"{datetime.fromtimestamp(expiry.at, UTC):%Y-%m-%d %H:%M} UTC",
+                    date=shown_date(datetime.fromtimestamp(expiry.at, UTC)),
                 )
 
     # Loading
@@ -238,15 +264,40 @@ class Credentials:
             _log.warn("cannot tell when the certificate in {path} expires: {error}", path=str(path), error=str(error))
             return
         usages = FOR_PEERS if prefix else FOR_HTTPS
-        if flaws := new.flaws(now, name, has_name, usages) - (old.flaws(now, name, has_name, usages) if old else set()):
-            problem = f"tls.{prefix}cert: the certificate in {path} {' and '.join(sorted(flaws))}"
-            if old is not None:
-                raise StartError(problem)
-            if prefix:
-                _log.warn("{problem}; other nodes may refuse it", problem=problem)
+        flaws = new.flaws(now, name, has_name, usages)
+        subject = f"tls.{prefix}cert: the certificate in {path}"
+        if old is None:
+            _warn_at_start(subject, flaws, is_for_peers=bool(prefix))
+        else:
+            tolerated = old.flaws(now, name, has_name, usages)
+            if added := [text for kind, text in flaws.items() if kind not in tolerated]:
+                raise StartError(f"{subject} {' and '.join(sorted(added))}")
+        if not prefix:
+            self._lacks_own_address = WRONG_NAME in flaws
         self._chains[prefix] = new
         expiries = self.expiries | {f"{prefix}cert": new.expiry, f"{prefix}ca": new.authority_expiry}
         self.expiries = {setting: at for setting, at in expiries.items() if at is not None}
+
+
+def _warn_at_start(subject: str, flaws: Mapping[Flaw, str], *, is_for_peers: bool) -> None:
+    """Log the flaws of a certificate with which the node starts.
+
+    For HTTPS, an unknown CA may be no flaw, because clients may trust other CAs than this node. The expiry has its own warning.
+    """
+    if is_for_peers:
+        if flaws:
+            texts = " and ".join(sorted(flaws.values()))
+            _log.warn("{subject} {flaws}; other nodes may refuse it", subject=subject, flaws=texts)
+        return
+    if WRONG_NAME in flaws:
+        _log.warn(
+            "{subject} {flaw}, the host of advertise_addr. Other nodes and clients refuse it at that address, so writes fail "
+            "while this node leads. Get a certificate for that host, as with cloudctl init --move or --renew",
+            subject=subject,
+            flaw=flaws[WRONG_NAME],
+        )
+    if NOT_VALID_YET in flaws:
+        _log.warn("{subject} {flaw}; check this machine's clock", subject=subject, flaw=flaws[NOT_VALID_YET])
 
 
 def _digest(path: Path) -> bytes | None:

@@ -20,11 +20,11 @@ _SIGNS_CERTIFICATES = x509.KeyUsage(False, False, False, False, False, True, Fal
 class Authority:
     """Signs certificates and writes them into a folder."""
 
-    def __init__(self, folder: Path, name: str = "ca") -> None:
+    def __init__(self, folder: Path, name: str = "ca", until: datetime.datetime = _END) -> None:
         self._folder = folder
         self._name = name
         self._key = ec.generate_private_key(ec.SECP256R1())
-        builder = self._builder(name, self._key).add_extension(x509.BasicConstraints(True, None), True)
+        builder = self._builder(name, self._key, until).add_extension(x509.BasicConstraints(True, None), True)
         self.file = self._write(f"{name}.pem", builder.add_extension(_SIGNS_CERTIFICATES, True))
 
     def issue(

@@ -1,6 +1,7 @@
 """Links over real sockets on this machine."""
 
 import random
+from datetime import UTC, datetime
 
 import pytest
 import pytest_twisted
@@ -259,7 +260,8 @@ async def test_with_tls_a_certificate_for_another_node_is_rejected(tmp_path):
     ("kind", "n1_says", "n2_says"),
     [
         ("another authority", "is not signed by a CA in this node's tls.peer_ca", "unknown ca"),
-        ("expired", "its TLS certificate has expired", "certificate expired"),
+        ("expired", "its TLS certificate has expired on 2021-01-01 00:00 UTC", "certificate expired"),
+        ("early", "is not valid yet, but only from 2099-01-01 00:00 UTC", "refuses this node's TLS certificate"),
         ("other usage", "lacks serverAuth or clientAuth", "refuses this node's TLS certificate"),
         ("nameless", "does not name n2", "does not name n2"),
         (
@@ -279,6 +281,9 @@ async def test_with_tls_invalid_or_missing_certificates_get_no_link_and_both_say
     tls = {
         "another authority": lambda: evolve(Authority(tmp_path, "another").peer_tls("n2"), ca_file=str(authority.file)),
         "expired": lambda: authority.peer_tls("n2", expired=True),
+        "early": lambda: PeerTls(
+            *map(str, (*authority.issue("n2", since=datetime(2099, 1, 1, tzinfo=UTC)), authority.file))
+        ),
         "other usage": lambda: PeerTls(*map(str, (*authority.issue("n2", extension=for_mail), authority.file))),
         "nameless": lambda: authority.peer_tls(),
         "plain": lambda: None,

@@ -112,7 +112,7 @@ class Certified(Watched):
 each_use = pytest.mark.parametrize("prefix", ["", "peer_"], ids=["HTTPS", "peers"])
 
 MISTAKES = {
-    "has expired": lambda node: node.authority.issue("node1", expired=True),
+    "has expired on 2021-01-01 00:00 UTC": lambda node: node.authority.issue("node1", expired=True),
     "does not name": lambda node: node.install(*node.authority.issue()),
     "is not signed by a CA": lambda node: node.install(*Authority(node.cert.parent, "other").issue("node1")),
     "private key": lambda node: shutil.copy(node.authority.issue("node2")[1], node.key),
@@ -180,6 +180,34 @@ def test_a_node_that_starts_with_a_flawed_peer_certificate_says_so(tmp_path: Pat
         Certified(tmp_path, "peer_", extension=x509.ExtendedKeyUsage([Usage.SERVER_AUTH]))
     (line,) = map(formatEvent, events)
     assert line.endswith("lacks clientAuth in its extendedKeyUsage; other nodes may refuse it")
+
+
+def test_a_certificate_without_the_advertised_host_is_reported_until_it_is_replaced(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("old.example")
+    tls = TlsSettings(cert=cert, key=key, ca=authority.file)
+    with capturedLogs() as events:
+        node = Watched(tls=tls, advertise_addr=Address("new.example", 9001))
+    (line,) = map(formatEvent, events)
+    (flaw,) = node.credentials.certificate_flaws()
+    for text in (line, flaw):
+        assert "does not name new.example, the host of advertise_addr" in text
+    for new, old in zip(authority.issue("new.example"), (cert, key), strict=True):
+        shutil.copy(new, old)
+    assert node.wait()[0].startswith("reloaded")
+    assert node.credentials.certificate_flaws() == []
+
+
+@each_use
+def test_a_certificate_that_is_not_valid_yet_is_reported_with_its_date_until_then(tmp_path: Path, prefix: str) -> None:
+    with capturedLogs() as events:
+        node = Certified(tmp_path, prefix, since=NOW + timedelta(days=1))
+    (line,) = map(formatEvent, events)
+    (flaw,) = node.credentials.certificate_flaws()
+    for text in (line, flaw):
+        assert "is not valid yet, but only from 2030-01-02 00:00 UTC" in text
+    node.wait(DAY_S, 1)
+    assert node.credentials.certificate_flaws() == []
 
 
 @each_use
