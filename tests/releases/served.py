@@ -1,6 +1,6 @@
 """Lists what a running cluster serves: routes with their parameters and fields, metrics, and the JSON of cloudctl.
 
-It knows the nodes only from outside, so it works for every release. As in ``declared``, additions leave each line true.
+It knows the nodes only from outside, so it works for the last release, too. As in ``declared``, additions leave each line true.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.cluster import NAMES, Cluster, Node, wait_for
+from tests.support.plain_http import Response
 from tests.support.processes import CLOUDCTL, run
+
+EVENTS = "GET /events?format=json"
 
 REQUESTS = (
     "PUT /kv/a/b?forward&timeout=5s",
@@ -31,9 +34,13 @@ REQUESTS = (
     "GET /raft/config",
     "GET /cluster/members",
     "GET /cluster/status",
-    "GET /events?format=json",
+    EVENTS,
     "GET /events?format=json&samples_after=0&news_after=0",
     "GET /dashboard",
+    "GET /history/a/b",
+    "GET /history?prefix=a/",
+    "GET /history-rules",
+    "GET /rights",
 )
 """Each is sent to the leader and to a follower."""
 
@@ -42,6 +49,10 @@ COMMANDS = (
     "get c",
     "list --values",
     "delete c",
+    "history c",
+    "undo c --yes",
+    "history-rule list",
+    "forget c",
     "status",
     "members",
     "bench put --duration 0.1 --connections 1 --keys 1",
@@ -69,21 +80,33 @@ def served(cluster: Cluster, **variables: str) -> set[str]:
     leader, follower = cluster.members[name], cluster.members[cluster.others(name)[0]]
     found = {*_described(leader), *_printed(leader, variables)}
     for role, node in (("leader", leader), ("follower", follower)):
-        wait_for(lambda node=node: _has_history(node), "/events has a sample, and a report of each member")
         found |= {f"{role} {promise}" for promise in (*_responses(node), *_metrics(node))}
     return found
 
 
-def _has_history(node: Node) -> bool:
-    document = node.json("/events?format=json")
-    sampled = all(document[name]["samples"] for name in ("rates", "member_rates") if name in document)
-    return sampled and all(each["reported"] for each in document["cluster"]["members"])
+def _full_events(node: Node) -> Response | None:
+    """Ask for ``/events``. Return the response if it has all its fields: a sample, and a full report of each member.
+
+    A node shows the last report that it got from each member. The leader's has no lags if it is from before its election.
+    """
+    response = node.ask(*EVENTS.split())
+    document = response.json()
+    is_sampled = all(document[name]["samples"] for name in ("rates", "member_rates") if name in document)
+    reports = [each["reported"] for each in document["cluster"]["members"]]
+    is_full = is_sampled and all(reports) and any(each["lag_entries"] for each in reports)
+    return response if is_full else None
+
+
+def _ask(node: Node, request: str) -> Response:
+    if request == EVENTS:
+        return wait_for(lambda: _full_events(node), "/events has all its fields")
+    return node.ask(*request.split())
 
 
 def _responses(node: Node) -> Iterator[str]:
     for request in REQUESTS:
-        response = node.ask(*request.split())
-        if response.status == 400:
+        response = _ask(node, request)
+        if response.status == 400:  # the release does not know a parameter
             continue
         yield f"{request}: status {response.status}"
         yield from (f"{request}: header {name}" for name in response.headers if _OWN_HEADER.fullmatch(name))

@@ -8,6 +8,7 @@ import pytest
 
 from minicloud.durations import parse_seconds
 from tests.releases.sources import KEPT, RELEASES
+from tests.releases.writing import ADMIN_TOKEN, history_of, with_token
 from tests.support.cluster import nodes_in
 from tests.support.processes import CLOUDCTL, run
 
@@ -16,6 +17,7 @@ from tests.support.processes import CLOUDCTL, run
 # In ``kept/format-6``, each has versions with notes, a rule, an undo, an apply, a Forget, owners and a replaced token.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
+WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
 
 
 def kept_keys(release):
@@ -24,7 +26,7 @@ def kept_keys(release):
 
 def assert_has_keys(node, release, *fields):
     """Compare these fields of all keys, and whether and when they expire. Without "lock", no lock may be left."""
-    found = node.succeed("GET", "/kv").json()["items"]
+    found = node.succeed("GET", "/kv?limit=1000").json()["items"]
     expected = [item for item in kept_keys(release) if "lock" in fields or not item.get("lock")]
     names = ("key", "value", "value_base64", *fields)
     assert [[item.get(name) for name in names] for item in found] == [
@@ -50,8 +52,8 @@ def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
         node = nodes.add("node1", bootstrap=True).start().wait_ready()
         assert_has_keys(node, release, "revision", "create_revision", "version", "lease", "flags", "lock")
         if release != "0.1":
-            for place in ("snapshot", "log"):
-                assert node.ask("POST", f"/kv/{place}/counter?add=5", Idempotency_Key=place).json()["value"] == 5
+            for part in ("snapshot", "log"):
+                assert node.ask("POST", f"/kv/{part}/counter?add=5", Idempotency_Key=part).json()["value"] == 5
         assert node.put("new", b"1") > max(item["revision"] for item in kept_keys(release))
         node.kill()
         node.start().wait_ready()
@@ -61,7 +63,39 @@ def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
         nodes.check_logs()
 
 
-def test_the_past_opens_whole(tmp_path):
+def assert_has_history(admin, kept):
+    """Compare the fields that the release showed. Later releases may add others."""
+    found = history_of(admin)
+    for name in ("versions", "forgotten", "rules"):
+        pairs = zip(found[name], kept[name], strict=True)
+        assert [{field: new[field] for field in old} for new, old in pairs] == kept[name]
+
+
+@pytest.mark.parametrize("release", WITH_HISTORY)
+def test_history_rules_and_replaced_tokens_open_whole_and_a_forget_is_finished(release, tmp_path):
+    kept = json.loads((KEPT / release / "history.json").read_text(encoding="ascii"))
+    with nodes_in(tmp_path) as nodes:
+        unpack(release, nodes)
+        node = nodes.add("node1", bootstrap=True, auth_token=ADMIN_TOKEN).start().wait_ready()
+        assert_has_history(with_token(node, ADMIN_TOKEN), kept)
+        node.kill()
+        node.start().wait_ready()
+        assert_has_history(with_token(node, ADMIN_TOKEN), kept)
+
+        assert list(kept["parts"]) == ["snapshot", "log"]
+        for part, written in kept["parts"].items():
+            assert with_token(node, written["old_token"]).ask("PUT", f"/kv/{part}/new").status == 401
+            app = with_token(node, written["new_token"])
+            assert app.ask("PUT", "/kv/outside").status == 403
+            app.succeed("PUT", f"/kv/{part}/new?lease={written['lease']}")
+            assert app.ask("GET", f"/kv/{part}/noted?at={written['revision']}").body == b"first"
+            app.succeed("POST", f"/undo?key={part}/deleted")
+            assert app.get(f"{part}/deleted") == b"1"
+        nodes.check_logs()
+
+
+@pytest.mark.thorough
+def test_the_history_of_format_6_opens_whole(tmp_path):
     kept = json.loads((KEPT / "format-6" / "past.json").read_text(encoding="ascii"))
     with nodes_in(tmp_path) as nodes:
         unpack("format-6", nodes)
@@ -69,11 +103,11 @@ def test_the_past_opens_whole(tmp_path):
         assert node.json("/history?prefix=&limit=1000&keys_only")["versions"] == kept["versions"]
         assert node.json("/history-rules")["rules"] == kept["rules"]
         assert [lease["owner"] for lease in node.json("/leases")["leases"]] == kept["owners"]
-        for place, revision in kept["revisions"].items():
-            assert node.ask("GET", f"/kv/{place}/noted?at={revision}").body == b"first"
-            assert node.ask("GET", f"/kv/{place}/off/key?at={revision}").status == 410
-            node.succeed("POST", f"/undo?key={place}/gone")
-            assert node.get(f"{place}/gone") == b"1"
+        for part, revision in kept["revisions"].items():
+            assert node.ask("GET", f"/kv/{part}/noted?at={revision}").body == b"first"
+            assert node.ask("GET", f"/kv/{part}/off/key?at={revision}").status == 410
+            node.succeed("POST", f"/undo?key={part}/gone")
+            assert node.get(f"{part}/gone") == b"1"
         assert list(kept["revisions"]) == ["snapshot", "log"]
 
 
@@ -83,20 +117,20 @@ def test_leases_queues_and_tokens_go_on_working(tmp_path):
         unpack("format-5", nodes)
         node = nodes.add("node1", bootstrap=True, auth_token="the-token-of-the-administrator").start().wait_ready()
         admin = partial(node.ask, Authorization="Bearer the-token-of-the-administrator")
-        for place, token in tokens.items():
+        for part, token in tokens.items():
             app = partial(node.ask, Authorization=f"Bearer {token}")
-            assert [app("PUT", f"/kv/{key}").status for key in (f"{place}/new", "outside")] == [200, 403]
+            assert [app("PUT", f"/kv/{key}").status for key in (f"{part}/new", "outside")] == [200, 403]
             session = admin("PUT", "/v1/session/create").json()["ID"]
             taken = [
-                admin("PUT", f"/v1/kv/{place}/{key}?acquire={session}").json() for key in ("held", "delayed", "new")
+                admin("PUT", f"/v1/kv/{part}/{key}?acquire={session}").json() for key in ("held", "delayed", "new")
             ]
             assert taken == [False, False, True]
-            lease = node.json(f"/kv/{place}/leased?format=json")["lease"]
+            lease = node.json(f"/kv/{part}/leased?format=json")["lease"]
             assert admin("DELETE", f"/leases/{lease}").json()["key_count"] == 1
-            resume = f"/locks/{place}/queued?ttl=1h&mode=resume&wait=0&ticket="
+            resume = f"/locks/{part}/queued?ttl=1h&mode=resume&wait=0&ticket="
             queued = [admin("POST", resume + ticket).json()["queued"] for ticket in ("first", "left", "second")]
             assert queued == [True, False, True]
-            assert admin("DELETE", f"/locks/{place}/queued?ticket=holder").json()["deleted"]
+            assert admin("DELETE", f"/locks/{part}/queued?ticket=holder").json()["deleted"]
         assert list(tokens) == ["snapshot", "log"]
 
 
