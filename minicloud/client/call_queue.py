@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from minicloud.client.errors import Unavailable
-from minicloud.clock import monotonic
 
 CALLS_AT_ONCE = 64
 """Calls that are in progress at the same time, each on its own connection. More would not make one Python process faster, and would use
@@ -32,7 +31,8 @@ class CallQueue:
     calls fail within their timeout from then on.
     """
 
-    def __init__(self, at_once: int) -> None:
+    def __init__(self, at_once: int, now: Callable[[], float]) -> None:
+        self._now = now
         self._free = at_once
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._responded_at = 0.0
@@ -47,16 +47,16 @@ class CallQueue:
             timeout_s = await self._wait(timeout_s)
         try:
             result = await call(request, timeout_s)
-            self._responded_at = monotonic()
+            self._responded_at = self._now()
             return result
         finally:
             self._pass_on()
 
     async def _wait(self, timeout_s: float) -> float:
-        queued_at = monotonic()
+        queued_at = self._now()
 
         def left_s() -> float:
-            return max(queued_at, self._responded_at) + timeout_s - monotonic()
+            return max(queued_at, self._responded_at) + timeout_s - self._now()
 
         turn = asyncio.get_running_loop().create_future()
         self._waiting.append(turn)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
-from secrets import token_hex
 from typing import BinaryIO, Final
 from urllib.parse import quote
 
@@ -14,7 +13,6 @@ from attrs import define, evolve, fields, frozen
 from minicloud import __version__
 from minicloud.client.arguments import Duration, duration_text, value_bytes
 from minicloud.client.errors import ClientError
-from minicloud.client.series import Series
 
 MAX_RESPONSE_BYTES = 50 * 1024 * 1024
 """Maximum size of a response. A value can have up to 8 MiB. JSON needs six bytes per control character, so the value can grow to 48 MiB."""
@@ -27,11 +25,11 @@ PIECE_BYTES = 64 * 1024
 
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 
+NEXT_IN_SERIES: Final = ""
+"""Stands for the Idempotency-Key of a write until the router has chosen one."""
+
 STREAM_SILENCE_S = 10.0
 """Seconds without data before the client closes a stream. Nodes send a heartbeat every 2 s, unless they have lost their leader."""
-
-_ID_BYTES = 16
-"""Size of a random Idempotency-Key. A UUID has the same size, so collisions are just as unlikely."""
 
 JSON_HEADERS = (("Content-Type", "application/json"),)
 
@@ -101,8 +99,9 @@ class ClientRequest:
     """Whether a write can be repeated without an Idempotency-Key, such as the renewal of a lease."""
     queues: bool = False
     """Whether the request waits in the queue of a lock."""
-    is_sent_again: bool = False
-    """Whether a later call may repeat the request to learn its outcome. Its Idempotency-Key then stays out of any series."""
+    idempotency_key: str | None = None
+    """The value of that header. The router replaces NEXT_IN_SERIES by a key. Give a key of your own only if a later call may repeat the
+    request to learn its outcome."""
 
     @property
     def stays_open(self) -> bool:
@@ -117,26 +116,27 @@ class ClientRequest:
     @property
     def has_idempotency_key(self) -> bool:
         """Whether the request has that header."""
-        return IDEMPOTENCY_KEY in dict(self.headers)
+        return self.idempotency_key is not None
 
     def with_query(self, parameter: str) -> ClientRequest:
         """Return the request with another query parameter, which must be percent-encoded."""
         target = f"{self.target}{'&' if '?' in self.target else '?'}{parameter}"
         return ClientRequest(self.method, target, *_after_target(self))
 
-    def in_series(self, series: Series) -> ClientRequest:
-        """Return a copy whose Idempotency-Key is the next of a series."""
-        headers = [(name, series.next_key(text) if name == IDEMPOTENCY_KEY else text) for name, text in self.headers]
-        return ClientRequest(self.method, self.target, tuple(headers), *_after_target(self)[1:])
-
-    def without_idempotency_key(self) -> ClientRequest:
-        """Return a copy without the Idempotency-Key header, for older nodes that do not support it."""
-        return evolve(self, headers=tuple(header for header in self.headers if header[0] != IDEMPOTENCY_KEY))
+    def with_idempotency_key(self, key: str | None) -> ClientRequest:
+        """Return a copy with another Idempotency-Key. None leaves the header out."""
+        changed = ClientRequest(self.method, self.target, *_after_target(self))
+        changed.idempotency_key = key
+        return changed
 
     def all_headers(self, token: str) -> list[tuple[str, str]]:
         """Return the headers to send. ``token`` may be empty."""
         headers = [_USER_AGENT, *self.headers]
-        return [*headers, ("Authorization", f"Bearer {token}")] if token else headers
+        if self.idempotency_key is not None:
+            headers.append((IDEMPOTENCY_KEY, self.idempotency_key))
+        if token:
+            headers.append(("Authorization", f"Bearer {token}"))
+        return headers
 
 
 _after_target = attrgetter(*(each.name for each in fields(ClientRequest)[2:]))
@@ -147,9 +147,17 @@ def write_request(
     method: str, target: str, headers: tuple[tuple[str, str], ...] = (), body: bytes | None = None, delay_s: float = 0.0
 ) -> ClientRequest:
     """Return a write that nodes apply only once, so that it can be retried if its outcome is unknown."""
-    with_id = (*headers, (IDEMPOTENCY_KEY, token_hex(_ID_BYTES)))
     upload_s = len(body or b"") / SLOWEST_UPLOAD
-    return ClientRequest(method, target, with_id, body, writes=True, waits=True, delay_s=delay_s + upload_s)
+    return ClientRequest(
+        method,
+        target,
+        headers,
+        body,
+        writes=True,
+        waits=True,
+        delay_s=delay_s + upload_s,
+        idempotency_key=NEXT_IN_SERIES,
+    )
 
 
 def put_request(
@@ -169,7 +177,8 @@ def put_request(
 def lock_request(method: str, key: str, parameters: Mapping[str, str], value: bytes | None) -> ClientRequest:
     """Return a request to the queue of a lock. The ticket among the ``parameters`` makes it safe to repeat."""
     request = write_request(method, key_path(key, "/locks/") + query(parameters), body=value)
-    return evolve(request, headers=() if value is None else (_BINARY,), is_idempotent=True, needs="0.3")
+    headers = () if value is None else (_BINARY,)
+    return evolve(request, headers=headers, idempotency_key=None, is_idempotent=True, needs="0.3")
 
 
 def create_lease_request(ttl: Duration, name: str) -> ClientRequest:

@@ -10,8 +10,9 @@ import httpx
 import pytest
 
 from minicloud import AsyncClient, Client
-from minicloud.client import ClientClosed, Compacted, Unavailable, call_queue
+from minicloud.client import ClientClosed, Compacted, Unavailable
 from minicloud.client.call_queue import HTTPX_CALLS_AT_ONCE
+from minicloud.client.runtime import Runtime
 from tests.support.cluster import TIMEOUT_S, nodes_in, wait_for
 
 WATCHES = 140
@@ -40,7 +41,7 @@ def written(request):
 # Calls that wait for their turn
 
 
-def test_a_burst_finishes_although_it_takes_longer_than_the_timeout(monkeypatch):
+def test_a_burst_finishes_although_it_takes_longer_than_the_timeout():
     now, running, most = 0.0, 0, 0
 
     async def respond(request):
@@ -52,10 +53,10 @@ def test_a_burst_finishes_although_it_takes_longer_than_the_timeout(monkeypatch)
         return written(request)
 
     async def burst():
-        async with AsyncClient(transport=httpx.MockTransport(respond), timeout_s=TIMEOUT_S) as kv:
+        runtime = Runtime(now=lambda: now * TIMEOUT_S / 50)  # The burst takes six timeouts.
+        async with AsyncClient(transport=httpx.MockTransport(respond), timeout_s=TIMEOUT_S, runtime=runtime) as kv:
             return await asyncio.gather(*(kv.put(f"k{number}", b"v") for number in range(300)))
 
-    monkeypatch.setattr(call_queue, "monotonic", lambda: now)
     assert len(asyncio.run(burst())) == now == 300
     assert most == HTTPX_CALLS_AT_ONCE
 

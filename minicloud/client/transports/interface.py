@@ -9,15 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeAlias, TypeVar, runtime_checkable
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import ClientRequest
+from minicloud.client.runtime import Runtime
+from minicloud.client.transports.lookups import Resolver
 
 _Result = TypeVar("_Result")
-
-Resolver: TypeAlias = Callable[[str, Callable[[list[str] | OSError], None]], None]
-"""Begins the lookup of a host name, and calls the function with the addresses or the error."""
 
 
 class NodeResponse(Protocol):
@@ -66,16 +65,17 @@ class Signal:
     """Wakes those who wait for a condition. See :meth:`Transport.wait`. It has no lock that a forked process could inherit."""
 
     def __init__(self) -> None:
-        self._waiting: set[Callable[[], object]] = set()
+        self._waiting: dict[Callable[[], object], None] = {}
+        """A set that keeps its order, so that a simulation can be replayed."""
 
     @contextmanager
     def calling(self, wake: Callable[[], object]) -> Iterator[None]:
         """Call ``wake`` for each ``notify`` during the block."""
-        self._waiting.add(wake)
+        self._waiting[wake] = None
         try:
             yield
         finally:
-            self._waiting.discard(wake)
+            self._waiting.pop(wake, None)
 
     def notify(self) -> None:
         """Say that the condition may have changed."""
@@ -85,6 +85,10 @@ class Signal:
 
 class Transport(Protocol):
     """Network access, a clock, and work in the background."""
+
+    @property
+    def runtime(self) -> Runtime:
+        """The source of randomness, among others."""
 
     @property
     def resolver(self) -> Resolver | None:

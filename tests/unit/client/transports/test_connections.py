@@ -20,8 +20,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 
 from minicloud.client import AsyncClient, Client, OutcomeUnknown, TwistedClient, Unavailable
-from minicloud.client.transports import base as base_transport
-from minicloud.client.transports import pooled as pooled_transport
+from minicloud.client.runtime import THIS_PROCESS, Runtime
 from minicloud.clock import monotonic
 from tests.support.certificates import Authority
 
@@ -263,14 +262,14 @@ async def test_an_http_write_to_an_https_server_has_an_unknown_outcome(
     assert page.client_ports == []
 
 
-def _put(server: str, value: bytes) -> None:
-    with Client(server, timeout_s=1.0) as client:
+def _put(server: str, value: bytes, runtime: Runtime = THIS_PROCESS) -> None:
+    with Client(server, timeout_s=1.0, runtime=runtime) as client:
         client.put("k", value)
 
 
-def _put_async(server: str, value: bytes) -> None:
+def _put_async(server: str, value: bytes, runtime: Runtime = THIS_PROCESS) -> None:
     async def put() -> None:
-        async with AsyncClient(server, timeout_s=1.0) as client:
+        async with AsyncClient(server, timeout_s=1.0, runtime=runtime) as client:
             await client.put("k", value)
 
     asyncio.run(put())
@@ -313,11 +312,10 @@ def test_a_request_is_not_sent_after_a_pause_that_was_longer_than_its_timeout(
 
     real_connect = socket.socket.connect
     monkeypatch.setattr(socket.socket, "connect", connect)
-    for module in (base_transport, pooled_transport):
-        monkeypatch.setattr(module, "monotonic", lambda: monotonic() + slept_s)
+    runtime = Runtime(now=lambda: monotonic() + slept_s)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         with pytest.raises(Unavailable):
-            put(f"http://127.0.0.1:{listening.getsockname()[1]}", b"v")
+            put(f"http://127.0.0.1:{listening.getsockname()[1]}", b"v", runtime=runtime)
         connection, _ = listening.accept()
         with connection, suppress(ConnectionResetError):
             assert connection.recv(1) == b""

@@ -11,8 +11,8 @@ from attrs import define, field
 
 from minicloud import AsyncClient, Client
 from minicloud.client import ClientError, InvalidResponse, OutcomeUnknown, PutResult, Unavailable
+from minicloud.client.runtime import Runtime
 from minicloud.client.transports import base as base_transport
-from minicloud.client.transports import with_httpx as httpx_transport
 
 
 @define
@@ -37,8 +37,8 @@ Put = Callable[..., PutResult]
 def put(request: pytest.FixtureRequest) -> Put:
     """Write a key to a scripted server."""
 
-    def put(server: Server) -> PutResult:
-        options: Any = {"timeout_s": 5.0, "transport": httpx.MockTransport(server)}
+    def put(server: Server, **more: Any) -> PutResult:
+        options: Any = {"timeout_s": 5.0, "transport": httpx.MockTransport(server), **more}
         if request.param is Client:
             with Client("a:9001", **options) as kv:
                 return kv.put("k", b"v")
@@ -52,15 +52,11 @@ def put(request: pytest.FixtureRequest) -> Put:
     return put
 
 
-@pytest.fixture
-def _clock(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A clock that is a second later each time the client looks at it, so that a pause of this process changes nothing."""
-    clock = count(1.0)
-    for module in (base_transport, httpx_transport):
-        monkeypatch.setattr(module, "monotonic", clock.__next__)
+def ticking() -> Runtime:
+    """Return a runtime that is a second later each time the client looks at its clock, so that a pause of this process changes nothing."""
+    return Runtime(now=count(1.0).__next__)
 
 
-@pytest.mark.usefixtures("_clock")
 @pytest.mark.parametrize(
     ("error", "raised", "reason"),
     [
@@ -76,7 +72,7 @@ def test_only_a_request_that_was_sent_has_an_unknown_outcome(
     put: Put, error: Exception, raised: type[ClientError], reason: str
 ) -> None:
     with pytest.raises(raised, match=f"http://a:9001: {reason}"):
-        put(Server([error]))
+        put(Server([error]), runtime=ticking())
 
 
 def test_a_write_is_repeated_with_its_idempotency_key(put: Put) -> None:
@@ -99,10 +95,9 @@ class Endless(httpx.SyncByteStream, httpx.AsyncByteStream):
             yield b"x" * 100
 
 
-@pytest.mark.usefixtures("_clock")
 def test_a_response_must_be_complete_before_the_timeout(put: Put) -> None:
     with pytest.raises(OutcomeUnknown, match="not complete before the timeout"):
-        put(Server([httpx.Response(200, stream=Endless())]))
+        put(Server([httpx.Response(200, stream=Endless())]), runtime=ticking())
 
 
 def test_a_response_that_is_too_long_is_not_read(put: Put, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,8 +26,8 @@ from minicloud.client import (
     Unavailable,
 )
 from minicloud.client.requests import ClientRequest
+from minicloud.client.runtime import Runtime
 from minicloud.client.transports import base as base_transport
-from minicloud.client.transports import pooled as pooled_transport
 from minicloud.client.transports.interface import run
 from minicloud.client.transports.with_asyncio import AsyncioTransport
 from minicloud.client.transports.with_sockets import SocketTransport
@@ -187,12 +187,10 @@ def test_a_connection_that_the_server_has_closed_gets_no_request(serve: Serve, t
     assert send(transport, server).body == b"value"
 
 
-def test_a_connection_that_the_server_may_close_soon_gets_no_request(
-    serve: Serve, transport: SocketTransport, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_connection_that_the_server_may_close_soon_gets_no_request(serve: Serve, transport: SocketTransport) -> None:
     server = serve(OK, OK)
     send(transport, server)
-    monkeypatch.setattr(pooled_transport, "monotonic", lambda: monotonic() + IDLE_CONNECTION_S + 0.1)
+    transport.runtime = Runtime(now=lambda: monotonic() + IDLE_CONNECTION_S + 0.1)
     assert (send(transport, server).body, server.connections) == (b"value", 2)
 
 

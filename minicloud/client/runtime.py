@@ -1,0 +1,38 @@
+"""What a client takes from its process: the time, randomness, and the lookup of names.
+
+The simulator gives each of its programs a runtime of its own, so that a seed replays what their clients do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random, SystemRandom
+
+from attrs import field, frozen
+
+from minicloud.client.series import IdleSeries
+from minicloud.client.transports.lookups import Resolver, resolve_in_thread
+from minicloud.clock import monotonic
+
+ID_BYTES = 16
+"""Size of a random id. A UUID has the same size, so collisions are just as unlikely."""
+
+
+@frozen(eq=False)
+class Runtime:
+    """The defaults are those of a real process. ``TwistedClient`` takes the time and the lookups from its reactor instead."""
+
+    now: Callable[[], float] = monotonic
+    """Returns a monotonic time in seconds."""
+    random: Random = field(factory=SystemRandom)
+    """Makes ids, and varies pauses. The default has no state, so copies of a process get different numbers."""
+    resolver: Resolver = resolve_in_thread
+    idle_series: IdleSeries = field(factory=IdleSeries, init=False)
+    """Shared by all clients of the runtime, however short their life."""
+
+    def new_id(self) -> str:
+        """Return a random id, in hexadecimal digits."""
+        return self.random.randbytes(ID_BYTES).hex()
+
+
+THIS_PROCESS = Runtime()
