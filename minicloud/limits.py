@@ -44,3 +44,9 @@ def is_token(text: str) -> bool:
 
 MAX_NOTE_CHARACTERS = 256
 """Longest note. It says why, in a line or two."""
+
+MAX_APPLY_KEYS = 100_000
+"""Limit on the keys that one apply compares: those that it is given, and those under its prefix."""
+
+MAX_APPLY_BYTES = 16 * 1024 * 1024
+"""Longest body of ``POST /apply``. It has room for the largest change that one log entry can hold, in base64."""

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any
 
 from attrs import define, field, frozen
+
+from minicloud.client.results import LeftOutKey
 
 
 @frozen
@@ -87,7 +90,27 @@ class NotFound(ErrorResponse, KeyError):
         return str(self.problem) if self.key is None else f"{self.key!r}: {self.problem}"
 
 
-class Conflict(ErrorResponse):
+class _NamesKeys(ErrorResponse):
+    """An error with which an undo names the keys that are in its way."""
+
+    @property
+    def keys(self) -> tuple[LeftOutKey, ...]:
+        """The first 1,000 keys that an undo cannot take back. Empty for other calls."""
+        return LeftOutKey.listed_in(self.problem.document, "keys")
+
+    @property
+    def key_count(self) -> int:
+        """The number of all such keys."""
+        count = self.problem.document.get("key_count")
+        return count if isinstance(count, int) else 0
+
+    @property
+    def partial_helps(self) -> bool:
+        """Whether the same undo with ``partial`` would take back other keys."""
+        return self.problem.document.get("partial_helps") is True
+
+
+class Conflict(_NamesKeys):
     """409: the current state does not allow the request. Examples: ``add`` on a value that is not a number, an unsafe membership change."""
 
 
@@ -109,8 +132,22 @@ class Compacted(ErrorResponse):
     """410: the cluster no longer has all changes since the given revision. Read the keys again, and start a new watch."""
 
 
-class NotKept(ErrorResponse):
+class NotKept(_NamesKeys):
     """410: the history no longer has the state at that moment, or never had it."""
+
+    @property
+    def known_since(self) -> int | None:
+        """The earliest revision at which the state is known; None if the node names none."""
+        revision = self.problem.document.get("known_since")
+        return revision if isinstance(revision, int) else None
+
+    @property
+    def known_since_time(self) -> datetime | None:
+        """The time of ``known_since``; None if it is unknown."""
+        try:
+            return datetime.fromisoformat(self.problem.document["known_since_time"])
+        except (KeyError, TypeError, ValueError):
+            return None
 
 
 class StoreFull(ErrorResponse):

@@ -37,6 +37,20 @@ class DeletePrefixResult:
     revision: int
     deleted: int
     """Number of deleted keys."""
+    revisions: tuple[int, ...] = field(default=(), eq=False)
+    """Each revision that has deleted keys; many keys take several. Pass them to ``undo``. Empty if the node is too old to tell."""
+
+
+@frozen
+class ImportResult:
+    """A successful import."""
+
+    written: int
+    """Number of keys."""
+    revision: int
+    """That of the last write."""
+    revisions: tuple[int, ...] = ()
+    """Each revision that has written keys. Pass them to ``undo``. Empty if a member is too old to tell."""
 
 
 @frozen
@@ -209,6 +223,24 @@ class KeyVersion:
     """None unless ``kind`` is ``put``."""
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
+    previous_kind: Literal["put", "absent", "unknown"] | None = None
+    """What this version has replaced. None unless ``previous`` was asked for."""
+    previous_value: bytes | None = None
+    """None unless ``previous_kind`` is ``put``."""
+    keys_in_revision: int | None = field(default=None, eq=False)
+    """How many permanent keys the revision has changed; None if that is unknown."""
+
+
+@frozen
+class HistoryGap:
+    """A key that has lost versions."""
+
+    key: str
+    kind: Literal["older", "repeats"]
+    """``older``: the versions before ``revision`` are gone. ``repeats``: only versions are gone that changed nothing."""
+    revision: int
+    time: datetime | None
+    """The time of ``revision``; None if it is unknown."""
 
 
 @frozen
@@ -222,6 +254,12 @@ class HistoryPage:
     """Empty on the last page."""
     complete_since: int = 0
     """Of the keys that were deleted up to this revision, some may be missing."""
+    keeps_history: bool = True
+    """False if the cluster has no history rule. Only current values are listed then."""
+    gaps: tuple[HistoryGap, ...] = ()
+    """Only on the first page: the first 100 keys that have lost versions in the span that was asked for."""
+    gap_count: int = 0
+    """Only on the first page: the number of all such keys."""
 
 
 @frozen
@@ -233,6 +271,33 @@ class KeyChange:
     """``add``, ``change`` or ``delete``."""
     value: bytes | None
     previous_value: bytes | None
+    omitted: bool = False
+    """Whether the values are left out because they are too many."""
+
+
+@frozen
+class LeftOutKey:
+    """A key that an undo cannot take back."""
+
+    key: str
+    reason: str
+    """``changed`` since, ``unknown`` to the history, ``expires``, or ``held``."""
+    revision: int | None = None
+    """That of the change that is in the way; None if there is none, or if it is unknown."""
+    by: str | None = None
+    """The author of that change."""
+
+    @classmethod
+    def listed_in(cls, document: Mapping[str, Any], name: str) -> tuple[LeftOutKey, ...]:
+        """Return the keys in a field of a response. There are none if the field is missing."""
+        listed = document.get(name)
+        if not isinstance(listed, list):
+            return ()
+        return tuple(
+            cls(str(each.get("key")), str(each.get("reason")), each.get("revision"), each.get("by"))
+            for each in listed
+            if isinstance(each, dict)
+        )
 
 
 @frozen
@@ -250,10 +315,48 @@ class RewriteResult:
     """Keys that an undo leaves alone, because they now expire or are held."""
     document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
     """The JSON object from the response."""
+    left_out: tuple[LeftOutKey, ...] = ()
+    """With ``partial``: the first 1,000 keys that are not taken back."""
+    left_out_count: int = 0
+    """The number of all such keys."""
+    unknown_revisions: tuple[int, ...] = ()
+    """With ``partial``: the revisions of which the history lacks changes."""
+    incomplete: bool = False
+    """With ``partial``: whether there may be further keys, of which the history does not even have the names."""
+    revisions: tuple[int, ...] = field(default=(), eq=False)
+    """Each revision that this call has written. A large undo takes several."""
 
     def __bool__(self) -> bool:
         """Return whether any key changes."""
         return bool(self.written or self.deleted)
+
+
+@frozen
+class SetAsideFolder:
+    """A folder into which a node has moved its damaged files before it rebuilt itself."""
+
+    node_id: str
+    path: str
+    """On that node's machine."""
+
+
+@frozen
+class ForgetResult:
+    """What ``forget`` has removed, and where the values may still be. A count is None if the node is too old to tell."""
+
+    revision: int
+    removed_versions: int | None
+    removed_notes: int | None
+    current_keys: int | None
+    """How many of the keys still have a current value."""
+    keys_below: int = 0
+    """If one key was named: how many other keys begin with it, up to 1,000. Perhaps a prefix was meant."""
+    set_aside: tuple[SetAsideFolder, ...] = ()
+    """These folders may still have the values. Delete them by hand."""
+    unreached: tuple[str, ...] = ()
+    """The members that could not be asked for such folders."""
+    document: Mapping[str, Any] = field(factory=dict, eq=False, repr=False)
+    """The JSON object from the response."""
 
 
 @frozen

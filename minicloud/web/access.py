@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import hmac
 import re
-import secrets
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from hashlib import sha256
 
 from minicloud.addresses import ip_version
@@ -42,9 +41,9 @@ _SECRET_BYTES = 32
 """With this much randomness, a secret cannot be guessed from its hash. So the hash needs no salt, and may be fast."""
 
 
-def new_secret() -> str:
-    """Return the secret for a new token."""
-    return _SECRET_MARK.decode("ascii") + secrets.token_hex(_SECRET_BYTES)
+def new_secret(token_hex: Callable[[int], str]) -> str:
+    """Return the secret for a new token. ``token_hex``: see ``Instruments``."""
+    return _SECRET_MARK.decode("ascii") + token_hex(_SECRET_BYTES)
 
 
 def digest_of(secret: bytes) -> bytes:

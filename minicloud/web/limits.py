@@ -83,9 +83,6 @@ MAX_CLOCK_SKEW_S = 5.0
 MAX_SHOWN_GROUPS = 20
 """How many groups ``GET /history-rules`` lists."""
 
-MAX_APPLY_BYTES = 16 * 1024 * 1024
-"""Longest body of ``POST /apply``. It has room for one full Rewrite in base64."""
-
 # Imports
 
 MAX_IMPORTS = 8

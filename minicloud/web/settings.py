@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import secrets
 import time
 from collections.abc import Callable
-from secrets import token_hex
 from typing import Any, ParamSpec
 
 import msgspec
@@ -91,4 +91,6 @@ class Instruments:
     debug: Callable[[], DebugDocument] = DebugDocument
     wall_clock: Callable[[], float] = time.time
     """The time shown in the Date header and in events. It is not used for durations."""
-    request_id_prefix: str = Factory(lambda: token_hex(4))
+    request_id_prefix: str = Factory(lambda: secrets.token_hex(4))
+    token_hex: Callable[[int], str] = secrets.token_hex
+    """Returns so many random bytes in hexadecimal, for secrets, tickets and ids. A simulation passes its own, so that a seed replays."""

@@ -1,0 +1,40 @@
+"""A list of revisions as text, such as ``7-9,12``. It names what a large delete or import has written, so that an undo can take it back."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+MAX_REVISIONS = 500
+"""Limit on the revisions in one list. So many fit into a query string, even if no two are neighbours."""
+
+PATTERN = r"[1-9][0-9]{0,17}(?:-[1-9][0-9]{0,17})?(?:,[1-9][0-9]{0,17}(?:-[1-9][0-9]{0,17})?)*"
+
+
+def format_revisions(revisions: Iterable[int]) -> str:
+    """Return the revisions in ascending order. Neighbours are joined into a range."""
+    runs: list[list[int]] = []
+    for revision in sorted(set(revisions)):
+        if runs and runs[-1][-1] == revision - 1:
+            runs[-1].append(revision)
+        else:
+            runs.append([revision])
+    return ",".join(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}" for run in runs)
+
+
+def parse_revisions(text: str) -> tuple[int, ...]:
+    """Return the revisions of a list in ascending order, each once. Raises ValueError."""
+    if not re.fullmatch(PATTERN, text):
+        raise ValueError(f"expected revisions such as 42 or 7-9,12, not {text!r}")
+    revisions: set[int] = set()
+    for part in text.split(","):
+        first_text, _, last_text = part.partition("-")
+        first = int(first_text)
+        last = int(last_text or first_text)
+        if last < first:
+            raise ValueError(f"the range {part} ends before it begins")
+        # A huge range is cut short, because one more than the limit is enough to refuse it.
+        revisions.update(range(first, last + 1)[: MAX_REVISIONS + 1])
+        if len(revisions) > MAX_REVISIONS:
+            raise ValueError(f"expected at most {MAX_REVISIONS} revisions; take them back in parts, the newest first")
+    return tuple(sorted(revisions))
