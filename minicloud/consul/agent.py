@@ -38,12 +38,21 @@ def peers(api: ConsulApi, request: KvRequest[ReadQuery]) -> Response:
 @route("GET", "/v1/agent/self", Access.READER, begin=parse_read, rights=any_token)
 def agent(api: ConsulApi, request: KvRequest[ReadQuery]) -> Response:
     """Describe this node. ``consul lock`` and ``consul watch`` need its name, Patroni the shortest TTL, and Nomad the version."""
-    node, status = api.node, api.node.status()
-    name, leader, own = node.node_id, node.leader, status.configuration.get(node.node_id)
+    node = api.node
+    name = node.node_id
+    leader = node.leader
+    own = node.status().configuration.get(name)
     host, _, port = (api.site.settings.advertise_addr if own is None else own.raft_addr).rpartition(":")
-    config = {"Datacenter": DATACENTER, "NodeName": name, "Server": True, "SessionTTLMin": MIN_TTL_NS}
-    config |= {"NodeID": str(uuid5(NAMESPACE_OID, f"{node.cluster_id}/{name}")), "PrimaryDatacenter": DATACENTER}
-    config |= {"Version": CONSUL_VERSION, "Revision": f"minicloud-{__version__}"}
+    config = {
+        "Datacenter": DATACENTER,
+        "NodeName": name,
+        "Server": True,
+        "SessionTTLMin": MIN_TTL_NS,
+        "NodeID": str(uuid5(NAMESPACE_OID, f"{node.cluster_id}/{name}")),
+        "PrimaryDatacenter": DATACENTER,
+        "Version": CONSUL_VERSION,
+        "Revision": f"minicloud-{__version__}",
+    }
     tags = {"dc": DATACENTER, "role": "consul", "segment": ""}
     is_leader = leader is not None and leader.node_id == name
     statistics = {"server": "true", "leader": str(is_leader).lower(), "known_datacenters": "1"}

@@ -1,4 +1,4 @@
-"""What all routes under ``/v1/`` share: their Klein app, the places of the token, and the form of errors."""
+"""What all routes under ``/v1/`` share: their Klein app, where a client may put its token, and the form of errors."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ _NO_TOKEN = (
     "Permission denied: this needs a token of this cluster. Set CONSUL_HTTP_TOKEN, or send the header X-Consul-Token."
 )
 
-_NAMESPACE, _PARTITION = b"x-consul-namespace", b"x-consul-partition"
+_NAMESPACE = b"x-consul-namespace"
+_PARTITION = b"x-consul-partition"
 
 _VISIBLE = re.compile(rb"[!-~]*")
 
@@ -62,10 +63,13 @@ class ConsulApi:
         Raises Problem (400) if a header names a namespace or a partition.
         """
         headers = request.headers
-        target, token = request.target, headers.get(b"x-consul-token")
+        target = request.target
+        token = headers.get(b"x-consul-token")
         if b"?" in target and (b"token" in target or b"%" in target):
             request.target, in_query = _without_token(target)
-            token = in_query or token
+            if in_query:
+                token = in_query
+                request.query_with_token = target.partition(b"?")[2]
         if token:
             request.headers = {**headers, b"authorization": b"Bearer " + token}
         if _NAMESPACE in headers or _PARTITION in headers:
@@ -73,15 +77,19 @@ class ConsulApi:
 
     def failed(self, request: KvRequest, problem: Problem) -> Response:
         """Return a problem as plain text. Clients look for Consul's words in some of them."""
-        status, text, lines = problem.status, problem.detail, problem.header_lines
+        status = problem.status
+        text = problem.detail
+        lines = problem.header_lines
         if problem.code == Code.UNKNOWN_PATH:
-            status, text = 501 if _CONSULS_OWN.match(request.target) else 404, self._not_served(request)
+            status = 501 if _CONSULS_OWN.match(request.target) else 404
+            text = self._not_served(request)
         elif problem.code == Code.BAD_CONDITION:
             text = "Consul's API has no conditional headers: use ?cas= to write only if a key is unchanged."
         elif problem.code in (Code.NO_LEADER, Code.NOT_LEADER):
             text = f"{NO_LEADER} {text}"
         elif status == 401:
-            text, lines = f"ACL not found. {text}" if b"authorization" in request.headers else _NO_TOKEN, b""
+            text = f"ACL not found. {text}" if b"authorization" in request.headers else _NO_TOKEN
+            lines = b""
         elif status == 403:
             text = f"Permission denied: {text}"
         elif status == 413:
@@ -100,7 +108,8 @@ class ConsulApi:
 def _without_token(target: bytes) -> tuple[bytes, bytes]:
     """Return a target without its ``token`` parameters, and the first of their values."""
     path, _, query = target.partition(b"?")
-    kept, tokens = [], []
+    kept = []
+    tokens = []
     for part in query.split(b"&"):
         name, _, value = part.partition(b"=")
         if unquote_to_bytes(name) == b"token":

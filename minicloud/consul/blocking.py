@@ -1,7 +1,7 @@
 """Reads, and blocking queries: ``?index=N`` waits until what the client reads has changed after revision N.
 
-Consul keeps tombstones, so it knows when a prefix last changed. We search the history instead. If nothing has changed, the index stays
-N. If something has, or if the history does not reach back to N, it is the store's revision.
+Consul keeps tombstones, so it knows when a prefix last changed. We search the watch buffer instead. If nothing has changed, the index
+stays N. If something has, or if the watch buffer does not reach back to N, it is the store's revision.
 """
 
 from __future__ import annotations
@@ -23,17 +23,23 @@ from minicloud.web.site import Site
 Respond: TypeAlias = Callable[[int], "Response | Deferred[Response]"]
 """Reads the store at once. It gets the client's index if nothing has changed since then, and otherwise 0."""
 
-_LINEARIZABLE, _STALE = ReadOptions(), ReadOptions(stale=True)
+_LINEARIZABLE = ReadOptions()
+_STALE = ReadOptions(stale=True)
 
 
 def consistency(node: Node, stale: bool) -> ReadOptions:
-    """Return the options of a read. Until a restarted node has caught up, it has shown newer data before."""
+    """Return the options of a read.
+
+    A restarted node ignores ``stale`` until it has caught up. Otherwise, it would show older data than it did before its restart.
+    """
     return _STALE if stale and node.has_caught_up else _LINEARIZABLE
 
 
 def read_or_wait(site: Site, request: KvRequest[ReadQuery], keys: WatchedKeys | None, respond: Respond) -> Result:
     """Respond as soon as the store is consistent enough. With an index, wait for the keys to change; None stands for the sessions."""
-    node, index, wait_s = site.node, request.options.index, request.options.wait_s
+    node = site.node
+    index = request.options.index
+    wait_s = request.options.wait_s
     options = consistency(node, request.options.stale)
     if not index:
         return read(node, request, options, lambda _: respond(0))

@@ -31,7 +31,8 @@ def entry(node: Node, key: str, record: Record) -> KeyEntry:
     shown = KeyEntry(0, key, 0, record.value or None, record.create_revision, record.revision)
     if type(record) is ExtraRecord:
         extras = record.extras
-        shown.lock_index, shown.flags = extras.lock_index, extras.flags
+        shown.lock_index = extras.lock_index
+        shown.flags = extras.flags
         shown.session = session_id(node, extras.lease)
     return shown
 
@@ -63,7 +64,8 @@ def read_lines(node: Node, index: int, stale: bool) -> bytes:
 
 def leader_lines(node: Node, stale: bool) -> bytes:
     """Return the header lines that say how current a read is."""
-    known, contact_ms = (node.leader is not None, node.last_contact_ms or 0) if stale else (True, 0)
+    known = not stale or node.leader is not None
+    contact_ms = (node.last_contact_ms or 0) if stale else 0
     return b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n%b" % (
         b"true" if known else b"false",
         contact_ms,

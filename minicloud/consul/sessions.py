@@ -217,7 +217,8 @@ def destroy_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
 @route("GET", "/v1/session/info/{id}", Access.READER, begin=parse_read, rights=any_token)
 def session_info(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Show a session."""
-    node, session = api.node, _named(request)
+    node = api.node
+    session = _named(request)
 
     def find() -> list[Lease]:
         lease = node.store.leases.get(lease_id(node, session))
@@ -238,7 +239,8 @@ def list_sessions(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
 @route("GET", "/v1/session/node/{name}", Access.READER, begin=parse_read, rights=any_token)
 def sessions_of_node(api: ConsulApi, request: KvRequest[ReadQuery]) -> Result:
     """Show the sessions that were created through a node."""
-    node, name = api.node, unquote(request.rest)
+    node = api.node
+    name = unquote(request.rest)
     if not name:
         raise Code.BAD_REQUEST("Missing node name")
     return _show(api, request, lambda: [each for each in node.store.leases if (each.session or _NATIVE).node == name])
@@ -252,7 +254,9 @@ def _show(api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list
 def _respond(
     api: ConsulApi, request: KvRequest[ReadQuery], find: Callable[[], list[Lease]], quiet_index: int
 ) -> Response | Deferred[Response]:
-    node, query, leases = api.node, request.options, find()
+    node = api.node
+    query = request.options
+    leases = find()
     api.site.polls.leases_changed_at()  # so that a query with this index can wait
     lines = read_lines(node, quiet_index or node.store.revision, query.stale)
     if len(leases) > MAX_PAGE_ITEMS:

@@ -66,7 +66,8 @@ def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], resul
     elif result.content_type == PROBLEM_TYPE:
         # The leader has not read the request, because it stops or has no room. Or its version does not know these routes.
         said = Problem.relayed(result.body)
-        result, may_retry = Failure(UpgradeNeeded() if said.code == Code.UNKNOWN_PATH else said), said.retryable
+        result = Failure(UpgradeNeeded() if said.code == Code.UNKNOWN_PATH else said)
+        may_retry = said.retryable
     else:
         may_retry = result.status == 500 and result.body.startswith(NO_LEADER.encode("ascii"))
     if not may_retry:

@@ -51,6 +51,8 @@ class KvRequest(Request, Generic[_Options]):
 
     query: bytes = b""
     """The raw text after the question mark."""
+    query_with_token: bytes = b""
+    """The query as it was sent, if a dialect has taken a token out of it. It is for a redirect only, never for a log."""
     options: _Options = field(init=False)
     """The options in the query string: an instance of the class that the route declares."""
     endpoint: str = ""
