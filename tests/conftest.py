@@ -160,9 +160,15 @@ def is_costly(item: pytest.Item) -> bool:
     return is_slow and item.get_closest_marker("quick") is None
 
 
-def depends_on_thorough(item: pytest.Item) -> bool:
+def may_differ_from_quick(item: pytest.Item) -> bool:
+    """Return whether a test does anything that the stage ``quick`` has not done."""
     has_examples = not {"given", "settings", "rule"}.isdisjoint(vars(item.module))
-    return has_examples or "thorough" in item.fixturenames or item.get_closest_marker("thorough") is not None
+    is_marked = any(item.get_closest_marker(name) is not None for name in ("thorough", "root"))
+    return has_examples or is_marked or "thorough" in item.fixturenames
+
+
+def position_in_long(item: pytest.Item) -> int:
+    return next((position for position, path in enumerate(LONG) if item.nodeid.startswith(path)), len(LONG))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -170,14 +176,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in filter(is_costly, items):
         item.add_marker("thorough", append=False)
     if config.getoption("--the-rest"):
-        left = {item for item in items if not depends_on_thorough(item)}
+        left = {item for item in items if not may_differ_from_quick(item)}
     else:
         left = set() if config.getoption("--thorough") else set(thorough_only(items))
     config.hook.pytest_deselected(items=[item for item in items if item in left])
     items[:] = [item for item in items if item not in left]
-    items.sort(
-        key=lambda item: next((place for place, path in enumerate(LONG) if item.nodeid.startswith(path)), len(LONG))
-    )
+    items.sort(key=position_in_long)
 
 
 def pytest_collection_finish() -> None:

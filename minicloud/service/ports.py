@@ -6,7 +6,6 @@ So the port is bound first, with a LateFactory, which closes every connection un
 
 from __future__ import annotations
 
-import contextlib
 import ctypes
 import errno
 import selectors
@@ -140,16 +139,13 @@ class HttpPort:
     def close(self) -> Deferred[None]:
         """Stop accepting connections.
 
-        We first accept the connections in the listen backlog, because their clients may have sent requests already. On Linux, a socket
-        filter keeps new connections out of the backlog in the meantime.
+        We first accept the connections in the listen backlog, because their clients may have sent requests already. A client that
+        connects between that and the close is reset. It cannot tell whether its request was executed. Where the system lets us,
+        we keep such clients out: they wait, and are then refused.
         """
-        if sys.platform != "linux" or not self._is_open():
-            return self._close()
-        program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in _DROP_SYN))
-        attached = struct.pack("HP", len(_DROP_SYN), ctypes.addressof(program))
-        with contextlib.suppress(OSError):  # a sandbox may not support filters
-            self._port.socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, attached)
-        return deferLater(self._reactor, HANDSHAKE_S).addCallback(lambda _: self._close())
+        if self._is_open() and drop_new_connections(self._port.socket):
+            return deferLater(self._reactor, HANDSHAKE_S).addCallback(lambda _: self._close())
+        return self._close()
 
     def _close(self) -> Deferred[None]:
         self._reactor.callLater(0, self._take_waiting)
@@ -169,6 +165,22 @@ class HttpPort:
                 if not selector.select(0):
                     return
                 self._port.doRead()
+
+
+def drop_new_connections(listener: socket.socket) -> bool:
+    """Let a listening socket ignore new clients, but keep its backlog. Return False if the system does not allow that.
+
+    Only Linux has such a filter. New kernels allow it only with CAP_NET_ADMIN, which our systemd unit and our image do not have.
+    """
+    if sys.platform != "linux":
+        return False
+    program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in _DROP_SYN))
+    attached = struct.pack("HP", len(_DROP_SYN), ctypes.addressof(program))
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, attached)
+    except OSError:
+        return False
+    return True
 
 
 def _accept_in_parts(port: Any, factory: LateFactory) -> None:

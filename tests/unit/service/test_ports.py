@@ -1,8 +1,10 @@
 """Ports that are bound before their service is ready."""
 
 import contextlib
+import ctypes
 import errno
 import socket
+import struct
 import sys
 from pathlib import Path
 
@@ -10,9 +12,9 @@ import pytest
 import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.defer import fail, succeed
-from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.error import CannotListenError
 from twisted.internet.protocol import Factory, Protocol
+from twisted.internet.testing import MemoryReactor
 from twisted.logger import capturedLogs, formatEvent
 
 from minicloud.addresses import Address
@@ -26,6 +28,8 @@ from tests.support.ports import free_ports
 from tests.support.turns import until
 
 HERE = Address("127.0.0.1", 9001)
+
+SO_ATTACH_FILTER = 26
 
 
 class RecordingFactory(Factory):
@@ -146,22 +150,40 @@ async def _read(client: socket.socket) -> bytes:
     return received[0]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can keep new clients waiting")
+def may_filter_sockets() -> bool:
+    """Ask the system itself, with a filter that keeps every packet."""
+    if sys.platform != "linux":
+        return False
+    keep_all = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0xFFFFFFFF))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        try:
+            listener.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(keep_all)))
+        except OSError:
+            return False
+    return True
+
+
+@pytest.mark.root
 @pytest_twisted.ensureDeferred
-async def test_a_closing_port_accepts_waiting_connections_and_resets_none() -> None:
-    address = Address("127.0.0.1", *free_ports(1))
-    port, site = HttpPort(reactor, address, None), RecordingFactory()
+async def test_a_closing_port_accepts_waiting_connections_and_keeps_new_ones_out_where_it_may() -> None:
+    address = ("127.0.0.1", *free_ports(1))
+    port, site = HttpPort(reactor, Address(*address), None), RecordingFactory()
     port.serve(site)
-    with socket.create_connection((address.host, address.port), timeout=5) as early:
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection(address, timeout=5))]
         closed = port.close()
-        with pytest.raises(TimeoutError):  # the client knows that nothing was sent
-            socket.create_connection((address.host, address.port), timeout=0.05)
+        if may_filter_sockets():
+            with pytest.raises(TimeoutError):  # the client knows that nothing was sent
+                socket.create_connection(address, timeout=0.05)
+        else:
+            clients.append(stack.enter_context(socket.create_connection(address, timeout=5)))
         assert site.taken == 0
         await closed
-        assert site.taken == 1
-        early.sendall(b"request")
+        assert site.taken == len(clients)
+        for client in clients:
+            client.sendall(b"request")
     with pytest.raises(ConnectionRefusedError):
-        socket.create_connection((address.host, address.port), timeout=5)
+        socket.create_connection(address, timeout=5)
 
 
 class Endpoints:
@@ -189,18 +211,15 @@ def test_peers_use_the_port_that_was_bound_before() -> None:
     assert endpoints.client("node2:9012") == "endpoint of node2:9012"
 
 
-@pytest_twisted.ensureDeferred
-async def test_peers_can_connect_to_each_address_of_a_host_name(monkeypatch: pytest.MonkeyPatch) -> None:
-    (number,) = free_ports(1)
-    found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, number)) for ip in ("127.0.0.1", "127.0.0.2")]
-    with monkeypatch.context() as lookup:
-        lookup.setattr(ports.socket, "getaddrinfo", lambda *_, **__: found)
-        endpoints, factory = BoundEndpoints(TcpEndpoints(reactor), Address("node1", number)), RecordingFactory()
-    await endpoints.listen("", factory)
-    for ip in ("127.0.0.1", "127.0.0.2"):
-        await TCP4ClientEndpoint(reactor, ip, number).connect(Factory.forProtocol(Protocol))
-    await until(lambda: factory.taken == 2, "both connections are accepted")
-    endpoints.close()
+def test_peers_can_connect_to_each_address_of_a_host_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (ip, 9011)) for ip in ("10.0.0.7", "10.0.1.7")]
+    monkeypatch.setattr(ports.socket, "getaddrinfo", lambda *_, **__: found)
+    network, factory = MemoryReactor(), RecordingFactory()
+    BoundEndpoints(TcpEndpoints(network), Address("node1", 9011)).listen("", factory)
+    assert [(ip, number) for number, _, _, ip in network.tcpServers] == [("10.0.0.7", 9011), ("10.0.1.7", 9011)]
+    for _, acceptor, _, _ in network.tcpServers:
+        acceptor.buildProtocol(None)
+    assert factory.taken == 2
 
 
 def test_a_peer_port_that_is_in_use_is_rejected() -> None:
