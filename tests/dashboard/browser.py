@@ -20,6 +20,8 @@ COMMAND_TIMEOUT_S = 120.0
 
 REPORT_TIMEOUT_S = 10.0
 
+SHOWN_OUTPUT_BYTES = 1000
+
 FLAGS = (
     "--headless",
     "--no-sandbox",
@@ -92,12 +94,19 @@ def find_browser() -> str | None:
     return found[0] if found else None
 
 
+class BrowserEnded(Exception):
+    """The browser's process has ended. The message has its last words."""
+
+
 @define(eq=False)
 class Browser(ProcessProtocol):
     """The process."""
 
     ended: Deferred[None] = field(factory=Deferred)
     _buffer: bytes = b""
+    _printed: bytes = b""
+    """The end of its stdout and stderr."""
+    _end: BrowserEnded | None = None
     _number: int = 0
     _waiting: dict[int, Deferred[Any]] = field(factory=dict)
     pages: dict[str, "Page"] = field(factory=dict)
@@ -115,6 +124,7 @@ class Browser(ProcessProtocol):
 
     def childDataReceived(self, descriptor: int, data: bytes) -> None:
         if descriptor != 4:
+            self._printed = (self._printed + data)[-SHOWN_OUTPUT_BYTES:]
             return
         *messages, self._buffer = (self._buffer + data).split(b"\0")
         for message in messages:
@@ -132,9 +142,18 @@ class Browser(ProcessProtocol):
             saved.callback(None)
 
     def processEnded(self, reason: Any) -> None:
+        printed = self._printed.decode(errors="replace").strip()
+        self._end = BrowserEnded(printed or reason.getErrorMessage())
+        waiting, self._waiting = self._waiting, {}
+        for result in waiting.values():
+            if not result.called:  # by its timeout
+                result.errback(self._end)
         self.ended.callback(None)
 
     async def command(self, method: str, session: str | None = None, **parameters: Any) -> dict[str, Any]:
+        """Send a command, and return its result. Raises BrowserEnded."""
+        if self._end is not None:
+            raise self._end
         self._number += 1
         message: dict[str, Any] = {"id": self._number, "method": method, "params": parameters}
         if session is not None:
@@ -179,7 +198,8 @@ class Browser(ProcessProtocol):
 
     async def stop(self) -> None:
         """Close the pipe, which ends the browser. A signal might only reach a script that started it."""
-        self.transport.closeChildFD(3)
+        if self._end is None:
+            self.transport.closeChildFD(3)
         await self.ended
 
 

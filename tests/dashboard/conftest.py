@@ -7,7 +7,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.interfaces import IListeningPort
 
-from tests.dashboard.browser import Browser, find_browser
+from tests.dashboard.browser import Browser, BrowserEnded, find_browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.proxy import Proxy
 
@@ -19,6 +19,10 @@ def running_browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse
         pytest.skip("Chromium is not installed")
     profile: Path = tmp_path_factory.mktemp("profile")
     browser = Browser.start(program, profile)
+    try:
+        pytest_twisted.blockon(ensureDeferred(browser.command("Browser.getVersion")))
+    except BrowserEnded as error:
+        pytest.skip(f"{program} does not start: {error}")
     yield browser
     pytest_twisted.blockon(ensureDeferred(browser.stop()))
 
