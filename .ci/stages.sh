@@ -5,12 +5,21 @@ SEEDS=160 # all of them must run
 MIN_COVERAGE=95 # per cent of lines and branches, in each of the lower layers
 RANDOM_REQUESTS=tests/unit/web/test_openapi.py::test_schemathesis_finds_nothing
 
-# Runs the blocks of the guides with this mark, as they are written. Only the README's .venv becomes ours, to leave yours alone.
+# Prints a script with the blocks of the guides that have this mark, as they are written. Run it with bash -e.
+script_of_guides() {
+  # The last sed is needed because -e alone ignores a failure before &&.
+  sed -n "/^\`\`\`sh $1\$/,/^\`\`\`\$/{/^\`\`\`/!p}" "${@:2}" | grep . | sed 's/$/\n(exit $?)/'
+}
+
 follow_guides() {
-  # shellcheck disable=SC2016 # the script expands it
-  sed -n "/^\`\`\`sh $1\$/,/^\`\`\`\$/{/^\`\`\`/!p}" "${@:2}" | sed 's/\.venv/"$VIRTUAL_ENV"/g' | grep . >"$WORK/$1.sh"
-  sed -i 's/$/\n(exit $?)/' "$WORK/$1.sh" # -e alone ignores a failure before &&
+  script_of_guides "$@" >"$WORK/$1.sh"
   bash -e "$WORK/$1.sh"
+}
+
+# Copies the files of this clone as they are now, without those that git ignores.
+copy_clone() {
+  mkdir "$1"
+  git ls-files -z --cached --others --exclude-standard | tar --create --null --files-from=- --ignore-failed-read | tar --extract --directory="$1"
 }
 
 # Runs those of these tests that the stage "quick" leaves out, or runs with fewer examples.
@@ -21,11 +30,28 @@ the_rest() {
 
 # The default stages
 
+# Runs the README's line as a newcomer does: without privileges, in a new environment.
+# That user may be unable to enter this clone or $WORK, and does not have our settings for pip. So the user gets a home folder of its own,
+# with copies of the clone, of the tools, and of the packages that pip will ask for.
 stage_quick() {
   need_programs
   need_browser chromium-headless-shell
-  PYTEST_ADDOPTS=--no-skips follow_guides check README.md
-  touch "$WORK/test-$DEPENDENCIES.done"
+  need_environment
+  umask 022
+  home=$(mktemp -d /tmp/minicloud-quick.XXXXXX)
+  trap 'rm -rf "$home"' EXIT
+  mkdir "$home/bin" "$home/tmp"
+  copy_clone "$home/minicloud"
+  python -m pip download --quiet --dest "$home/packages" "$home/minicloud[test]" setuptools
+  [ ! -d "$WORK/unpacked" ] || find "$WORK/unpacked" -type f \( -path '*/bin/promtool' -o -path '*/sbin/nginx' \) -exec cp {} "$home/bin" \;
+  printf '#!/bin/sh\nexec "%s" "$@"\n' "$(python -c 'import sys; print(sys._base_executable)')" >"$home/bin/python3"
+  chmod +x "$home/bin/python3"
+  script_of_guides check README.md >"$home/check.sh"
+  [ "$(id -u)" != 0 ] || chown -R nobody: "$home"
+  cd "$home/minicloud" || return
+  as_user env -i HOME="$home" TMPDIR="$home/tmp" LANG=C.UTF-8 PATH="$home/bin:$(path_of_user)" \
+    PIP_NO_INDEX=1 PIP_FIND_LINKS="$home/packages" MINICLOUD_BROWSER="$MINICLOUD_BROWSER" PYTEST_ADDOPTS=--no-skips \
+    bash -e "$home/check.sh"
 }
 
 stage_lint() {
@@ -53,6 +79,7 @@ stage_memory() {
 stage_processes() {
   need_programs
   need_load_generators
+  need_pip 'kubernetes-validate >=1.33, <2'
   the_rest tests --ignore=tests/{unit,sim,dashboard,tools}
 }
 

@@ -51,11 +51,28 @@ need_conda() {
   PATH="$PATH:$WORK/$1/bin"
 }
 
+# Runs a command as a user without privileges: as nobody if we are root.
+as_user() {
+  if [ "$(id -u)" = 0 ]; then setpriv --reuid=nobody --regid="$(id -g nobody)" --clear-groups "$@"; else "$@"; fi
+}
+
+# Prints PATH without our environment, and without the folders that the user of as_user cannot enter.
+path_of_user() {
+  local folder folders usable=()
+  IFS=: read -ra folders <<<"$PATH"
+  for folder in "${folders[@]}"; do
+    if [[ $folder != "$WORK"/* ]] && as_user test -x "$folder"; then usable+=("$folder"); fi
+  done
+  (IFS=: && echo "${usable[*]}")
+}
+
+# Prints the path of a Python that every user can run. Debian's comes first: it is faster than one that pyenv has built.
 find_python() {
-  local name
-  for name in python3.13 python3.12 python3.11 python3 python; do
-    if "$name" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-      command -v "$name"
+  local name check='import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'
+  for name in /usr/bin/python3 python3.13 python3.12 python3.11 python3 python; do
+    name=$(command -v "$name") || continue
+    if (cd / && as_user env "$name" -c "$check") 2>/dev/null; then
+      echo "$name"
       return
     fi
   done
@@ -77,7 +94,7 @@ DEPENDENCIES=$(cksum setup.cfg | cut -d ' ' -f 1)
 # Installs minicloud with an extra.
 need_extra() {
   need_environment
-  once "$1-$DEPENDENCIES" python -m pip install -e ".[$1]"
+  once "$1-$DEPENDENCIES" python -m pip install --no-compile -e ".[$1]"
 }
 
 need_pip() {
@@ -87,9 +104,8 @@ need_pip() {
 
 # The programs that tests in many folders run: shells for completion, HTTP clients, and what checks the example configs.
 need_programs() {
-  need_debian git curl wget zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
+  need_debian git curl wget openssl zsh fish logrotate lsof ps=procps ip=iproute2 unshare=util-linux node=nodejs systemd-analyze=systemd
   need_unpacked promtool=prometheus nginx
-  need_pip 'kubernetes-validate >=1.33, <2'
 }
 
 need_browser() {

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import mmap
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -163,8 +165,12 @@ def terms(cluster: Cluster) -> dict[str, int]:
 
 def memory_mb(cluster: Cluster) -> dict[str, float]:
     """Return the resident memory of each node."""
-    found = {}
-    for member in cluster.up:
-        command = ["ps", "-o", "rss=", "-p", str(member.running.pid)]
-        found[member.name] = int(subprocess.run(command, capture_output=True, check=True).stdout) / 1024
-    return found
+    return {member.name: _resident_bytes(member.running.pid) / 2**20 for member in cluster.up}
+
+
+def _resident_bytes(pid: int) -> int:
+    if sys.platform == "linux":  # A small Linux has no ps.
+        pages = Path(f"/proc/{pid}/statm").read_text().split()[1]
+        return int(pages) * mmap.PAGESIZE
+    kibibytes = subprocess.run(["ps", "-o", "rss=", "-p", str(pid)], capture_output=True, check=True).stdout
+    return int(kibibytes) * 1024

@@ -59,7 +59,11 @@ def test_reads_and_writes_go_on_through_nginx_if_a_node_is_killed(proxy: Proxy, 
 
 
 NGINX = """\
-mkdir -p /etc/nginx/conf.d /var/lib/nginx
+for folder in /etc/nginx /var/lib/nginx; do
+  mkdir -p $folder
+  mount -t tmpfs tmpfs $folder # The folders of an installed nginx belong to the real root.
+done
+mkdir /etc/nginx/conf.d
 cat > /etc/nginx/nginx.conf <<END
 user root;
 pid $PWD/pid;
@@ -77,6 +81,7 @@ until curl -s -H 'Host: {HOST}' http://127.0.0.1/ | grep -q '502 Bad Gateway'; d
 """Waits until nginx uses the example. The response is 502 because the nodes do not run."""
 
 
+@pytest.mark.thorough
 def test_the_steps_of_the_guide_load_the_example_into_nginx(tmp_path: Path) -> None:
     folder = str(Path(program("nginx")).parent)
     steps = next(found.block.text for found in examples("docs/deployment.md") if found.block.mark == "nginx")
