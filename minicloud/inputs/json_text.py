@@ -141,13 +141,32 @@ def as_text(value: Any) -> str | None:
 
 def dump(value: Any) -> str:
     """Return a parsed value as compact JSON. Raises BadInput."""
+    return "".join(dump_in_pieces(value))
+
+
+def dump_in_pieces(value: Any) -> Iterator[str]:
+    """Yield the text of :func:`dump` piece by piece, so that the caller can stop when it gets too long."""
     if isinstance(value, bytes):
         raise BadInput("expected text, not !!binary, which JSON cannot hold")
     if isinstance(value, dict):
-        return "{" + ",".join(f"{dump(str(name))}:{dump(item)}" for name, item in value.items()) + "}"
-    if isinstance(value, list):
-        return "[" + ",".join(map(dump, value)) + "]"
-    return str(value) if isinstance(value, Literal) else json.dumps(value, ensure_ascii=False)
+        yield "{"
+        for position, (name, item) in enumerate(value.items()):
+            if position:
+                yield ","
+            yield json.dumps(str(name), ensure_ascii=False) + ":"
+            yield from dump_in_pieces(item)
+        yield "}"
+    elif isinstance(value, list):
+        yield "["
+        for position, item in enumerate(value):
+            if position:
+                yield ","
+            yield from dump_in_pieces(item)
+        yield "]"
+    elif isinstance(value, Literal):
+        yield str(value)
+    else:
+        yield json.dumps(value, ensure_ascii=False)
 
 
 def quote_values(document: Any) -> Any:

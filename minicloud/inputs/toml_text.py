@@ -4,17 +4,38 @@ from __future__ import annotations
 
 import re
 import tomllib
-from contextlib import suppress
+from datetime import date
 from typing import Any
 
 from minicloud.inputs.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
-_PLACE = re.compile(r"(.*?)(?: \(at (?:line (\d+), column (\d+)|end of document)\))?", re.DOTALL)
-_STRING_OR_COMMENT = re.compile(
-    r'''"""(?:[^\\]|\\.)*?"{3,5}|'{3}.*?'{3,5}|"(?:[^"\\]|\\.)*+"|'[^']*'|#[^\n]*''', re.DOTALL
+MAX_NESTING_COST = 2_000_000
+"""Limit on what the dotted names of a small file may cost; see ``_check_nesting``. One name of 1,000 parts is within it."""
+
+NESTING_COST_PER_CHARACTER = 16
+"""A larger file may cost this much more for each of its characters. Ordinary files need about 1."""
+
+_ERROR = re.compile(
+    r"(?P<reason>.*?)(?: \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\))?", re.DOTALL
 )
-_TIME = re.compile(r"(?:\d{4}-\d\d-\d\d[Tt ])?\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[-+]\d\d:\d\d)?")
+_STRING_OR_COMMENT = re.compile(
+    "|".join(
+        (
+            r'"""(?:[^"\\]|\\.|"(?!""))*+"{0,5}',
+            r"'{3}(?:[^']|'(?!'{2}))*+'{0,5}",
+            r'"(?:[^"\\]|\\.)*+"?',
+            r"'[^']*+'?",
+            r"#[^\n]*",
+        )
+    ),
+    re.DOTALL,
+)
+"""The closing quotes are optional, so that a string which lacks them is not scanned again from each quote in it."""
+
+_TIME = r"(?:\d{4}-\d\d-\d\d[Tt ])?\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:[Zz]|[-+]\d\d:\d\d)?"
+_STRING_OR_COMMENT_OR_TIME = re.compile(f"{_STRING_OR_COMMENT.pattern}|(?P<time>{_TIME})", re.DOTALL)
+_DOTTED_NAME = re.compile(r"(?P<section>\[[ \t]*+)?[\w-]++(?:[ \t]*+\.[ \t]*+[\w-]++)*+")
 
 _BACKSLASH = "in double quotes, a backslash begins an escape; put the value in single quotes"
 _REASONS = {
@@ -30,24 +51,58 @@ _REASONS = {
 
 def parse(text: str) -> dict[str, Any]:
     """Return the document. Fractions and times stay as they are written; whole numbers become decimal. Raises BadInput."""
-    try:
-        document = tomllib.loads(text, parse_float=_fraction)
-    except ValueError as error:
-        found = _PLACE.fullmatch(str(error))
-        assert found is not None
-        reason = next((said for words, said in _REASONS.items() if found[1].startswith(words)), found[1])
-        line, column = int(found[2] or 0), int(found[3] or 0)
-        if line and text.split("\n")[line - 1][column - 1 : column] == "\xa0":
-            reason = "found a no-break space, as in text from a web page"
-        raise BadInput(f"expected valid TOML: {reason}", line, column) from None
+    _check_nesting(text)
+    document = _load(text)
     for string in _STRING_OR_COMMENT.finditer(text):
         if string[0].startswith('"') and WINDOWS_PATH.match(string[0].lstrip('"')):
             raise BadInput(_BACKSLASH, text.count("\n", 0, string.start()) + 1)
-    times = {}
-    for written in _TIME.findall(_STRING_OR_COMMENT.sub("", text)):
-        with suppress(ValueError):
-            times[tomllib.loads(f"time = {written}")["time"].isoformat()] = written
-    return dict(_as_written(document, times))
+    # tomllib has checked the times, but it rounds them to microseconds. In quotes, each keeps its own text.
+    with_quoted_times = _STRING_OR_COMMENT_OR_TIME.sub(_quote_time, text)
+    if with_quoted_times != text:
+        document = _load(with_quoted_times)
+    return dict(_as_written(document))
+
+
+def _check_nesting(text: str) -> None:
+    """Raise BadInput if dotted names such as ``a.b.c`` are so long that tomllib would fill the memory.
+
+    For each part of a name, tomllib keeps the whole path to that part, which begins with the name of the section.
+    So a name costs its parts times the length of that path, and 20 kB are enough for gigabytes.
+    """
+    bare = _STRING_OR_COMMENT.sub(_blank_out, text)
+    budget = MAX_NESTING_COST + NESTING_COST_PER_CHARACTER * len(text)
+    deepest_section = 0
+    for name in _DOTTED_NAME.finditer(bare):
+        parts = name[0].count(".") + 1
+        budget -= parts * (deepest_section + parts)
+        if budget < 0:
+            raise BadInput("the dotted names are nested too deeply", bare.count("\n", 0, name.start()) + 1)
+        if name["section"]:
+            deepest_section = max(deepest_section, parts)
+
+
+def _blank_out(found: re.Match[str]) -> str:
+    """Replace a string or a comment by one word, and keep its line ends."""
+    return "x" + "\n" * found[0].count("\n")
+
+
+def _quote_time(found: re.Match[str]) -> str:
+    return f"'{found[0]}'" if found["time"] else found[0]
+
+
+def _load(text: str) -> dict[str, Any]:
+    try:
+        return tomllib.loads(text, parse_float=_fraction)
+    except ValueError as error:
+        found = _ERROR.fullmatch(str(error))
+        assert found is not None
+        message = found["reason"]
+        reason = next((said for words, said in _REASONS.items() if message.startswith(words)), message)
+        line = int(found["line"] or 0)
+        column = int(found["column"] or 0)
+        if line and text.split("\n")[line - 1][column - 1 : column] == "\xa0":
+            reason = "found a no-break space, as in text from a web page"
+        raise BadInput(f"expected valid TOML: {reason}", line, column) from None
 
 
 def _fraction(text: str) -> str:
@@ -55,11 +110,13 @@ def _fraction(text: str) -> str:
     return Literal(text) if NUMBER_OR_BOOLEAN.fullmatch(text) else text
 
 
-def _as_written(value: Any, times: dict[str, str]) -> Any:
+def _as_written(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _as_written(item, times) for name, item in value.items()}
+        return {name: _as_written(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_as_written(item, times) for item in value]
+        return [_as_written(item) for item in value]
     if isinstance(value, int):
         return Literal(str(value).lower())
-    return value if isinstance(value, str) else times.get(value.isoformat(), value.isoformat())
+    if isinstance(value, date):
+        return value.isoformat()
+    return value

@@ -15,6 +15,7 @@ import yaml
 
 from minicloud.inputs.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
+from minicloud.inputs.yaml_aliases import check_expansion
 
 _DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
 """What follows a key if YAML takes the text of its value for a comment, an anchor or a tag."""
@@ -108,7 +109,10 @@ def parse(text: str) -> tuple[Any, yaml.Node | None]:
     with _explained(text):
         loader = _Loader(text)
         root = loader.get_single_node()
-        return None if root is None else loader.construct_document(root), root
+        if root is None:
+            return None, None
+        check_expansion([root], len(text))
+        return loader.construct_document(root), root
 
 
 def documents(text: str) -> list[tuple[Any, yaml.Node]]:
@@ -116,6 +120,7 @@ def documents(text: str) -> list[tuple[Any, yaml.Node]]:
     with _explained(text):
         loader = _Loader(text)
         roots = [root for root in yaml.compose_all(text, _Loader) if not _is_empty(root)]
+        check_expansion(roots, len(text))
         return [(loader.construct_document(root), root) for root in roots]
 
 
@@ -124,6 +129,8 @@ def _explained(text: str) -> Iterator[None]:
     """Turn PyYAML's errors into BadInput."""
     try:
         yield
+    except BadInput:
+        raise
     except yaml.MarkedYAMLError as error:
         if copied := re.search(r"^ *([\w.-]+:)?\xa0", text, re.MULTILINE):
             line = text.count("\n", 0, copied.start()) + 1
@@ -131,8 +138,10 @@ def _explained(text: str) -> Iterator[None]:
         # PyYAML notices a missing colon or quote only in a later line.
         is_late = error.context in ("while scanning a simple key", "while scanning a quoted scalar")
         mark = error.context_mark if is_late else error.problem_mark
-        place = (mark.line + 1, mark.column + 1) if mark else ()
-        raise BadInput(f"expected valid YAML: {_reason(error)}", *place) from None
+        reason = f"expected valid YAML: {_reason(error)}"
+        if mark is None:
+            raise BadInput(reason) from None
+        raise BadInput(reason, mark.line + 1, mark.column + 1) from None
     except yaml.reader.ReaderError as error:
         raise BadInput(
             "expected valid YAML: found a control character", text.count("\n", 0, error.position) + 1
@@ -148,7 +157,8 @@ def reject_dropped_values(text: str, root: yaml.Node | None) -> None:
 
     Likewise if a Windows path has lost its backslashes, as ``"C:\\temp"`` does.
     """
-    waiting, seen = [root], set()
+    waiting = [root]
+    seen = set()
     while waiting:
         node = waiting.pop()
         if node in seen:

@@ -22,7 +22,7 @@ from minicloud.inputs.text import BadInput, TextFile, decode
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 
 MAX_SETTINGS = 1_000_000
-"""Limit on the values in a file of settings. With aliases, a few lines of YAML can stand for billions."""
+"""Limit on the values in a file of settings. Their keys are kept in memory, to find those that occur twice."""
 
 _Entries: TypeAlias = Iterator[tuple[int, ImportedKey]]
 """Each entry with the number of its line, or with 0 if that is unknown."""
@@ -325,15 +325,31 @@ def _settings(document: dict[str, Any]) -> _Entries:
     for key, value in _flatten(document, ""):
         if key in seen:
             raise BadInput(f"two settings have the key {json_text.describe(key)}")
-        seen.add(key)
-        text = "" if value is None else json_text.as_text(value)
+        # A longer key is never stored. If --only skips it, remembering it would only fill the memory.
+        if len(key) <= entries.MAX_KEY_BYTES:
+            seen.add(key)
         try:
-            data = (
-                value if isinstance(value, bytes) else entries.to_bytes(json_text.dump(value) if text is None else text)
-            )
+            data = _stored_value(value)
         except BadInput as error:
             raise BadInput(f"{json_text.describe(key)}: {error.reason}") from None
         yield 0, ImportedKey(key, data)
+
+
+def _stored_value(value: Any) -> bytes:
+    """Return the bytes for a setting: text as it is, nothing for null, and JSON for a list. Raises BadInput."""
+    if value is None:
+        return b""
+    if isinstance(value, bytes):
+        return value
+    text = json_text.as_text(value)
+    if text is not None:
+        return entries.to_bytes(text)
+    data = bytearray()
+    for piece in json_text.dump_in_pieces(value):
+        data += entries.to_bytes(piece)
+        if len(data) > MAX_VALUE_BYTES_LIMIT:
+            raise BadInput(f"a value has at most {MAX_VALUE_BYTES_LIMIT} bytes, and this list has more")
+    return bytes(data)
 
 
 def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:

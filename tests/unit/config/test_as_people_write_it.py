@@ -167,7 +167,8 @@ def test_a_random_secret_is_read_as_written_or_rejected_without_being_shown(load
 
 def test_aliases_cannot_make_a_huge_value(complaint) -> None:
     levels = [f"&a{level + 1} [{', '.join([f'*a{level}'] * 9)}]" for level in range(12)]
-    assert "at most 10000 values" in complaint(f"allowed_hosts: [&a0 x, {', '.join(levels)}]")
+    assert "at most 10000 values" in complaint(f"allowed_hosts: [&a0 x, {', '.join(levels[:5])}]")
+    assert "the aliases stand for more" in complaint(f"allowed_hosts: [&a0 x, {', '.join(levels)}]")
 
 
 def test_a_line_that_was_appended_to_utf16_is_neither_lost_nor_a_secret(complaint) -> None:

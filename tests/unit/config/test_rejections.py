@@ -95,7 +95,7 @@ def test_the_error_names_the_key_and_what_was_expected(complaint, text: str, lin
             "a: !!python/object:os.system {}\n",
             "line 1, column 4: expected valid YAML: a value that begins with ! is a tag",
         ),
-        ("a: &a {b: *a}\n", "line 1, column 4: expected valid YAML: found unconstructable recursive node"),
+        ("a: &a {b: *a}\n", "line 1: expected valid YAML: an alias is inside its own anchor"),
         ("tls:\n\tkey: a\n", "line 2, column 1: expected valid YAML: use spaces, not tabs"),
         (b"node_id: \xff\xfe\xfd\n", "line 1: expected text in UTF-8"),
         ("listen_addr: 127.0.0.1:9001\n", "node_id: expected a name for this node, 1 to 64 of A-Z a-z 0-9 . _ -, got"),

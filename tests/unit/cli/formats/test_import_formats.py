@@ -291,10 +291,80 @@ def test_apply_passes_its_options_on(run, network: Network) -> None:
     assert "allow_empty" in network.seen[-1].uri and "fence=k" in network.seen[-1].uri
 
 
-def test_aliases_cannot_make_a_huge_import(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("minicloud.cli.formats.import_files.MAX_SETTINGS", 1000)
-    with pytest.raises(BadInput, match="at most 1000 settings"):
-        read("a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(50)))
+def levels(first: str, repeated: str, count: int) -> str:
+    """Return YAML in which each level repeats the one before it, wherever ``repeated`` has a ``*``."""
+    lines = [f"a{level + 1}: &a{level + 1} {repeated.replace('*', f'*a{level}')}\n" for level in range(count)]
+    return f"a0: &a0 {first}\n" + "".join(lines)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (levels("x", "[*, *]", 50), "line 21: the aliases stand for more than 1,000,000 values"),
+        (levels("[]", "[*, *]", 50), "more than 1,000,000 values"),
+        (levels("{x: 1}", "{<<: [*, *]}", 50), "the aliases stand for more than"),
+        (levels("x" * 2000, "[*, *, *, *]", 8), "more than 32 MiB of text"),
+        (levels("x", f"{{{'k' * 100}: *, {'l' * 100}: *}}", 16), "more than 32 MiB of text"),
+        ("---\n".join([levels("x", "[*, *]", 17)] * 5), "more than 1,000,000 values"),
+        ("a: &a [*a]\n", "line 1: expected valid YAML: an alias is inside its own anchor"),
+    ],
+    ids=["lists", "empty lists", "merges", "long values", "long keys", "documents", "circle"],
+)
+def test_aliases_cannot_make_a_huge_import(text: str, message: str) -> None:
+    with pytest.raises(BadInput, match=message):
+        read(text)
+
+
+def test_a_list_is_refused_as_soon_as_it_is_too_long_for_a_value(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minicloud.cli.formats.import_files.MAX_VALUE_BYTES_LIMIT", 20)
+    with pytest.raises(BadInput, match='"a3": a value has at most 20 bytes'):
+        read(levels("x", "[*]", 2) + "a3: [*a2, *a2, *a2]\n")
+
+
+def test_a_file_has_a_limited_number_of_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minicloud.cli.formats.import_files.MAX_SETTINGS", 3)
+    with pytest.raises(BadInput, match="at most 3 settings"):
+        read('{"a": 1, "b": 2, "c": 3, "d": 4}')
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a." * 3000 + "a = 1\n",
+        "'#' . " * 3000 + "a = 1\n",
+        "x = {" + "a." * 3000 + "a = 1}\n",
+        "[[" + "a." * 3000 + "a]]\n",
+        "".join(f"k{number}" + ".a" * 500 + " = 1\n" for number in range(20)),
+        "[" + "a." * 900 + "a]\n" + "".join(f"k{number}.a = 1\n" for number in range(2000)),
+    ],
+    ids=["name", "quoted parts", "inline", "section", "many names", "names in a deep section"],
+)
+def test_dotted_names_cannot_fill_the_memory(text: str) -> None:
+    with pytest.raises(BadInput, match=r"line \d+: the dotted names are nested too deeply"):
+        read(text, "toml")
+
+
+def test_dots_in_strings_and_comments_are_no_names() -> None:
+    dots = "a." * 3000
+    text = f'# {dots}\n{"b." * 100}b = \'{dots}\'\nc = """\\"""{dots}""""\n'
+    assert read(text, "toml") == {"b/" * 100 + "b": dots.encode(), "c": f'"""{dots}"'.encode()}
+
+
+def test_each_time_in_toml_keeps_its_own_text() -> None:
+    times = [
+        "2026-01-01T10:00:00.123456789Z",
+        "2026-01-01T10:00:00.123456001Z",
+        "2026-01-01 10:00:00.123456+00:00",
+        "10:00:00.50",
+        "10:00:00.5",
+    ]
+    text = "".join(f"t{number} = {time} # 11:00:00\n" for number, time in enumerate(times))
+    text += f"list = [{', '.join(times)}, 'at 12:00:00']\n"
+    *single, listed = read(text, "toml").values()
+    assert [value.decode() for value in single] == times
+    assert json.loads(listed) == [*times, "at 12:00:00"]
+    with pytest.raises(BadInput, match="expected valid TOML"):
+        read("t = 2026-02-30T10:00:00Z", "toml")
 
 
 def test_a_pipe_is_checked_as_a_whole(run, cloudctl: Cloudctl, network: Network, monkeypatch) -> None:
