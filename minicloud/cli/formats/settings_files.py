@@ -23,6 +23,21 @@ _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _NOT_IN_ENV = re.compile(r"[\x00-\x08\x0b-\x1f\x7f\ufeff]")
 _NOT_IN_SINGLE_QUOTES = re.compile(r"'|\\\\|\\\Z")
 """What a shell, compose and python-dotenv do not all read alike there."""
+_EXPANDED_BY_ZSH = re.compile(r"(?:\A|:)=")
+"""Without quotes, zsh replaces ``=ls`` by ``/bin/ls``, at the beginning of a value and after each colon."""
+_EXPANDED_BY_DOTENV = re.compile(r"\$\{[^}:]*+(?::-[^}]*+)?\}")
+"""python-dotenv replaces ``${NAME}`` and ``${NAME:-default}``, even in single quotes."""
+
+_NO_TEXT_IN_OTHER_YAML = re.compile(
+    r"""
+      [-+]? 0 [box] [0-9a-f_]+                                          # 0o17, 0X1F
+    | (?=[-+.0-9]) [-+]? [0-9_]*+ \.? [0-9_]*+ (?: e [-+]? [0-9_]+ )?   # 08540, 12e4567, -.5
+    | [0-9]{4} - [0-9]{1,2} - [0-9]{1,2} (?: [t ] .* )?                 # 2026-1-2
+    | [yn]                                                              # true and false in YAML 1.1
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""What PyYAML would write without quotes, although YAML 1.2 or Go's reader takes it for a number, a date or a boolean."""
 
 
 class _Unfit(ValueError):
@@ -32,7 +47,12 @@ class _Unfit(ValueError):
 class _Dumper(yaml.SafeDumper):
     def represent_text(self, text: str) -> yaml.ScalarNode:
         """Write lines as a block, and escape other special characters, some of which PyYAML would take for line ends."""
-        style = None if text.isprintable() else "|" if text.replace("\n", "").isprintable() else '"'
+        if text.isprintable():
+            style = "'" if _NO_TEXT_IN_OTHER_YAML.fullmatch(text) else None
+        elif text.replace("\n", "").isprintable():
+            style = "|"
+        else:
+            style = '"'
         return self.represent_scalar("tag:yaml.org,2002:str", text, style)
 
 
@@ -42,7 +62,8 @@ _Dumper.add_representer(str, _Dumper.represent_text)
 def dump(form: str, values: Mapping[str, bytes], prefix: str) -> bytes:
     """Return the file for keys without their ``prefix``. Raises click.ClickException, which names what the format cannot hold."""
     convert: Callable[[str, bytes], str | bytes] = {"yaml": _for_yaml, "json": _text, "env": _assignment}[form]
-    fitting, unfit = {}, []
+    fitting = {}
+    unfit = []
     for name, value in values.items():
         try:
             fitting[name] = convert(name, value)
@@ -57,6 +78,26 @@ def dump(form: str, values: Mapping[str, bytes], prefix: str) -> bytes:
         return json.dumps(_nested(fitting), indent=2, ensure_ascii=False).encode() + b"\n"
     options: dict[str, Any] = {"allow_unicode": True, "explicit_start": True, "sort_keys": False, "width": 2**30}
     return str(yaml.dump(_nested(fitting), Dumper=_Dumper, **options)).encode()
+
+
+def warnings(form: str, values: Mapping[str, bytes], prefix: str) -> list[str]:
+    """Return a warning for each key that a usual reader of the file from :func:`dump` would get wrong."""
+    if form != "env":
+        return []
+    found = []
+    for name, value in values.items():
+        if reason := _misreading_by_dotenv(value.decode("utf-8")):
+            found.append(f"python-dotenv reads {prefix + name!r} differently from a shell: {reason}.")
+    return found
+
+
+def _misreading_by_dotenv(text: str) -> str:
+    """Return how python-dotenv misreads the line that ``_assignment`` writes for this value. Empty if it reads it correctly."""
+    if "$" in text and _NOT_IN_SINGLE_QUOTES.search(text):
+        return "it keeps the backslash that a shell needs before $"
+    if _EXPANDED_BY_DOTENV.search(text):
+        return "it expands ${...}, unless it is called with interpolate=False"
+    return ""
 
 
 def _nested(values: Mapping[str, Any], depth: int = 1) -> dict[str, Any]:
@@ -96,7 +137,8 @@ def _assignment(name: str, value: bytes) -> str:
     if _NOT_IN_ENV.search(text):
         raise _Unfit("the value has a control character")
     if not _NOT_IN_SINGLE_QUOTES.search(text):
-        return f"{name}={shlex.quote(text)}\n"
+        quoted = f"'{text}'" if _EXPANDED_BY_ZSH.search(text) else shlex.quote(text)
+        return f"{name}={quoted}\n"
     if "`" in text:
         raise _Unfit("a shell and compose have no common way to write ` together with ' or these backslashes")
     escaped = re.sub(r'[\\"$]', r"\\\g<0>", text)

@@ -4,15 +4,17 @@ import json
 import shutil
 import subprocess
 import sys
-from io import BytesIO
+from io import BytesIO, StringIO
 from pathlib import Path
 from random import Random
 
 import click
 import pytest
+from dotenv import dotenv_values
+from ruamel.yaml import YAML
 
 from minicloud.cli.formats.import_files import KeyFile
-from minicloud.cli.formats.settings_files import dump
+from minicloud.cli.formats.settings_files import dump, warnings
 from minicloud.inputs.text import TextFile
 from tests.support.scripted_servers import Network, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
@@ -72,12 +74,33 @@ def test_variables_are_read_as_they_were() -> None:
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
-def test_a_shell_reads_variables_as_text(tmp_path: Path) -> None:
-    values = variables(1000)
+def test_shells_read_variables_as_text(tmp_path: Path) -> None:
+    values = variables(1000) | {"FIRST": b"=ls", "LATER": b"/bin:=ls"}
     (tmp_path / "env").write_bytes(dump("env", values, ""))
     script = ". ./env; printf '%s\\0' " + " ".join(f'"${name}"' for name in values)
-    done = subprocess.run([shutil.which("sh"), "-c", script], cwd=tmp_path, capture_output=True, check=True)
-    assert (done.stdout.split(b"\0")[:-1], done.stderr) == (list(values.values()), b"")
+    for shell in ["sh", *filter(shutil.which, ("bash", "zsh"))]:
+        done = subprocess.run([shell, "-c", script], cwd=tmp_path, capture_output=True, check=True)
+        assert (done.stdout.split(b"\0")[:-1], done.stderr) == (list(values.values()), b""), shell
+
+
+def test_what_zsh_would_expand_is_quoted() -> None:
+    assert dump("env", {"A": b"=ls", "B": b"/bin:=ls", "C": b"YQ=="}, "") == b"A='=ls'\nB='/bin:=ls'\nC=YQ==\n"
+
+
+def test_a_warning_names_exactly_the_keys_that_python_dotenv_misreads() -> None:
+    values = variables(300) | {"DEFAULT": b"${X:-1}", "NO_VARIABLE": b"${X:1} ${"}
+    read = dotenv_values(stream=StringIO(dump("env", values, "").decode()))
+    misread = [name for name, value in values.items() if read[name] != value.decode()]
+    assert [warning.split("'")[1] for warning in warnings("env", values, "")] == misread != []
+
+
+def test_yaml_of_any_version_reads_text_as_text() -> None:
+    texts = ["08540", "12e4567", "1e3", "0o17", "-.5", "+1_0e3", "0b1", "y", "N", "1.", ".NaN", "-_", "1:30", "1.2.3"]
+    values = {text: text.encode() for text in texts}
+    written = dump("yaml", values, "").decode()
+    for directive in ("%YAML 1.1\n", "%YAML 1.2\n"):
+        assert YAML(typ="safe", pure=True).load(directive + written) == {text: text for text in texts}
+    assert "\n1.2.3: 1.2.3\n" in written
 
 
 def serve(network: Network, *lines: dict[str, object]) -> None:
@@ -114,3 +137,10 @@ def test_what_a_format_cannot_hold_is_refused_by_name(network, cloudctl, tmp_pat
     done = cloudctl("export", "app/", "--format", form, "--to", str(tmp_path / "out"))
     assert (done.status, list(tmp_path.iterdir())) == (1, [])
     assert repr(line["key"]) in done.err and "app/A" not in done.err
+
+
+def test_the_warning_about_python_dotenv_goes_to_stderr(network: Network, cloudctl: Cloudctl) -> None:
+    serve(network, {"key": "app/A", "value": "$1"}, {"key": "app/B", "value": "${HOME}"})
+    done = cloudctl("export", "app/", "--format", "env")
+    assert (done.status, done.out) == (0, b"A='$1'\nB='${HOME}'\n")
+    assert done.err.startswith("Warning: python-dotenv reads 'app/B' differently") and "app/A" not in done.err
