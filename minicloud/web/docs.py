@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 README = "README.md"
 
+PICTURE_TYPES = {suffix: CONTENT_TYPES[suffix] for suffix in (".png", ".svg")}
+
 _PICTURE = re.compile(r'^<picture>.*?<img src="([^"]+)" alt="([^"]*)".*?</picture>', re.DOTALL | re.MULTILINE)
 """GitHub needs HTML to choose between a light and a dark picture. All HTML but this and exponents is shown as text."""
 
@@ -56,7 +58,7 @@ class Docs:
     """The pages and pictures of a folder, and the README next to it. No file path is built from a request."""
 
     def __init__(self, folder: Path) -> None:
-        found = read_folder(folder, {".md": b"", ".png": CONTENT_TYPES[".png"]})
+        found = read_folder(folder, {".md": b"", **PICTURE_TYPES})
         self.pictures = {name.decode(): file for name, file in found.items() if file.content_type}
         readme = (folder.parent / README).read_text(encoding="utf-8-sig")
         texts = {

@@ -12,6 +12,7 @@ from tests.support.processes import TOP
 
 GUIDES = (
     "README.md",
+    "docs/concepts.md",
     "docs/history.md",
     "docs/locks.md",
     "docs/http.md",
