@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import select
-import sys
+from collections.abc import Sequence
 from contextlib import suppress
 
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
@@ -13,14 +13,14 @@ TAB, CTRL_C, CTRL_D, CTRL_U, UP = b"\t", b"\x03", b"\x04", b"\x15", b"\x1b[A"
 
 
 class Person:
-    """Runs ``cloudctl`` with these arguments."""
+    """Runs ``cloudctl``, or another program, with these arguments."""
 
-    def __init__(self, *arguments: str, **variables: str) -> None:
+    def __init__(self, *arguments: str, program: Sequence[str] = PYTHON_M_CLOUDCTL, **variables: str) -> None:
         import pty  # Windows has none.
 
         self._process, self._terminal = pty.fork()
         if self._process == 0:
-            os.execve(sys.executable, [*PYTHON_M_CLOUDCTL, *arguments], environment(TERM="dumb", **variables))
+            os.execvpe(program[0], [*program, *arguments], environment(TERM="dumb", **variables))
         self._seen = b""
 
     def wait_for(self, *expected: bytes, then: bytes) -> None:
