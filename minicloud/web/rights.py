@@ -176,9 +176,7 @@ def _check(store: Store, request: KvRequest[Any], token: Token, command: Command
     elif isinstance(command, DeletePrefix | PutMany | Transaction | ConsulSteps):
         _check_many(store, request, token, command)
     elif isinstance(command, GrantLease | RenewLease | RevokeLease):
-        writes(token, request)
-        if not isinstance(command, GrantLease):
-            _check_lease(store, request, token, command.lease)
+        _check_lease_command(store, request, token, command)
     else:
         only_administrator(token, request)
     if (fence := getattr(command, "fence", None)) is not None:
@@ -215,6 +213,16 @@ def _check_many(
                 _check_lease(store, request, token, step.session)
 
 
+def _check_lease_command(
+    store: Store, request: KvRequest[Any], token: Token, command: GrantLease | RenewLease | RevokeLease
+) -> None:
+    writes(token, request)
+    if not isinstance(command, GrantLease):
+        _check_lease(store, request, token, command.lease)
+    if isinstance(command, RevokeLease):
+        _check_inherited_keys(store, token, command.lease)
+
+
 def _check_lease(store: Store, request: KvRequest[Any], token: Token, lease_id: int) -> None:
     """A lease keeps its owner, and its id is never used again. But an id beyond the store's revision may yet become another's lease."""
     lease = store.leases.get(lease_id)
@@ -222,3 +230,17 @@ def _check_lease(store: Store, request: KvRequest[Any], token: Token, lease_id: 
         check_owner(token, lease)
     elif store.revision < lease_id < MAX_INT:  # Consul's routes use MAX_INT for a session that never exists
         raise rejected(NoLease(lease_id)) if request.is_confirmed else Unconfirmed("lease")
+
+
+def _check_inherited_keys(store: Store, token: Token, lease_id: int) -> None:
+    """Revoking a lease deletes its keys. So a token may revoke a lease that it only shares if it reaches them all.
+
+    A token shares the leases of the one that it replaces, and of the one that replaces it. Their prefixes may differ.
+    """
+    lease = store.leases.get(lease_id)
+    if lease is None or not token.prefixes:
+        return
+    has_created_it = lease.id > token.create_revision and lease.owner_name in (token.name, "")
+    if not has_created_it and not all(reaches(token, key) for key in store.leases.keys_of(lease_id)):
+        why = f"another token has created it, and it has keys beyond this one's prefixes; {_reach(token)}"
+        raise forbidden(token, "write", f"revoke the lease {lease_id}", why)
