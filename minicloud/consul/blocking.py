@@ -48,9 +48,7 @@ def read_or_wait(site: Site, request: KvRequest[ReadQuery], keys: WatchedKeys | 
         has_changed = await site.polls.changed(keys, index, wait_s, options)
         if has_changed and (keys is None or keys.is_prefix):
             # One change wakes all who wait for it, and each list takes a millisecond.
-            turn: Deferred[None] = Deferred()
-            site.server.turns.do_costly(lambda: None if turn.called else turn.callback(None))
-            await turn
+            await site.server.turns.later_turn()
         response = respond(0 if has_changed else index)
         return await response if isinstance(response, Deferred) else response
 

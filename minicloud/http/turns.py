@@ -1,4 +1,8 @@
-"""Limits the time spent on HTTP in each reactor turn. Otherwise a flood of requests could delay heartbeats and cause an election."""
+"""Limits the time spent on HTTP in each reactor turn. Otherwise a flood of requests could delay heartbeats and cause an election.
+
+Long work for a request, such as a search of the history, yields in one way only: it awaits :meth:`TurnBudget.later_turn` before each
+step of a few milliseconds. The steps of all requests then share one budget, however many requests there are.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 
 from minicloud.http.limits import TURN_BUDGET_S
@@ -64,6 +69,18 @@ class TurnBudget:
         else:
             self.run(work)
 
+    def later_turn(self) -> Deferred[None]:
+        """Fire when a later turn has time for costly work. What a coroutine then does, up to its next ``await``, is that work."""
+        turn: Deferred[None] = Deferred()
+
+        def resume() -> None:
+            if not turn.called:  # It is cancelled if the client has gone.
+                turn.callback(None)
+
+        self._costly.append(resume)
+        self._schedule_turn()
+        return turn
+
     def stop(self) -> None:
         """Cancel the timer for the next turn."""
         if self._call is not None:
@@ -75,7 +92,8 @@ class TurnBudget:
             self._call = self._reactor.callLater(0, self._turn)
 
     def _turn(self) -> None:
-        self._call, self._spent_s = None, 0.0
+        self._call = None
+        self._spent_s = 0.0
         try:
             for work in list(self._next_turn):
                 if self._spent_s >= TURN_BUDGET_S:
@@ -84,7 +102,9 @@ class TurnBudget:
                 self.run(work)
             if self._costly:
                 self._spent_s = 0.0  # costly work gets its own budget, so that quick work cannot starve it
-            while self._costly and self._spent_s < TURN_BUDGET_S:
+            for _ in range(len(self._costly)):  # work that is queued meanwhile waits for the next turn
+                if self._spent_s >= TURN_BUDGET_S:
+                    break
                 self.run(self._costly.popleft())
         finally:
             if self._next_turn or self._costly:

@@ -129,7 +129,7 @@ class AccessControl:
         return self._has_token(headers[b"authorization"].partition(b" ")[2].strip(b" "))
 
     def owner_of(self, request: KvRequest) -> Hashable:
-        """Return the application whose request this is, see ``Places``. None for the administrator, and if there are no tokens."""
+        """Return the application whose request this is, see ``Slots``. None for the administrator, and if there are no tokens."""
         if request.token is not None:
             return request.token.create_revision
         is_administrator = b"authorization" in request.headers and self.is_administrator(request.headers)

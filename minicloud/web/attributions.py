@@ -1,4 +1,4 @@
-"""Who makes a write, and why. The past of the keys records both."""
+"""Who makes a write, and why. The history of the keys records both."""
 
 from __future__ import annotations
 
@@ -23,22 +23,24 @@ NOTE = Header(
 )
 """Each route that changes permanent keys declares this header."""
 
-_ADMINISTRATOR, _ANONYMOUS = Attribution("(admin)"), Attribution("(anonymous)")
-"""No token has a name with parentheses."""
+# No token has a name with parentheses.
+_ADMINISTRATOR = Attribution("(admin)")
+_ANONYMOUS = Attribution("(anonymous)")
 
 
 def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:
-    """Return the signature for the commands of a request that may write. Raises Problem (400)."""
-    signature = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
+    """Return the author and the note for the commands of a request that may write. Raises Problem (400)."""
+    attribution = _ADMINISTRATOR if site.settings.auth_token else _ANONYMOUS
     if request.token is not None:
-        signature = Attribution(request.token.name)
+        attribution = Attribution(request.token.name)
     if b"minicloud-note" not in request.headers:
-        return signature
-    return Attribution(signature.by, _note(request.headers[b"minicloud-note"]))
+        return attribution
+    return Attribution(attribution.by, _note(request.headers[b"minicloud-note"]))
 
 
 def _note(raw: bytes) -> str:
-    note, decoded = None, percent_decode(raw)
+    note = None
+    decoded = percent_decode(raw)
     with suppress(UnicodeDecodeError):
         note = None if decoded is None else decoded.decode("utf-8")
     if note is None:

@@ -7,8 +7,8 @@ from typing import Annotated
 import msgspec
 
 from minicloud.http.problems import Code
+from minicloud.web.json_bodies import BAD_JSON, json_fault
 from minicloud.web.options import TTL
-from minicloud.web.request import BAD_JSON, json_fault
 
 Text = Annotated[msgspec.Raw, msgspec.Meta(extra_json_schema={"anyOf": [{"type": "string"}, {"type": "null"}]})]
 """Text. A number or a boolean is accepted, too, and counts as it is written. See :func:`text_of`."""

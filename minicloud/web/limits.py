@@ -13,6 +13,13 @@ KEPT_QUERIES = 64
 MAX_CONDITION_TAGS = 64
 """How many revisions the If-Match of a write may name."""
 
+MAX_JSON_ITEMS = 50_000
+"""Limit on the fields and array items in a JSON body, except that of an apply. The largest transaction has fewer than 25,000.
+Decoding takes time and memory for each item, however short it is. So they are counted first."""
+
+JSON_PIECE_BYTES = 64 * 1024
+"""How much of a JSON body is counted in one step. That takes two milliseconds at most."""
+
 # Listings
 
 DEFAULT_PAGE_ITEMS = 100
@@ -53,8 +60,8 @@ HEARTBEATS_AT_ONCE = 200
 """How many heartbeats are sent before other work gets its turn. They take a few milliseconds."""
 
 MAX_POLL_PARTS = 20
-"""If the key of a long poll does not exist, the node searches the history for its deletion. This limits the search steps in one reactor
-turn. One step covers up to 1,000 changes. They take about a millisecond together."""
+"""If the key of a long poll does not exist, the node searches the watch buffer for its deletion. This limits the parts that it searches in
+one step. A part covers up to 1,000 changes. They take about a millisecond together."""
 
 POLLS_CHECK_S = 0.1
 """How often long polls learn of changed sessions and of a lost leader. One timer serves them all."""
@@ -72,16 +79,19 @@ MAX_WAITER_SHARE = 1 / 3
 MAX_TRANSACTION_BYTES = 8 * 1024 * 1024
 """Longest body of a transaction. It becomes one log entry."""
 
-# The past
+# The history
 
 FREE_SEARCH_STEPS = 5
-"""A longer search of the past counts as an export. A step takes a few milliseconds."""
+"""A longer search of the history counts as an export. A step takes a few milliseconds."""
 
 MAX_CLOCK_SKEW_S = 5.0
 """How far ``at`` may be ahead of a node's clock. A later time is probably in the wrong zone."""
 
 MAX_SHOWN_GROUPS = 20
 """How many groups ``GET /history-rules`` lists."""
+
+MAX_LARGE_APPLIES = 3
+"""Limit on concurrent applies that take more than FREE_SEARCH_STEPS. The largest needs about 50 MB."""
 
 # Imports
 

@@ -12,6 +12,7 @@ from attrs import define
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 
+from minicloud.http.turns import TurnBudget
 from minicloud.kv.leases import Leases
 from minicloud.kv.watch_buffer import Position, WatchBuffer, WatchedKeys
 from minicloud.node.errors import ChangesCompacted
@@ -33,7 +34,8 @@ class _Poll:
 
     def wake(self) -> None:
         """End its sleep, if it sleeps."""
-        woken, self.woken = self.woken, None
+        woken = self.woken
+        self.woken = None
         if woken is not None:
             woken.callback(None)
 
@@ -41,17 +43,20 @@ class _Poll:
 class LongPolls:
     """The waits on one node."""
 
-    def __init__(self, node: Node, reactor: Any) -> None:
+    def __init__(self, node: Node, reactor: Any, turns: TurnBudget) -> None:
         self._node = node
+        self._turns = turns
         self._reactor = reactor
         self._sleeping: dict[_Poll, None] = {}
         self._timer: IDelayedCall | None = None
         self._leases: Leases | None = None
-        self._leases_since = self._leases_seen = 0
+        self._leases_since = 0
         """The revision at which ``_leases`` was first seen. A snapshot does not say when the leases changed."""
+        self._leases_seen = 0
+        """The result of ``leases_changed_at`` at the last check."""
         self._buffer: WatchBuffer | None = None
         self._quiet: dict[WatchedKeys, tuple[int, int]] = {}
-        """Two revisions between which the keys did not change. On a busy node, the history is shorter than one wait."""
+        """Two revisions between which the keys did not change. On a busy node, the watch buffer covers less than one wait."""
 
     def __len__(self) -> int:
         return len(self._sleeping)
@@ -61,15 +66,17 @@ class LongPolls:
 
         First read with ``options.reaching(after)``. If this node is behind even then, the revision comes from another cluster.
         """
-        node, until_s, is_over = self._node, self._reactor.seconds() + wait_s, False
+        node = self._node
+        until_s = self._reactor.seconds() + wait_s
+        is_over = False
         record = None if keys is None or keys.is_prefix else node.store.get(keys.name)
         if after > node.store.revision or (record is not None and record.revision > after):
             return True
         poll = _Poll(after, needs_leader=not options.stale, is_for_leases=keys is None)
-        # Without a record, search the history: a key may have been deleted since that revision.
+        # Without a record, search the watch buffer: a key may have been deleted since that revision.
         watch = keys and node.watch(keys, poll.wake, None if record else Position(self._quiet_through(keys, after)))
         try:
-            while not (await self._finds_change(poll, watch) if watch else self.leases_changed_at() > after):
+            while not (await self._finds_change(watch) if watch else self.leases_changed_at() > after):
                 if keys and not record:
                     self._remember_quiet(keys, after)
                 if is_over:
@@ -83,28 +90,32 @@ class LongPolls:
             if watch:
                 watch.stop()
 
-    async def _finds_change(self, poll: _Poll, watch: Watch) -> bool:
-        """Search all that a watch has to offer, a part in each reactor turn."""
+    async def _finds_change(self, watch: Watch) -> bool:
+        """Search all that a watch has to offer. The first part, which is nearly always the only one, is searched at once."""
+        searched = 0
         while True:
-            for _ in range(MAX_POLL_PARTS):
-                try:
-                    if watch.take():
-                        return True
-                except ChangesCompacted:
+            try:
+                if watch.take():
                     return True
-                if not watch.has_more:
-                    return False
-            await self._sleep(poll, self._reactor.seconds())
+            except ChangesCompacted:
+                return True
+            if not watch.has_more:
+                return False
+            if searched % MAX_POLL_PARTS == 0:
+                await self._turns.later_turn()
+            searched += 1
 
     def _quiet_through(self, keys: WatchedKeys, index: int) -> int:
         if self._buffer is not self._node.watch_buffer:
-            self._buffer, self._quiet = self._node.watch_buffer, {}
+            self._buffer = self._node.watch_buffer
+            self._quiet = {}
         since, through = self._quiet.get(keys, (index, index))
         return through if since <= index <= through else index
 
     def _remember_quiet(self, keys: WatchedKeys, index: int) -> None:
         since, through = self._quiet.pop(keys, (index, index))
-        self._quiet[keys] = since if since <= index <= through else index, self._node.store.revision
+        quiet_since = since if since <= index <= through else index
+        self._quiet[keys] = (quiet_since, self._node.store.revision)
         if len(self._quiet) > MAX_QUIET:
             del self._quiet[next(iter(self._quiet))]
 
@@ -112,12 +123,14 @@ class LongPolls:
         """Return a revision after which no lease has begun or ended."""
         store = self._node.store
         if self._leases is not store.leases:
-            self._leases, self._leases_since = store.leases, store.revision
+            self._leases = store.leases
+            self._leases_since = store.revision
         return max(store.leases.changed_at, self._leases_since)
 
     async def _sleep(self, poll: _Poll, until_s: float) -> None:
         timeout = self._reactor.callLater(max(0.0, until_s - self._reactor.seconds()), poll.wake)
-        self._sleeping[poll], poll.woken = None, Deferred()
+        self._sleeping[poll] = None
+        poll.woken = Deferred()
         self._timer = self._timer or self._reactor.callLater(POLLS_CHECK_S, self._check)
         try:
             await poll.woken
@@ -131,7 +144,9 @@ class LongPolls:
 
     def _check(self) -> None:
         self._timer = self._reactor.callLater(POLLS_CHECK_S, self._check)
-        has_leader, seen, self._leases_seen = self._node.leader is not None, self._leases_seen, self.leases_changed_at()
+        has_leader = self._node.leader is not None
+        seen = self._leases_seen
+        self._leases_seen = self.leases_changed_at()
         if not has_leader or seen != self._leases_seen:
             for poll in list(self._sleeping):
                 if (poll.needs_leader and not has_leader) or (poll.is_for_leases and self._leases_seen > poll.after):

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable
 from typing import Any, Generic, Protocol
 
-import msgspec
 from attrs import define, field
 from typing_extensions import TypeVar
 
 from minicloud.http.messages import Headers, Request, Response, problem_response
 from minicloud.http.problems import Code, Problem
-from minicloud.inputs.text import BadInput, Recoder, reject_garbled, to_utf8
 from minicloud.kv.keys import MAX_KEY_BYTES, key_problem
 from minicloud.kv.tokens import Token
 from minicloud.web.event_stream import retry_later
@@ -126,39 +123,6 @@ def decode_key(raw: bytes) -> str:
     return key.decode("utf-8")
 
 
-# Checks the content type of request bodies, and decodes JSON.
-
-
-Body = TypeVar("Body", bound=msgspec.Struct)
-
-BAD_JSON = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""What the decoder raises for wrong input."""
-
-
-_WITHOUT_QUOTES = re.compile(rb"'?\{ ?\w+ ?:")
-"""How a JSON object begins after Windows PowerShell or cmd has passed it to a program."""
-
-_TYPES = {
-    "int": "a whole number",
-    "float": "a number with a decimal point or an exponent",
-    "str": "text",
-    "bool": "true or false",
-    "array": "an array",
-    "object": "an object",
-}
-
-_PLAIN_WORDS = (
-    (r"^Expected `str` matching regex '.*'", "expected 1 to 64 letters, digits, dots, dashes and underscores"),
-    (r"^Expected `array` of length <= (\d+)", r"expected at most \1 items"),
-    (r"^Expected `int` >=", "expected a whole number of at least"),
-    (r"^Expected `int` <=", "expected a whole number of at most"),
-    (r"^Invalid enum value", "unknown value"),
-)
-"""Replacements in the decoder's messages. Only ids have a pattern. Clients look for ``unknown field``, so that message must stay."""
-
-_WRONG_TYPE = re.compile(r"^Expected `([a-z |]+)`, got `([a-z]+)`")
-
-
 def has_body(request: KvRequest) -> bool:
     """Return whether the request has a body."""
     return b"transfer-encoding" in request.headers or request.headers.get(b"content-length", b"0") != b"0"
@@ -169,65 +133,3 @@ def require_type(request: KvRequest, content_type: str) -> None:
     sent = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
     if sent != content_type.encode("ascii"):
         raise Code.UNSUPPORTED_MEDIA_TYPE(f"This needs Content-Type: {content_type}.")
-
-
-def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = False) -> Body:
-    """Return the decoded body. Raises Problem (415, or 400 with the name of the field)."""
-    require_type(request, "application/json")
-    try:
-        if not request.body and may_be_empty:
-            return body_type()
-        text = in_utf8(request.body)
-        body = msgspec.json.decode(text, type=body_type)
-        reject_repeated_fields(text)
-        return body
-    except BAD_JSON as error:
-        raise Code.BAD_BODY(json_fault(request.body, error)) from None
-
-
-def json_fault(body: bytes, error: Exception) -> str:
-    """Return the message for one of BAD_JSON. It names the cause if that is a habit of Windows PowerShell."""
-    try:
-        to_utf8(body).decode("utf-8")
-    except UnicodeDecodeError:
-        return "expected text in UTF-8 or UTF-16; in Windows PowerShell, add charset=utf-8 to -ContentType"
-    if _WITHOUT_QUOTES.match(body) and b'"' not in body:
-        return f"{error}. If the shell has dropped the double quotes, send the body from a file or a pipe"
-    return in_plain_words(str(error))
-
-
-def in_plain_words(message: str) -> str:
-    """Return a message of the decoder without the names of Python's types. The position at its end stays."""
-
-    def named(types: str) -> str:
-        # For an optional field, null only stands for its absence.
-        return " or ".join(_TYPES.get(each, each) for each in types.removesuffix(" | null").split(" | "))
-
-    for pattern, words in _PLAIN_WORDS:
-        message = re.sub(pattern, words, message)
-    return _WRONG_TYPE.sub(lambda found: f"expected {named(found[1])}, got {named(found[2])}", message)
-
-
-def reject_repeated_fields(text: bytes) -> None:
-    """Raise Problem (400) if an object in valid JSON has a field twice. The decoder keeps the last one, so a condition would be lost."""
-    json.loads(text, parse_int=str, object_pairs_hook=_check_names)
-
-
-def _check_names(fields: list[tuple[str, object]]) -> None:
-    names = set()
-    for name, _ in fields:
-        if name in names:
-            raise Code.BAD_BODY(f"the field `{name}` is given more than once")
-        names.add(name)
-
-
-def in_utf8(body: bytes) -> bytes:
-    """Return a body in plain UTF-8, whichever way its file was saved. Raises Problem (400)."""
-    recoder = Recoder()
-    text = recoder.add(body, is_last=True)
-    try:
-        if recoder.is_reencoded:
-            reject_garbled(text)
-    except BadInput as error:
-        raise Code.BAD_BODY(error.reason) from None
-    return text

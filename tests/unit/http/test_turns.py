@@ -151,3 +151,26 @@ def test_an_error_while_a_body_is_built_gets_an_internal_error(busy):
     connection = busy.connect()
     connection.request("GET", "/broken")
     assert connection.response().problem == "internal_error"
+
+
+def test_the_steps_of_all_long_requests_share_one_budget(busy):
+    steps = []
+
+    async def search(request):
+        for _ in range(3):
+            await busy.server.turns.later_turn()
+            busy.clock.rightNow += BUILDING_S
+            steps.append(request)
+        return Response(204)
+
+    busy.echo.routes[b"/search"] = lambda request: Deferred.fromCoroutine(search(request))
+    connections = [busy.connect() for _ in range(10)]
+    for connection in connections:
+        connection.request("GET", "/search")
+    assert steps == []
+    for _ in range(15):
+        before = len(steps)
+        busy.turn()
+        assert len(steps) - before <= TURN_BUDGET_S / BUILDING_S + 1
+    assert [count(connection) for connection in connections] == [1] * 10
+    assert len(set(steps[:10])) == 10, "each gets a step before any gets its second"

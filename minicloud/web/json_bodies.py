@@ -1,0 +1,154 @@
+"""Decodes the JSON bodies of requests, and explains what is wrong with one.
+
+Eight megabytes of JSON can hold millions of items, and decoding them would block the node for seconds. So the items are counted first,
+which needs little time and no memory.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Generator
+from typing import TypeVar
+
+import msgspec
+
+from minicloud.http.problems import Code
+from minicloud.inputs.text import BadInput, Recoder, reject_garbled, to_utf8
+from minicloud.web.limits import JSON_PIECE_BYTES, MAX_JSON_ITEMS
+from minicloud.web.request import KvRequest, require_type
+
+Body = TypeVar("Body", bound=msgspec.Struct)
+
+BAD_JSON = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
+"""What the decoder raises for wrong input."""
+
+
+_WITHOUT_QUOTES = re.compile(rb"'?\{ ?\w+ ?:")
+"""How a JSON object begins after Windows PowerShell or cmd has passed it to a program."""
+
+_TYPES = {
+    "int": "a whole number",
+    "float": "a number with a decimal point or an exponent",
+    "str": "text",
+    "bool": "true or false",
+    "array": "an array",
+    "object": "an object",
+}
+
+_PLAIN_WORDS = (
+    (r"^Expected `str` matching regex '.*'", "expected 1 to 64 letters, digits, dots, dashes and underscores"),
+    (r"^Expected `array` of length <= (\d+)", r"expected at most \1 items"),
+    (r"^Expected `int` >=", "expected a whole number of at least"),
+    (r"^Expected `int` <=", "expected a whole number of at most"),
+    (r"^Invalid enum value", "unknown value"),
+)
+"""Replacements in the decoder's messages. Only ids have a pattern. Clients look for ``unknown field``, so that message must stay."""
+
+_WRONG_TYPE = re.compile(r"^Expected `([a-z |]+)`, got `([a-z]+)`")
+
+
+class TooManyItems(Exception):
+    """A body has more fields and array items than its route allows."""
+
+
+def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = False) -> Body:
+    """Return the decoded body. Raises Problem (415, or 400 with the name of the field)."""
+    if may_be_empty and not request.body:
+        require_type(request, "application/json")
+        return body_type()
+    steps = decode_in_steps(request, body_type, MAX_JSON_ITEMS)
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        body: Body = end.value
+        return body
+    except TooManyItems:
+        raise Code.BAD_BODY(f"expected at most {MAX_JSON_ITEMS} fields and items in all") from None
+
+
+def decode_in_steps(request: KvRequest, body_type: type[Body], max_items: int) -> Generator[None, None, Body]:
+    """Like :func:`decode_json`, but yield between the steps. Raises TooManyItems, too."""
+    require_type(request, "application/json")
+    text = in_utf8(request.body)
+    is_long = len(text) > max_items
+    if is_long:
+        yield from _check_item_count(text, max_items)
+    try:
+        body = msgspec.json.decode(text, type=body_type)
+        if is_long:
+            yield
+        reject_repeated_fields(text)
+    except BAD_JSON as error:
+        raise Code.BAD_BODY(json_fault(request.body, error)) from None
+    return body
+
+
+def _check_item_count(text: bytes, max_items: int) -> Generator[None, None, None]:
+    """Raise TooManyItems if a text has more fields and array items. Each one follows a comma or an opening bracket outside a string."""
+    items = 0
+    is_in_string = False
+    open_escape = b""
+    for start in range(0, len(text), JSON_PIECE_BYTES):
+        # Without its escaped backslashes and quotes, each quote of a piece begins or ends a string.
+        piece = (open_escape + text[start : start + JSON_PIECE_BYTES]).replace(b"\\\\", b"")
+        open_escape = b"\\" if piece.endswith(b"\\") else b""
+        parts = piece.replace(b'\\"', b"").split(b'"')
+        first_outside = 1 if is_in_string else 0
+        outside = b"".join(parts[first_outside::2])
+        items += outside.count(b",") + outside.count(b"{") + outside.count(b"[")
+        if items > max_items:
+            raise TooManyItems
+        quotes = len(parts) - 1
+        if quotes % 2:
+            is_in_string = not is_in_string
+        yield
+
+
+def json_fault(body: bytes, error: Exception) -> str:
+    """Return the message for one of BAD_JSON. It names the cause if that is a habit of Windows PowerShell."""
+    try:
+        to_utf8(body).decode("utf-8")
+    except UnicodeDecodeError:
+        return "expected text in UTF-8 or UTF-16; in Windows PowerShell, add charset=utf-8 to -ContentType"
+    if _WITHOUT_QUOTES.match(body) and b'"' not in body:
+        return f"{error}. If the shell has dropped the double quotes, send the body from a file or a pipe"
+    return in_plain_words(str(error))
+
+
+def in_plain_words(message: str) -> str:
+    """Return a message of the decoder without the names of Python's types. The position at its end stays."""
+
+    def named(types: str) -> str:
+        # For an optional field, null only stands for its absence.
+        return " or ".join(_TYPES.get(each, each) for each in types.removesuffix(" | null").split(" | "))
+
+    for pattern, words in _PLAIN_WORDS:
+        message = re.sub(pattern, words, message)
+    return _WRONG_TYPE.sub(lambda found: f"expected {named(found[1])}, got {named(found[2])}", message)
+
+
+def reject_repeated_fields(text: bytes) -> None:
+    """Raise Problem (400) if an object in valid JSON has a field twice. The decoder keeps the last one, so a condition would be lost."""
+    json.loads(text, parse_int=str, object_pairs_hook=_check_names)
+
+
+def _check_names(fields: list[tuple[str, object]]) -> None:
+    names = set()
+    for name, _ in fields:
+        if name in names:
+            raise Code.BAD_BODY(f"the field `{name}` is given more than once")
+        names.add(name)
+
+
+def in_utf8(body: bytes) -> bytes:
+    """Return a body in plain UTF-8, whichever way its file was saved. Raises Problem (400)."""
+    recoder = Recoder()
+    text = recoder.add(body, is_last=True)
+    try:
+        if recoder.is_reencoded:
+            reject_garbled(text)
+    except BadInput as error:
+        raise Code.BAD_BODY(error.reason) from None
+    return text
