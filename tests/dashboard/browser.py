@@ -217,6 +217,7 @@ class Page:
     requests: dict[str, str] = field(factory=dict)
     """The URLs of all requests, by id."""
     _expected: list[str] = field(factory=list)
+    _loaded: Deferred[None] | None = None
 
     def expect_errors(self, *patterns: str) -> None:
         """Require errors that match each of these regular expressions. The test fails on any other error."""
@@ -245,6 +246,8 @@ class Page:
                 self.console.append(f"{entry.get('source')}: {entry['text']} {entry.get('url')}")
             case "Runtime.consoleAPICalled" if parameters["type"] in ("error", "warning", "assert"):
                 self.console.append(f"console.{parameters['type']}: {parameters['args']}")
+            case "Page.loadEventFired" if self._loaded is not None and not self._loaded.called:
+                self._loaded.callback(None)
             case "Page.javascriptDialogOpening":
                 self.console.append(f"dialog: {parameters['type']} {parameters['message']}")
             case "Network.requestWillBeSent":
@@ -252,6 +255,11 @@ class Page:
             case "Network.loadingFailed" if not parameters.get("canceled"):
                 url = self.requests.get(parameters["requestId"])
                 self.failures.append(f"request failed: {parameters['errorText']} {url}")
+
+    def next_load(self) -> Deferred[None]:
+        """Fire when the tab has loaded its next document."""
+        self._loaded = Deferred()
+        return self._loaded.addTimeout(COMMAND_TIMEOUT_S, reactor)
 
     async def command(self, method: str, **parameters: Any) -> dict[str, Any]:
         return await self.browser.command(method, self.session, **parameters)
