@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import json
+import logging
 import multiprocessing
 import os
 import sys
@@ -18,6 +19,7 @@ from twisted.logger import globalLogBeginner
 
 from minicloud.wire.handshake import FORMAT
 from tests.sim.plan import Plan, draw_plan
+from tests.sim.programs.plan import draw_programs_plan
 from tests.sim.run import run_plan
 
 CHUNK_SEEDS = 10
@@ -25,8 +27,9 @@ CHUNK_SEEDS = 10
 
 PROGRESS_S = 10.0
 
-OPERATIONS = ("both", "all", "basic")
-"""What the clients use: every command, or only put, delete and get for the linearizability checker. With both, seeds take turns."""
+OPERATIONS = ("both", "all", "basic", "programs")
+"""What the clients use: every command, or only put, delete and get for the linearizability checker. With both, seeds take turns.
+``programs`` use the real clients over HTTP instead."""
 
 
 @frozen
@@ -41,6 +44,8 @@ class Campaign:
 
     def plan(self, seed: int) -> Plan:
         """Return the plan of a seed."""
+        if self.operations == "programs":
+            return draw_programs_plan(seed, self.nodes, self.kinds)
         # Every fourth seed has small turns. Those seeds must take turns, too.
         has_all = (seed + seed // 4) % 2 == 0 if self.operations == "both" else self.operations == "all"
         return draw_plan(seed, self.nodes, self.kinds, all_operations=has_all)
@@ -94,9 +99,10 @@ class Totals:
 
 
 def quiet() -> None:
-    """Speed up this process: discard Twisted's log, and collect garbage rarely, since a seed leaves little of it."""
+    """Speed up this process: discard the logs of nodes and clients, and collect garbage rarely, since a seed leaves little of it."""
     gc.freeze()
     gc.set_threshold(100_000, 20, 20)
+    logging.disable()
     globalLogBeginner.beginLoggingTo([lambda event: None], redirectStandardIO=False, discardBuffer=True)
 
 

@@ -53,12 +53,14 @@ def _times_without_a_key(process: Process) -> list[str]:
     """Return keys whose expiry is still tracked although they do not exist. A removed node keeps its keys, because no Expire reaches it.
 
     The timers of keys that a restore or a snapshot has replaced go when they are due. That never happens on a removed node: its time
-    stands still. Its state is not "Removed" if it has the entry that removes it, but was cut off before the commit.
+    stands still. Its state is not "Removed" if it has the entry that removes it, but was cut off before the commit. And the TTLs of
+    programs can be longer than a run.
     """
     expiry, store = process.node._expiry, process.node.store
     status = process.node.status()
     is_removed = status.state == "Removed" or status.configuration.get(status.node_id) is None
-    if (store.restored_at or store is not process.first_store) and is_removed:
+    has_long_ttls = process.world.settings.has_programs
+    if (store.restored_at or store is not process.first_store) and (is_removed or has_long_ttls):
         return list(store.ttl_changes)
     times = [key for key, _ in expiry._timers.items(KeyRange())] + [key for _, key in expiry._queue.items(KeyRange())]
     return [

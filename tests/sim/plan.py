@@ -81,7 +81,7 @@ class Request:
     at_s: float
     kind: str
     """``get``, ``stale``, ``newer``, ``put`` or ``delete``. With all operations also ``watch``, ``restore``, TENANTS,
-    HISTORIANS, and the writes of ``Mix``."""
+    HISTORIANS, and the writes of ``Mix``. With programs, one of ``fleet.PROGRAMS``."""
     key: str
     pick: float
     """From 0 to 1: selects the node that gets the request."""
@@ -134,7 +134,7 @@ def draw_plan(
     )
     length_s = random.uniform(*LENGTH_S)
     chosen = random.sample(list(kinds), min(len(kinds), random.randint(*KINDS_A_RUN))) if kinds else []
-    faults = [_fault(random, chosen, length_s) for _ in range(random.randint(*FAULTS_A_RUN))] if chosen else []
+    faults = [draw_fault(random, chosen, length_s) for _ in range(random.randint(*FAULTS_A_RUN))] if chosen else []
     requests = _requests(random, settings, length_s)
     return Plan(seed, settings, tuple(sorted(faults, key=_at)), tuple(sorted(requests, key=_at)), length_s)
 
@@ -158,7 +158,8 @@ def _settings(random: Random, nodes: Sequence[int], all_operations: bool) -> Sim
     )
 
 
-def _fault(random: Random, kinds: Sequence[str], length_s: float) -> Fault:
+def draw_fault(random: Random, kinds: Sequence[str], length_s: float) -> Fault:
+    """Return a fault of one of these kinds, which begins within ``length_s``."""
     long = random.random() < LONG_SHARE
     return Fault(
         at_s=random.uniform(0.2, length_s),

@@ -117,10 +117,11 @@ class Machine:
 
 
 class AnyProcess(Protocol):
-    """A process as its clock and its HTTP requests see it: a Process or a Rebuilding."""
+    """A process as its clock and its HTTP requests see it: a Process, a Rebuilding, or the Host of programs."""
 
     world: World
     node_id: str
+    is_up: bool
     busy_until: float
 
     def run(self, what: str, function: Callable[..., Any], *args: Any) -> None:
@@ -215,7 +216,7 @@ class Process:
             random=random,
             on_failed=self._node_failed,
             instruments=NodeInstruments(),
-            wall_s=lambda: EPOCH_S + self.clock.seconds(),
+            wall_s=self.wall_s,
         )
         self.node.message_received = functools.partial(self._received, self.node.message_received)
         self.first_store = self.node.store
@@ -231,6 +232,8 @@ class Process:
         self.links = PeerLinks(
             self.clock, local, SECRET, self.node, self.participation, random, SimEndpoints(self), new_nonce=world.new_id
         )
+        self.port = None if world.servers is None else world.servers.open_port(self)
+        """Its HTTP port. Only runs with programs have one."""
         self._cluster_id = identity.cluster_id
         self._begun_s = self.clock.seconds()
         if machine.load_s:
@@ -248,6 +251,10 @@ class Process:
                 configured_bytes=dict(settings.store_limits).get(self.node_id), disk_bytes=settings.disk_bytes
             ),
         )
+
+    def wall_s(self) -> float:
+        """Return the Unix time, as its machine sees it."""
+        return EPOCH_S + self.clock.seconds()
 
     def start(self) -> None:
         """Find out the cluster, and take part in it."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
+from minicloud.node.settings import TICK_MS
 from minicloud.wire.handshake import FORMAT
 
 
@@ -15,6 +16,8 @@ class SimSettings:
     """Number of voters at the start, 1 to 7."""
     election_timeout_ms: tuple[int, int] = (250, 500)
     heartbeat_ms: int = 50
+    tick_ms: int = TICK_MS
+    """Idle ticks are most of the work of a long run, so those have longer ones."""
     snapshot_entries: int | None = 20
     snapshot_trailing_entries: int = 5
     segment_bytes: int = 2048
@@ -44,6 +47,16 @@ class SimSettings:
 
     all_operations: bool = False
     """Whether clients use all commands, and not only puts and deletes."""
+
+    has_programs: bool = False
+    """Whether the nodes serve HTTP, and the requests are programs with real clients. See ``tests.sim.programs``."""
+    auth_reads: bool = False
+    """Whether programs need their token to read."""
+    forwards_writes: bool = False
+    """Whether a follower forwards the writes of programs, instead of redirecting them."""
+
+    small_watch_buffer: bool = True
+    """Whether the nodes keep only a few changes for watches that resume."""
 
     store_limits: tuple[tuple[str, int], ...] = ()
     """Pairs of a node id and its ``max_store_bytes``. Other nodes report no limit, like older versions."""

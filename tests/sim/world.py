@@ -31,6 +31,7 @@ from tests.sim.forks import Suspensions
 from tests.sim.invariants.registry import Invariants
 from tests.sim.network import SimNetwork
 from tests.sim.process import CLUSTER_ID, Machine, Process, Rebuilding
+from tests.sim.programs.servers import Servers
 from tests.sim.settings import SimSettings
 from tests.sim.violation import Violation
 from tests.support.memory_files import MachineStopped
@@ -96,6 +97,7 @@ class World:
         self.leaped_s = 0.0
         """Total leap of all clocks, in seconds."""
         self.network = SimNetwork(self, Random(self.random.random()))
+        self.servers = Servers(self, Random(f"servers of {seed}")) if settings.has_programs else None
         self.machines: dict[str, Machine] = {}
         self.hosts: dict[str, str] = {}
         """See Machine.hosts."""
@@ -208,6 +210,8 @@ class World:
             process.is_up = False
             self.note("is killed" if has_power else "loses power", node_id)
             self.network.process_ended(process, is_told=has_power)
+            if self.servers is not None:
+                self.servers.tcp.process_ended(process, has_power)
         if has_power:
             machine.disk.process_killed()
         else:

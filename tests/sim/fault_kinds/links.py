@@ -39,7 +39,7 @@ def isolate(run: Run, fault: Fault) -> Undo:
             pairs.append((one.node_id, other.node_id))
         if fault.amount > 0.25:
             pairs.append((other.node_id, one.node_id))
-    return _cut_all(run, pairs)
+    return cut_all(run, pairs)
 
 
 def split(run: Run, fault: Fault) -> Undo:
@@ -47,10 +47,11 @@ def split(run: Run, fault: Fault) -> Undo:
     names = [machine.node_id for machine in machines_for(run, fault)]
     size = 1 + int(fault.amount * (len(names) - 1))
     pairs = [(a, b) for a in names[:size] for b in names[size:]]
-    return _cut_all(run, pairs + [(b, a) for a, b in pairs])
+    return cut_all(run, pairs + [(b, a) for a, b in pairs])
 
 
-def _cut_all(run: Run, pairs: list[tuple[str, str]]) -> Undo:
+def cut_all(run: Run, pairs: list[tuple[str, str]]) -> Undo:
+    """Block the direction from the first machine of each pair to the second."""
     if not pairs:
         return not_injected
     network = run.world.network

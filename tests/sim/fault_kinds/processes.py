@@ -62,7 +62,7 @@ def stop(run: Run, fault: Fault) -> Undo:
 
 
 def end_gracefully(run: Run, fault: Fault) -> Undo:
-    """Shut a node down (SIGTERM). It hands over its leadership first."""
+    """Shut a node down (SIGTERM). It hands over its leadership first, and lets the requests of programs finish."""
     process = target_of(run, fault)
     if process is None:
         return not_injected
@@ -76,7 +76,12 @@ def end_gracefully(run: Run, fault: Fault) -> Undo:
         process.storage.close()
 
     def terminate() -> None:
-        stopped = process.node.hand_over().addCallback(stop)
+        if process.port is None:
+            stopped = process.node.hand_over()
+        else:
+            process.port.close()
+            stopped = process.node.hand_over().addCallback(lambda _: process.port.shut_down())
+        stopped.addCallback(stop)
         run.world.expect_response(process, stopped)
         stopped.addBoth(ended)
 

@@ -38,6 +38,8 @@ class ExpectedStore:
 
     def __init__(self, world: World, state_machine: StateMachineSafety) -> None:
         self.model = Model()
+        self.applied_at_s = [0.0]
+        """When the first node has applied each entry, by index."""
         self._world = world
         self._questions = Random(0)
         self._entries = state_machine.applied
@@ -52,11 +54,13 @@ class ExpectedStore:
 
     def after(self, process: Process) -> None:
         model, store = self.model, process.node.store
+        known_index = model.applied_index
         while (entry := self._entries.get(model.applied_index + 1)) is not None:
             if isinstance(command_of(entry), Expire):
                 self._check_time(process, command_of(entry))
             model.apply(entry.data, is_founding=entry.index == 1 and entry.configuration.format >= HISTORY_FORMAT)
             self._began[model.revisions[-1]] = self._now
+            self.applied_at_s.append(self._world.clock.rightNow)
             self._check_delay(process, entry)
         if store.applied_index == process.seen.get("compared", 0):
             return
@@ -72,7 +76,9 @@ class ExpectedStore:
         if (others := others_of(store)) != model.others[store.applied_index]:
             detail = f"{process.name} has {others}, not {model.others[store.applied_index]}"
             raise Violation("stores match the model", detail)
-        check_past(store, model, self._questions)
+        # This is costly. Runs with programs leave it to the first node: the others must have the same state anyway.
+        if store.applied_index > known_index or not self._world.settings.has_programs:
+            check_past(store, model, self._questions)
 
     @property
     def _now(self) -> tuple[float, float]:

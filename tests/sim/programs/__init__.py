@@ -1,0 +1,20 @@
+"""Programs that use the real clients, over the real HTTP server, routes and forwarding. Promises are checked where a program sees them.
+
+==================  ==========================================================================================
+``plan``            draws the programs and faults of a seed
+``fleet``           starts the programs of a run, and ends them
+``program``         what a program can do: call a client, and compare the result with the log
+``log``             what really happened, according to the model of the store
+``keys``            programs that read and write keys
+``following``       programs with watches and mirrors
+``holding``         programs with locks and leases
+``history``         programs that read the history, undo, apply, forget and restore
+``tokens``          programs whose tokens are replaced and revoked
+``consul``          programs that speak Consul's API
+``faults``          the faults that only these runs have
+``hosts``           the machines of the programs
+``servers``         the HTTP ports of the nodes
+``reactor``         Twisted's reactor and asyncio's event loop, on simulated time and connections
+``tcp``             those connections
+==================  ==========================================================================================
+"""

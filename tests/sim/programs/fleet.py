@@ -1,0 +1,161 @@
+"""Starts the programs of a run, and ends them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from random import Random
+from typing import TYPE_CHECKING
+
+from tests.sim.programs import consul, following, history, holding, keys, tokens
+from tests.sim.programs.following import Follower
+from tests.sim.programs.hosts import Host
+from tests.sim.programs.log import Log
+from tests.sim.programs.program import PREFIX, Call, Program, Unverifiable, check_effects
+from tests.sim.programs.servers import ADMIN_TOKEN
+from tests.sim.violation import Violation
+
+if TYPE_CHECKING:
+    from tests.sim.plan import Request
+    from tests.sim.world import World
+
+HOSTS = 3
+
+BEGIN_S = 10.0
+"""Timeout until the cluster has a leader, and the hosts have their tokens. There are no faults yet."""
+
+DONE_S = 120.0
+"""Timeout after the faults until the programs have ended. Some make ten calls."""
+
+CATCH_UP_S = 60.0
+"""Timeout after that until all followers are up to date. Each may first wait for a connection that has gone silent."""
+
+ProgramFunction = Callable[[Program], Awaitable[object]]
+
+
+def _by_name(*functions: ProgramFunction) -> dict[str, ProgramFunction]:
+    return {function.__name__: function for function in functions}
+
+
+FOLLOWERS = _by_name(following.watch, following.watch_initial, following.mirror, consul.consul_query)
+"""The programs that go on until the run ends."""
+
+PROGRAMS = FOLLOWERS | _by_name(
+    keys.put,
+    keys.get,
+    keys.compare_and_set,
+    keys.wait_for_change,
+    keys.delete,
+    keys.delete_prefix,
+    keys.add,
+    keys.transact,
+    keys.list_keys,
+    holding.lock,
+    holding.lease,
+    history.read_at,
+    history.read_history,
+    history.undo,
+    history.apply,
+    history.forget,
+    history.set_rule,
+    history.restore,
+    tokens.rotate_token,
+    consul.consul_cas,
+    consul.consul_lock,
+)
+"""By the ``kind`` of their request."""
+
+
+class Fleet:
+    """All hosts and programs of a run."""
+
+    def __init__(self, world: World, seed: int) -> None:
+        self.world = world
+        self.servers = world.servers
+        self.log = Log(world)
+        self.hosts = [
+            Host(self.servers.tcp, f"c{number}", Random(f"host {number} of {seed}")) for number in range(HOSTS)
+        ]
+        self.admin_clients = {host: host.new_client(ADMIN_TOKEN) for host in self.hosts}
+        self.application_clients = {}
+        """For each host, the client with the token that has the host's name."""
+        self.writes: list[Call] = []
+        self.followers: list[Follower] = []
+        self.is_ending = False
+        """Whether the followers must stop."""
+        self.calls = 0
+        self.successful_calls = 0
+        self._names: Counter[str] = Counter()
+        self._running: list[Request] = []
+
+    def host_for(self, pick: float) -> Host:
+        """Return the host that a request or a fault selects."""
+        return self.hosts[int(pick * HOSTS)]
+
+    def new_name(self, kind: str) -> str:
+        """Return a name that is unique in the run."""
+        self._names[kind] += 1
+        return f"{kind}-{self._names[kind]}"
+
+    def count(self, call: Call) -> None:
+        """Count a call that has ended."""
+        self.calls += 1
+        if call.has_failed:
+            self.world.counts[f"call: {type(call.error).__name__}"] += 1
+        else:
+            self.successful_calls += 1
+
+    def begin(self) -> None:
+        """Give each host a token, and store a key: a cluster that has none would rightly give way to any other. Raises Violation."""
+        self.world.until(lambda: self.world.leader is not None, BEGIN_S, "a first leader")
+        host = self.hosts[0]
+        admin = self.admin_clients[host].with_timeout(BEGIN_S)
+
+        async def prepare() -> None:
+            await admin.put(f"{PREFIX}first", b"")
+            for each in self.hosts:
+                token = await admin.create_token(each.node_id, prefixes=(PREFIX, holding.LOCKS))
+                self.application_clients[each] = each.new_client(token.secret)
+
+        host.start(prepare(), host.uses_asyncio)
+        self.world.until(lambda: len(self.application_clients) == HOSTS, BEGIN_S, "all hosts have tokens")
+
+    def start(self, request: Request) -> None:
+        """Start the program that a plan asks for."""
+        host = self.host_for(request.pick)
+        function = PROGRAMS[request.kind]
+        on_asyncio = host.uses_asyncio and function.__module__ != consul.__name__  # Consul's programs send with treq.
+        self._running.append(request)
+
+        async def run() -> None:
+            with suppress(Unverifiable):
+                await function(Program(self, host, request, on_asyncio))
+            self._running.remove(request)
+
+        self.world.note("starts", host.node_id, request.kind)
+        host.start(run(), on_asyncio)
+
+    def finish(self) -> None:
+        """After the faults: let the programs end and the followers catch up, and close all clients. Raises Violation."""
+        world = self.world
+        world.until(lambda: all(each.kind in FOLLOWERS for each in self._running), DONE_S, "all programs end")
+        self._wait_for_followers()
+        self.is_ending = True
+        for host in self.hosts:
+            self.servers.tcp.reset(host.node_id)  # That ends the blocking queries.
+        world.until(lambda: not self._running, DONE_S, "all followers end")
+        for host in self.hosts:
+            host.close_clients()
+
+    def _wait_for_followers(self) -> None:
+        until_s = self.world.clock.rightNow + CATCH_UP_S
+        while lacking := next(filter(None, (follower.lacks() for follower in self.followers)), ""):
+            if self.world.clock.rightNow > until_s:
+                raise Violation("watches and mirrors catch up", f"{CATCH_UP_S} s after the last program: {lacking}")
+            self.world.run(0.1)
+
+    def check_writes(self) -> None:
+        """Check that each write has taken effect as often as its program was told. Raises Violation."""
+        for call in self.writes:
+            check_effects(call, self.log.effects_of(call.note))

@@ -1,0 +1,230 @@
+"""Programs that follow keys with a watch or a mirror, until the run ends."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from minicloud.client import ClientError, Compacted, WatchEvent
+from minicloud.kv.records import Change
+from tests.sim.programs.log import values_of
+from tests.sim.programs.program import PREFIX, Program, is_outage
+from tests.sim.violation import Violation
+
+if TYPE_CHECKING:
+    from minicloud.client.mirrors import AsyncMirror
+
+MIRROR_LAG_S = 8.5
+"""For how long a mirror that is not stale may lack a change: the 8 s that the guide states, and a margin for the clocks."""
+
+LOOK_S = 0.5
+"""A program looks at its watch or mirror at least this often."""
+
+BEGIN_AGAIN_S = 0.3
+"""Pause after a watch or a mirror has failed."""
+
+NO_GAPS = "a watch has no gap or duplicate"
+TRUE_STATES = "a mirror shows only states that existed"
+
+
+class Follower:
+    """What the run needs to know of such a program."""
+
+    def __init__(self, program: Program) -> None:
+        self.program = program
+        self.log = program.log
+        self.who = program.host.node_id
+        program.fleet.followers.append(self)
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether all that it sees must come from the simulated cluster."""
+        return not self.program.fleet.servers.has_other_cluster_answered
+
+    def lacks(self) -> str:
+        """Return what it has not seen yet; empty if it is up to date."""
+        raise NotImplementedError
+
+    async def follow(self) -> None:
+        """Follow the keys until the run ends, or until an error."""
+        raise NotImplementedError
+
+    async def run(self) -> None:
+        """Follow the keys, and begin again after each error."""
+        fleet = self.program.fleet
+        while not fleet.is_ending:
+            try:
+                await self.follow()
+            except ClientError as error:
+                fleet.world.note("must begin again", self.who, repr(error))
+                fleet.world.counts[f"follower: {type(error).__name__}"] += 1
+                if self.is_checked and not (is_outage(error) or isinstance(error, Compacted)):
+                    raise Violation("every error has a reason", f"{self.who} follows keys: {error!r}") from error
+                await self.program.pause(BEGIN_AGAIN_S)
+
+
+class ChangeWatcher(Follower):
+    """Watches the changes after a revision. From time to time, it closes its watch, and resumes after the last event with another."""
+
+    def __init__(self, program: Program) -> None:
+        super().__init__(program)
+        self._key = program.key if program.random.random() < 0.2 else None
+        self._start = 0
+        """The index after which it watches."""
+        self._count = 0
+        """Number of events since then."""
+        self._is_own = True
+        """Whether the watch has begun in the simulated cluster. It must then fail rather than go on in another."""
+
+    def _expected(self) -> list[Change]:
+        changes = self.log.changes_after(self._start)
+        if self._key is not None:
+            return [change for change in changes if change.key == self._key]
+        return [change for change in changes if change.key.startswith(PREFIX)]
+
+    def lacks(self) -> str:
+        missing = self._expected()[self._count :] if self._is_own else []
+        return f"the watch of {self.who} lacks {missing[0]}" if missing else ""
+
+    async def follow(self) -> None:
+        program = self.program
+        after: int | str = program.recent_revision()
+        self._start = self.log.index_of(after)
+        self._count = 0
+        watched = {"prefix": PREFIX} if self._key is None else {"key": self._key}
+        while not program.fleet.is_ending:
+            self._is_own = True
+            async with program.kv.watch(**watched, after=after) as watch:
+                self._is_own = self.is_checked
+                while not program.fleet.is_ending:
+                    if (event := await watch.poll(LOOK_S)) is None:
+                        continue
+                    self._check(event)
+                    after = event.id
+                    if program.random.random() < 0.1:  # A slow reader lets the buffers fill up.
+                        await program.pause(program.ttl_s)
+                    if program.random.random() < 0.05 and self.is_checked:
+                        break
+
+    def _check(self, event: WatchEvent) -> None:
+        if not self._is_own:
+            return
+        change, following, *_ = *self._expected()[self._count :], None, None
+        self._count += 1
+        found = (event.kind, event.key, event.revision, event.value, event.previous_revision)
+        if change is None:
+            raise Violation(NO_GAPS, f"{self.who} gets {found}, but has had all changes")
+        expected = (
+            change.kind,
+            change.key,
+            change.revision,
+            change.record and change.record.value,
+            change.previous_revision,
+        )
+        if found != expected:
+            raise Violation(NO_GAPS, f"{self.who} gets {found}, not {expected}")
+        began = self.log.model.revisions[self._start]
+        if any(began < revision < event.revision for revision in self.log.model.restores):
+            raise Violation(NO_GAPS, f"{self.who} gets {found}, and was not told of a restore before it")
+        if event.ends_revision != (following is None or following.revision != event.revision):
+            raise Violation(NO_GAPS, f"{self.who} gets {found} with ends_revision={event.ends_revision}")
+
+
+class StateWatcher(Follower):
+    """Builds the keys from a watch with ``initial``. After each whole revision, they must be in a state that the store had."""
+
+    def __init__(self, program: Program) -> None:
+        super().__init__(program)
+        self._values: dict[str, bytes] | None = None
+
+    def lacks(self) -> str:
+        wanted = values_of(self.log.state, PREFIX)
+        return "" if self._values == wanted else f"the watch of {self.who} has made {self._values}, not {wanted}"
+
+    async def follow(self) -> None:
+        values: dict[str, bytes] = {}
+        revisions: dict[str, int] = {}
+        index = self.log.newest
+        async with self.program.kv.watch(PREFIX, initial=True) as watch:
+            while not self.program.fleet.is_ending:
+                if (event := await watch.poll(LOOK_S)) is None:
+                    continue
+                if self.is_checked and event.kind == "put" and event.revision <= revisions.get(event.key, 0):
+                    raise Violation(NO_GAPS, f"{self.who} gets {event} after revision {revisions[event.key]}")
+                revisions[event.key] = event.revision
+                if event.value is None:
+                    values.pop(event.key, None)
+                else:
+                    values[event.key] = event.value
+                if event.ends_revision:
+                    self._values = dict(values)
+                    index = self._find(values, index) if self.is_checked else index
+
+    def _find(self, values: dict[str, bytes], first: int) -> int:
+        """Return the index of the first state from ``first`` on that has these values."""
+        for index, state in enumerate(self.log.states_since(first), first):
+            if values_of(state, PREFIX) == values:
+                return index
+        raise Violation(NO_GAPS, f"the events of {self.who} make {values}, which no state has since entry {first}")
+
+
+class MirrorReader(Follower):
+    """Reads a mirror after each change, and in between."""
+
+    def __init__(self, program: Program) -> None:
+        super().__init__(program)
+        self._mirror: AsyncMirror | None = None
+        self._index = 0
+        """The mirror must not show a state before this entry."""
+
+    def lacks(self) -> str:
+        if self._mirror is None:
+            return f"the mirror of {self.who} has not begun"
+        wanted = values_of(self.log.state, PREFIX)
+        if self._mirror.is_stale or self._shown() != wanted:
+            return f"the mirror of {self.who} has {self._shown()}, not {wanted}; is_stale is {self._mirror.is_stale}"
+        return ""
+
+    def _shown(self) -> dict[str, bytes]:
+        return {PREFIX + key: value for key, value in self._mirror.snapshot().items()}
+
+    async def follow(self) -> None:
+        self._index = self.log.newest
+        async with self.program.kv.mirror(PREFIX) as mirror:
+            self._mirror = mirror
+            while not self.program.fleet.is_ending:
+                self._check()
+                await mirror.wait(LOOK_S)
+
+    def _check(self) -> None:
+        if not self.is_checked:
+            return
+        shown = self._shown()
+        revision = self._mirror.snapshot().revision
+        index = self.log.index_of(revision)
+        true = None if index is None else values_of(self.log.model.states[index], PREFIX)
+        if shown != true:
+            raise Violation(TRUE_STATES, f"{self.who} has {shown} at revision {revision}, not {true}")
+        if index < self._index:
+            raise Violation("a mirror never goes back", f"{self.who} shows entry {index} after entry {self._index}")
+        self._index = index
+        due = self.log.newest_at(self.program.fleet.world.clock.rightNow - MIRROR_LAG_S)
+        if self._mirror.is_stale or index >= due:
+            return
+        if all(values_of(state, PREFIX) != shown for state in self.log.states_since(due)):
+            detail = f"{self.who} shows entry {index} and is not stale, but entry {due} is over {MIRROR_LAG_S} s old"
+            raise Violation("a mirror is current or stale", detail)
+
+
+async def watch(program: Program) -> None:
+    """See ChangeWatcher."""
+    await ChangeWatcher(program).run()
+
+
+async def watch_initial(program: Program) -> None:
+    """See StateWatcher."""
+    await StateWatcher(program).run()
+
+
+async def mirror(program: Program) -> None:
+    """See MirrorReader."""
+    await MirrorReader(program).run()

@@ -1,0 +1,111 @@
+"""Programs that read the history, and that undo, apply, forget and restore."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from functools import partial
+from io import BytesIO
+from math import inf
+
+from minicloud.client import Conflict, NotFound, NotKept
+from minicloud.client.api.history import MANY_KEYS_S
+from tests.sim.programs.log import permanent_values_of
+from tests.sim.programs.program import PREFIX, Call, Program, expect
+from tests.sim.violation import Violation
+
+TRUE_HISTORY = "the history is true"
+
+
+async def _all_of(items: AsyncIterator) -> list:
+    return [item async for item in items]
+
+
+async def read_at(program: Program) -> None:
+    """List the keys as they were at a revision."""
+    revision = program.recent_revision()
+    call = await program.call(f"list at {revision}", program.kv.page(PREFIX, at=revision), refusals=(NotKept,))
+    then = program.log.model.states[program.log.index_of(revision)]
+    if isinstance(call.error, NotKept):
+        known_since = [state.complete_since for state in program.log.model.history.states[call.began :]]
+        expect(call, revision < max(known_since), True, "the history keeps its promise")
+    elif not call.has_failed:
+        listed = {item.key: item.value for item in call.result.items}
+        expect(call, listed, permanent_values_of(then, PREFIX), TRUE_HISTORY)
+
+
+async def read_history(program: Program) -> None:
+    """Read the versions of a key. They must be true, and none that the rules promise may be missing."""
+    key = program.key
+    call = await program.call(f"history of {key}", program.kv.history_page(key), refusals=(NotFound,))
+    if call.has_failed:
+        return
+    found = {(each.revision, each.value, each.by) for each in call.result.versions}
+    for state in program.log.model.history.states[call.began :]:
+        true = {(each.revision, each.value, each.by) for each in state.versions.get(key, ())}
+        promised = {(each.revision, each.value, each.by) for each in state.promised.get(key, ())}
+        if promised <= found <= true:
+            return
+    raise Violation(TRUE_HISTORY, f"at last it was {sorted(true)}, and {sorted(promised)} were promised: {call}")
+
+
+async def apply(program: Program) -> None:
+    """Make the shared keys equal to a few values."""
+    values = {program.any_key(): program.new_value() for _ in range(3)}
+    send = partial(program.kv.apply, PREFIX, {key.removeprefix(PREFIX): value for key, value in values.items()})
+    call = await program.write(f"apply {values}", lambda note: send(note=note), refusals=(Conflict,))
+    if not call.has_failed:
+        entry = program.entry_of(call)
+        expect(call, permanent_values_of(entry.after, PREFIX), values)
+        _expect_counts(call, entry.changes)
+
+
+def _expect_counts(call: Call, changes: dict[str, bytes | None]) -> None:
+    deleted = list(changes.values()).count(None)
+    expect(call, (call.result.written, call.result.deleted), (len(changes) - deleted, deleted))
+
+
+async def forget(program: Program) -> None:
+    """Forget the earlier values of a key, or of all keys. The history must not show them afterwards."""
+    key = program.key
+    forgotten = program.random.choice(({"key": key}, {"prefix": PREFIX}))
+    call = await program.call(f"forget {forgotten}", program.admin.forget(**forgotten))
+    if call.has_failed:
+        return
+    read = await program.call(f"history of {key}", program.kv.history_page(key), refusals=(NotFound,))
+    if not read.has_failed:
+        old = [each for each in read.result.versions if each.revision <= call.result]
+        if len(old) > 1 or any(each.note for each in old):
+            raise Violation("forgotten versions are gone", f"after revision {call.result}: {read}")
+
+
+async def set_rule(program: Program) -> None:
+    """Change how many versions are kept."""
+    prefix = program.random.choice(("", PREFIX, program.key))
+    versions = program.random.choice((0, 1, 3, 10))
+    await program.call(f"keep {versions} of {prefix!r}", program.admin.set_history_rule(prefix, versions=versions))
+
+
+async def restore(program: Program) -> None:
+    """Make a backup, and restore it a little later. A client may repeat a restore, so it can take effect more than once."""
+    saved = await program.call("backup", _all_of(program.admin.backup()), extra_s=inf)
+    if saved.has_failed:
+        return
+    states = program.states_during(saved)
+    await program.pause(program.ttl_s)
+    call = await program.call("restore", program.admin.restore(BytesIO(b"".join(saved.result))), extra_s=1.0)
+    if not call.has_failed:
+        expect(call, call.result.revision in program.log.model.restores, True)
+        restored = permanent_values_of(program.state_at(call, call.result.revision), PREFIX)
+        is_true = any(permanent_values_of(state, PREFIX) == restored for state in states)
+        expect(call, is_true, True, "a restore brings back the keys of its backup")
+
+
+async def undo(program: Program) -> None:
+    """Take the keys back."""
+    revision = program.recent_revision()
+    send = partial(program.kv.undo, prefix=PREFIX, at=revision)
+    call = await program.write(
+        f"undo to {revision}", lambda note: send(note=note), refusals=(Conflict, NotKept), extra_s=MANY_KEYS_S
+    )
+    if not call.has_failed:
+        _expect_counts(call, program.entry_of(call).changes)

@@ -1,0 +1,89 @@
+"""Programs that hold a lock or a lease."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from minicloud.client import ClientError, LeaseLost, LockLost, LockTaken
+from tests.sim.programs.log import State
+from tests.sim.programs.program import PREFIX, Program, expect, is_outage
+from tests.sim.violation import Violation
+
+LOCKS = "locks/"
+
+LOCK_WAIT_S = (0.0, 1.0, 5.0)
+"""How long a program waits for a lock."""
+
+
+def _is_fence_of(state: State, fence: str) -> bool:
+    name, _, create_revision = fence.rpartition(":")
+    return name in state and state[name].create_revision == int(create_revision)
+
+
+def _check_belief(program: Program, began: int, is_lost: bool, is_held: Callable[[State], bool], what: str) -> None:
+    """Check that the store has what a program believes to hold. A restore ends it, and a leader whose clock leaps lets it expire early."""
+    fleet = program.fleet
+    is_excused = (
+        fleet.world.leaped_s or program.log.has_restore_after(began) or fleet.servers.has_other_cluster_answered
+    )
+    if not (is_lost or is_excused or is_held(program.log.state)):
+        raise Violation("what is not lost is held", f"{program.host.node_id} believes that it holds {what}")
+
+
+def _check_error(program: Program, error: ClientError, *refusals: type[ClientError]) -> None:
+    program.fleet.world.counts[f"holder: {type(error).__name__}"] += 1
+    if not (isinstance(error, refusals) or is_outage(error) or program.fleet.servers.has_other_cluster_answered):
+        raise Violation("every error has a reason", f"{program.host.node_id}: {program.request.kind}: {error!r}")
+
+
+async def lock(program: Program) -> None:
+    """Take a lock, and write with its fence: at once, after a while, and after the release."""
+    name = LOCKS + program.random.choice(("a", "a", "b"))
+    timeout_s = program.random.choice(LOCK_WAIT_S)
+    began = program.log.newest
+    fence = ""
+    try:
+        async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=timeout_s) as held:
+            program.fleet.world.counts["holder: lock"] += 1
+            fence = held.fence
+            for pause_s in (0.0, program.random.random() * program.ttl_s * 1.5):
+                await program.pause(pause_s)
+                _check_belief(program, began, held.is_lost, lambda state: _is_fence_of(state, fence), fence)
+                await _put_with_fence(program, fence)
+    except ClientError as error:
+        _check_error(program, error, LockTaken, LockLost)
+    if fence:
+        await _put_with_fence(program, fence)
+
+
+async def _put_with_fence(program: Program, fence: str) -> None:
+    key = program.key
+    value = program.new_value()
+    call = await program.write(
+        f"put {key} with {fence}", lambda note: program.kv.put(key, value, fence=fence, note=note), refusals=(LockLost,)
+    )
+    if isinstance(call.error, LockLost):
+        program.expect_sometime(call, lambda state: not _is_fence_of(state, fence))
+    elif not call.has_failed:
+        entry = program.entry_of(call)
+        expect(call, _is_fence_of(entry.before, fence), True, "a lost lock's fence fails")
+        expect(call, entry.changes, {key: value})
+
+
+async def lease(program: Program) -> None:
+    """Register a key with a lease, and keep it for a while."""
+    key = f"{PREFIX}services/{program.fleet.new_name('service')}"
+    began = program.log.newest
+    try:
+        async with program.kv.lease(program.ttl_s) as held:
+            program.fleet.world.counts["holder: lease"] += 1
+            call = await program.write(
+                f"put {key}", lambda note: program.kv.put(key, b"up", lease=held.id, note=note), refusals=(LeaseLost,)
+            )
+            if call.has_failed:
+                return
+            expect(call, program.entry_of(call).changes, {key: b"up"})
+            await program.pause(program.random.random() * program.ttl_s * 2)
+            _check_belief(program, began, held.is_lost, lambda state: key in state, f"the lease {held.id} with {key}")
+    except ClientError as error:
+        _check_error(program, error, LeaseLost)

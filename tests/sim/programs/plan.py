@@ -1,0 +1,113 @@
+"""Draws the plan of a run with programs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from random import Random
+
+from attrs import evolve
+
+from minicloud.wire.handshake import FORMAT
+from tests.sim.faults import FAULTS
+from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
+from tests.sim.programs.faults import PROGRAM_FAULTS
+from tests.sim.programs.fleet import FOLLOWERS, PROGRAMS
+from tests.sim.settings import SimSettings
+
+STRETCHES = (1, 1, 1, 1, 4)
+"""Factors for all times of a plan. Most plans are short, and so cheap. But a client's timeouts are longer than those."""
+
+QUICK_TIMERS = {"tick_ms": 25, "heartbeat_ms": 75, "election_timeout_ms": (250, 500)}
+
+SLOW_TIMERS = {"tick_ms": 50, "heartbeat_ms": 200, "election_timeout_ms": (750, 1500)}
+"""The settings of long runs. Those would otherwise spend most of their time on ticks and heartbeats."""
+
+MINUTE_OF_LAG_SHARE = 0.08
+"""Share of the runs in which a follower lags for LAG_S."""
+
+LAG_S = 60.0
+
+PROGRAMS_A_RUN = (25, 60)
+
+FOLLOWERS_A_RUN = (2, 4)
+
+NODE_FAULTS_A_RUN = (1, 8)
+
+PROGRAM_FAULTS_A_RUN = (0, 6)
+
+SECOND_CLUSTERS = ("wiped_founder", "other_cluster", "wiped_minority", "wiped_without_join_url", "recovered_by_mistake")
+
+SECOND_CLUSTERS_SHARE = 0.25
+"""Share of the runs that may have those faults. Once a second cluster has answered, only watches and mirrors are still checked."""
+
+FAVOURITE_FAULTS = ("answers_lost", "end_gracefully", "kill", "stop")
+"""Faults of nodes that clients feel most. Each run has one of these kinds."""
+
+OFTEN = ("put", "put", "put", "add", "transact", "lock", "undo", "undo")
+"""Programs that run more often than the others."""
+
+RARE_SHARES = {"restore": 0.4, "set_rule": 0.4}
+"""Programs that leave little to check for the others, and the share of the runs that may have them."""
+
+TTLS_MS = (400, 1000, 2000)
+
+
+def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence[str] = tuple(FAULTS)) -> Plan:
+    """Return the plan of a seed. The arguments are those of ``draw_plan``. Without ``kinds``, the programs have no faults either."""
+    random = Random(f"programs of {seed}")
+    settings = evolve(
+        draw_plan(seed, nodes, (), all_operations=True).settings,
+        has_programs=True,
+        founding_format=FORMAT,
+        large_values=False,
+        auth_reads=random.random() < 0.5,
+        forwards_writes=random.random() < 0.3,
+        small_watch_buffer=random.random() < 0.5,
+    )
+    stretch = random.choice(STRETCHES)
+    has_minute_of_lag = bool(kinds) and random.random() < MINUTE_OF_LAG_SHARE
+    settings = evolve(settings, **(SLOW_TIMERS if stretch > 1 or has_minute_of_lag else QUICK_TIMERS))
+    length_s = random.uniform(*LENGTH_S) * stretch
+    faults = _faults(random, kinds, length_s, stretch) if kinds else []
+    if has_minute_of_lag:
+        faults.append(Fault(length_s, "lagging_follower", random.random(), LAG_S, random.random()))
+        length_s += LAG_S
+    requests = _requests(random, settings, length_s, stretch)
+    faults.sort(key=lambda fault: fault.at_s)
+    requests.sort(key=lambda request: request.at_s)
+    return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
+
+
+def _faults(random: Random, kinds: Sequence[str], length_s: float, stretch: int) -> list[Fault]:
+    has_second_clusters = random.random() < SECOND_CLUSTERS_SHARE
+    allowed = [kind for kind in kinds if has_second_clusters or kind not in SECOND_CLUSTERS] or list(kinds)
+    chosen = random.sample(allowed, min(len(allowed), random.randint(1, 4)))
+    chosen.append(random.choice([kind for kind in FAVOURITE_FAULTS if kind in kinds] or chosen))
+    faults = [draw_fault(random, chosen, length_s) for _ in range(random.randint(*NODE_FAULTS_A_RUN))]
+    faults += [draw_fault(random, list(PROGRAM_FAULTS), length_s) for _ in range(random.randint(*PROGRAM_FAULTS_A_RUN))]
+    return [evolve(fault, for_s=fault.for_s * stretch) for fault in faults]
+
+
+def _requests(random: Random, settings: SimSettings, length_s: float, stretch: int) -> list[Request]:
+    def draw(kind: str, at_s: float) -> Request:
+        return Request(
+            at_s,
+            kind,
+            f"k{random.randrange(settings.keys)}",
+            random.random(),
+            size_bytes=random.choice((0, 0, 0, 40, 700)),
+            ttl_ms=random.choice(TTLS_MS) * stretch,
+            amount=random.random(),
+        )
+
+    others = [kind for kind in PROGRAMS if kind not in FOLLOWERS and random.random() < RARE_SHARES.get(kind, 1.0)]
+    kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]
+    requests = [draw("mirror", random.uniform(0.0, 0.5))]
+    for _ in range(random.randint(*FOLLOWERS_A_RUN) - 1):
+        requests.append(draw(random.choice(list(FOLLOWERS)), random.uniform(0.0, 1.5)))
+    count = random.randint(*PROGRAMS_A_RUN)
+    while len(requests) < count:  # In bursts, so that the programs compete.
+        at_s = random.uniform(0.1, length_s)
+        for _ in range(random.choice((1, 1, 2, 4))):
+            requests.append(draw(random.choice(kinds), at_s + random.choice((0.0, 0.002, 0.02))))
+    return requests

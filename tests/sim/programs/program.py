@@ -1,0 +1,197 @@
+"""What every program can do: call a client, and compare the result with the log.
+
+A call is linearizable if it has taken effect at one entry of the log between its beginning and its end. So a read must show one of the
+states of that time. A write carries a note that no other has, which shows its entries in the log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from attrs import define
+
+from minicloud.client import ClientError, ErrorResponse, ForeignRedirect, OutcomeUnknown, Unavailable
+from tests.sim.programs.log import Applied, State
+from tests.sim.violation import Violation
+
+if TYPE_CHECKING:
+    from tests.sim.plan import Request
+    from tests.sim.programs.fleet import Fleet
+    from tests.sim.programs.hosts import Host
+
+PREFIX = "app/"
+"""The keys that programs write and follow. Locks are outside of it."""
+
+OVERTIME_S = 0.01
+"""How much longer than its timeout a call may take."""
+
+LINEARIZABLE = "calls are linearizable"
+
+Refusals = tuple[type[ClientError], ...]
+
+
+class Unverifiable(Exception):
+    """Ends a program whose result may have come from another cluster."""
+
+
+@define
+class Call:
+    """A call of a client's method."""
+
+    who: str
+    what: str
+    began: int
+    """The newest index of the log when it began."""
+    note: str = ""
+    """Empty for a read."""
+    has_steps: bool = False
+    """Whether it may write in several revisions, and fail after some."""
+    result: Any = None
+    error: BaseException | None = None
+    effects: list[int] | None = None
+    """The revisions in which it may have changed keys, according to what the program was told. None if the outcome is unknown."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it has raised an error."""
+        return self.error is not None
+
+    def __str__(self) -> str:
+        return f"{self.who}: {self.what} ({self.note or 'a read'}, after entry {self.began}) -> {self.error or self.result!r}"
+
+
+class Program:
+    """One request of a plan, while it runs on a host. ``kv`` is the client with the host's own token, and ``admin`` the administrator's."""
+
+    def __init__(self, fleet: Fleet, host: Host, request: Request, on_asyncio: bool) -> None:
+        self.fleet = fleet
+        self.host = host
+        self.request = request
+        self.random = Random(request.amount)
+        self.log = fleet.log
+        self.kv = fleet.application_clients[host]
+        self.admin = fleet.admin_clients[host]
+        self.key = PREFIX + request.key
+        self.ttl_s = request.ttl_ms / 1000
+        self._on_asyncio = on_asyncio
+
+    async def pause(self, seconds: float) -> None:
+        """Sleep."""
+        await self.host.pause(seconds, self._on_asyncio)
+
+    def new_value(self) -> bytes:
+        """Return a value that was never written before."""
+        return self.fleet.new_name("value").encode("ascii") + b"." * self.request.size_bytes
+
+    def any_key(self) -> str:
+        """Return one of the keys that programs share."""
+        return f"{PREFIX}k{self.random.randrange(self.fleet.world.settings.keys)}"
+
+    def recent_revision(self) -> int:
+        """Return one of the newest revisions, as a program may know it from another one."""
+        return self.log.model.revisions[max(1, self.log.newest - int(self.random.expovariate(0.2)))]
+
+    # Calls
+
+    async def call(self, what: str, work: Awaitable[Any], *, refusals: Refusals = (), extra_s: float = 0.0) -> Call:
+        """Wait for a call. Raises Violation or Unverifiable.
+
+        ``refusals``: the errors that are right in some states; the caller checks them. ``extra_s``: what the call adds to the timeout.
+        """
+        call = Call(self.host.node_id, what, self.log.newest)
+        await self._finish(call, work, refusals, extra_s)
+        return call
+
+    async def write(
+        self,
+        what: str,
+        send: Callable[[str], Awaitable[Any]],
+        *,
+        refusals: Refusals = (),
+        extra_s: float = 0.0,
+        has_steps: bool = False,
+    ) -> Call:
+        """Call ``send`` with a new note, as in ``call``. At the end of the run, the write must have taken effect as often as it said."""
+        call = Call(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
+        self.fleet.writes.append(call)
+        await self._finish(call, send(call.note), refusals, extra_s)
+        if not call.has_failed:
+            so_far = [effect.revision for effect in self.log.effects_of(call.note)]
+            call.effects = so_far if has_steps else [call.result.revision]
+        elif isinstance(call.error, Unavailable) or not (has_steps or isinstance(call.error, OutcomeUnknown)):
+            call.effects = []
+        return call
+
+    async def _finish(self, call: Call, work: Awaitable[Any], refusals: Refusals, extra_s: float) -> None:
+        host = self.host
+        world = self.fleet.world
+        began_s = host.reactor.seconds()
+        freezes = host.freezes
+        world.note("calls", host.node_id, f"{call.what} {call.note}")
+        try:
+            call.result = await work
+        except ClientError as error:
+            call.error = error
+        except asyncio.CancelledError:  # The block of a lock that is lost. The outcome stays unknown.
+            world.note("is cancelled", host.node_id, call.what)
+            raise
+        world.note("has", host.node_id, str(call) if world.timeline is not None else "")
+        self.fleet.count(call)
+        took_s = host.reactor.seconds() - began_s
+        if freezes == host.freezes and took_s > host.timeout_s + extra_s + OVERTIME_S:
+            raise Violation("no call outlives its timeout", f"{took_s:.3f} s of {host.timeout_s + extra_s} s: {call}")
+        if self.fleet.servers.has_other_cluster_answered:
+            raise Unverifiable
+        if call.has_failed and not (isinstance(call.error, refusals) or is_outage(call.error)):
+            raise Violation("every error has a reason", f"{call}: {call.error!r}")
+
+    # Checks
+
+    def states_during(self, call: Call) -> list[State]:
+        """Return the states in which a call that has just ended may have taken effect."""
+        return self.log.states_since(call.began)
+
+    def expect_sometime(self, call: Call, holds: Callable[[State], object]) -> None:
+        """Check that the result of a call is right in one of the states during it."""
+        if not any(map(holds, self.states_during(call))):
+            raise Violation(LINEARIZABLE, f"wrong in all states up to entry {self.log.newest}: {call}")
+
+    def state_at(self, call: Call, revision: int) -> State:
+        """Return the state that a read names. Check that it is one of those during the call."""
+        index = self.log.index_of(revision)
+        if index is None or index < call.began:
+            raise Violation(LINEARIZABLE, f"the revision {revision} was not current during the call: {call}")
+        return self.log.model.states[index]
+
+    def entry_of(self, call: Call) -> Applied:
+        """Return the entry that a successful write names. Check that it is one of this write."""
+        index = self.log.index_of(call.result.revision)
+        if index not in self.log.writes_with(call.note):
+            raise Violation(LINEARIZABLE, f"its revision is that of another write: {call}")
+        return self.log.applied(index)
+
+
+def is_outage(error: BaseException | None) -> bool:
+    """Return whether any call may fail like this while there are faults."""
+    if isinstance(error, ErrorResponse):
+        return error.problem.status > 500
+    return isinstance(error, Unavailable | OutcomeUnknown | ForeignRedirect)
+
+
+def expect(call: Call, found: object, expected: object, promise: str = LINEARIZABLE) -> None:
+    """Check a part of a call's result or effect."""
+    if found != expected:
+        raise Violation(promise, f"{found}, not {expected}: {call}")
+
+
+def check_effects(call: Call, effects: list[Applied]) -> None:
+    """Check how often a write has taken effect by the end of the run."""
+    revisions = [effect.revision for effect in effects]
+    if call.effects == [] and call.has_failed and revisions:
+        raise Violation("a write that has failed changes nothing", f"it took effect at {revisions}: {call}")
+    is_repeated = len(revisions) > 1 and not call.has_steps
+    if is_repeated or (call.effects is not None and not set(revisions) <= set(call.effects)):
+        raise Violation("a write counts once", f"it took effect at {revisions}: {call}")

@@ -1,0 +1,74 @@
+"""A program whose token is replaced, and then revoked."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from math import inf
+
+from minicloud.client import ClientError, LeaseLost, NotFound, Unauthorized
+from tests.sim.programs.program import PREFIX, Program, expect
+from tests.sim.violation import Violation
+
+RIGHTS = "a token works while it exists, and only within its prefixes"
+
+LEASE_TTL_S = 600.0
+"""Longer than any run."""
+
+LAST_EVENT_S = 0.5
+"""How long the program waits for an event that must not come."""
+
+
+async def rotate_token(program: Program) -> None:
+    """Use a new token. Replace it by another one, which takes over its lease. Revoke the first, and try to go on with it."""
+    name = program.fleet.new_name("token")
+    created = await program.call(f"create {name}", program.admin.create_token(name, prefixes=PREFIX))
+    if created.has_failed:
+        return
+    old = program.host.new_client(created.result.secret)
+    await _put(program, old, program.key, is_allowed=True)
+    await _put(program, old, "elsewhere", is_allowed=False)
+    granted = await program.call("create a lease", old.create_lease(LEASE_TTL_S))
+    replaced = await program.call(f"replace {name}", program.admin.create_token(f"{name}-next", replaces=name))
+    if granted.has_failed or replaced.has_failed:
+        return
+    new = program.host.new_client(replaced.result.secret)
+    watch = old.watch(PREFIX)
+    try:
+        began = await program.call("watch", watch.begin(), extra_s=inf)
+        revoked = await program.call(f"revoke {name}", program.admin.revoke_token(name), refusals=(NotFound,))
+        if revoked.has_failed:
+            return
+        revision = program.log.model.revisions[-1]
+        await _put(program, old, program.key, is_allowed=False)
+        await _put(program, new, program.key, is_allowed=True)
+        await _take_over(program, new, granted)
+        if program.fleet.world.settings.auth_reads:
+            await _check_no_reads(program, old, None if began.has_failed else watch, revision)
+    finally:
+        watch.close()
+
+
+async def _put(program: Program, client, key: str, *, is_allowed: bool) -> None:
+    value = program.new_value()
+    call = await program.write(f"put {key}", lambda note: client.put(key, value, note=note), refusals=(Unauthorized,))
+    if isinstance(call.error, Unauthorized) or not call.has_failed:
+        expect(call, not call.has_failed, is_allowed, RIGHTS)
+
+
+async def _take_over(program: Program, client, granted) -> None:
+    """Renew and revoke the lease of the replaced token."""
+    lease = granted.result.id
+    renewed = await program.call(f"renew {lease}", client.renew_lease(lease), refusals=(LeaseLost,))
+    if isinstance(renewed.error, LeaseLost):
+        expect(renewed, program.log.has_restore_after(granted.began), True, RIGHTS)
+    await program.call(f"revoke {lease}", client.revoke_lease(lease), refusals=(LeaseLost,))
+
+
+async def _check_no_reads(program: Program, client, watch, revoked_by: int) -> None:
+    """Check that a token that was revoked by that revision reads nothing, and that its watch shows no later change."""
+    read = await program.call("get", client.get(program.key, None), refusals=(Unauthorized,))
+    expect(read, read.has_failed, True, RIGHTS)
+    with suppress(ClientError):
+        while watch is not None and (event := await watch.poll(LAST_EVENT_S)) is not None:
+            if event.revision > revoked_by and not program.fleet.servers.has_other_cluster_answered:
+                raise Violation(RIGHTS, f"{program.host.node_id} gets {event} with a token that is revoked")
