@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from tests.sim.campaign import (
+    NODES,
     OPERATIONS,
     Campaign,
     cores,
@@ -34,7 +35,7 @@ def _arguments() -> argparse.Namespace:
     kinds.__name__ = "kinds of faults"  # type: ignore[attr-defined]  # argparse shows this name in an error
     parser.add_argument("--seeds", type=int, default=1000, help="how many (1000)")
     parser.add_argument("--first", default="0", help="the first seed, or fresh for a random one that was never run (0)")
-    parser.add_argument("--nodes", type=parse_nodes, default=(3, 5), help="numbers of voters to choose from (3,5)")
+    parser.add_argument("--nodes", type=parse_nodes, default=NODES, help="numbers of voters to choose from (2 to 5)")
     parser.add_argument("--faults", type=kinds, default=tuple(FAULTS), help="all, none, or names (all)")
     parser.add_argument(
         "--operations",

@@ -21,11 +21,15 @@ from minicloud.wire.handshake import FORMAT
 from tests.sim.plan import Plan, draw_plan
 from tests.sim.programs.plan import draw_programs_plan
 from tests.sim.run import run_plan
+from tests.sim.scarcity import with_scarcity
 
 CHUNK_SEEDS = 10
 """Number of seeds that a worker runs at once. This takes a few seconds, which are lost if the campaign is interrupted."""
 
 PROGRESS_S = 10.0
+
+NODES = (2, 3, 3, 3, 4, 5, 5)
+"""The numbers of voters that seeds choose from by default. The usual ones come more often."""
 
 OPERATIONS = ("both", "all", "basic", "programs")
 """What the clients use: every command, or only put, delete and get for the linearizability checker. With both, seeds take turns.
@@ -44,6 +48,9 @@ class Campaign:
 
     def plan(self, seed: int) -> Plan:
         """Return the plan of a seed."""
+        return with_scarcity(self._roomy_plan(seed), has_faults=bool(self.kinds))
+
+    def _roomy_plan(self, seed: int) -> Plan:
         if self.operations == "programs":
             return draw_programs_plan(seed, self.nodes, self.kinds)
         # Every fourth seed has small turns. Those seeds must take turns, too.

@@ -84,7 +84,7 @@ def acknowledging(world: World) -> list[Process]:
     """Write through each leader, and return those that acknowledge it."""
     leaders = [process for process in world.up if process.raft.role is Role.LEADER]
     foreign = {each: write_to(each) for each in leaders if each.is_foreign}
-    own = {each: world.clients.put("probe", each.node_id) for each in leaders if not each.is_foreign}
+    own = {each: world.clients.probe(each.node_id) for each in leaders if not each.is_foreign}
     world.run(WRITE_S)
     return [each for each in leaders if foreign.get(each) or (each in own and own[each].status == "done")]
 

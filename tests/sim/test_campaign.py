@@ -10,7 +10,7 @@ import pytest
 
 from minicloud.wire.handshake import FORMAT
 from tests.sim import campaign as campaigns
-from tests.sim.campaign import Campaign, first_seed, parse_kinds, parse_nodes, run_campaign, summary
+from tests.sim.campaign import NODES, Campaign, first_seed, parse_kinds, parse_nodes, run_campaign, summary
 from tests.sim.faults import FAULTS
 from tests.sim.invariants.log_matching import LogMatching
 from tests.sim.kept import all_kept, load, to_json
@@ -112,7 +112,7 @@ def test_a_seed_always_gives_the_same_run(tmp_path):
     first = hashes_of(seeds, tmp_path, "1")
     assert len(set(first)) == seeds
     assert hashes_of(seeds, tmp_path, "2") == first
-    assert f"901 {run_plan(draw_plan(901, all_operations=True)).trace_hash}" in first
+    assert f"901 {run_plan(campaign(1, nodes=NODES).plan(901)).trace_hash}" in first
 
 
 @pytest.mark.parametrize("problem", ["a fault", ""])

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
 OTHER_CLUSTER_ID = "d" * 32
 
+MOST_FREE_SHARE = 0.2
+"""``tight_disks`` leaves at most this share of a disk free. That is about three reserves."""
+
 
 def slow_disk(run: Run, fault: Fault) -> Undo:
     """Slow down syncs by up to 0.3 s."""
@@ -46,6 +49,22 @@ def disk_full(run: Run, fault: Fault) -> Undo:
     disk = process.disk
     disk.files.capacity = disk.files.used_bytes + int(fault.amount * 3000)
     return lambda: setattr(disk.files, "capacity", None)
+
+
+def tight_disks(run: Run, fault: Fault) -> Undo:
+    """Let another program fill one disk, or several, up to about their reserve. The nodes must know the size of their disks."""
+    machines = machines_for(run, fault)
+    count = 1 if fault.amount < 0.5 else 1 + int(fault.pick * 1000) % len(machines)
+    free_bytes = int(run.world.settings.disk_bytes * MOST_FREE_SHARE * (fault.amount * 2 % 1))
+    disks = [machine.disk for machine in machines[:count]]
+    for disk in disks:
+        disk.files.capacity = disk.files.used_bytes + free_bytes
+
+    def make_room() -> None:
+        for disk in disks:
+            disk.files.capacity = None
+
+    return make_room
 
 
 def flipped_bit(run: Run, fault: Fault) -> Undo:
