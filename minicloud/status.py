@@ -11,11 +11,11 @@ from typing import Any
 import msgspec
 
 CROWDED_SHARE = 0.8
-"""From this share on, nearly all places of a kind are in use. The alert MinicloudPlacesNearlyTaken uses the same number."""
+"""From this share on, a capacity is nearly used up. The alert MinicloudPlacesNearlyTaken uses the same number."""
 
 
 class PlacesDocument(msgspec.Struct, frozen=True):
-    """The places for leases, or in the queues of locks."""
+    """The capacity for leases, or for the waiters of locks."""
 
     used: int
     limit: int
@@ -67,10 +67,14 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """Size of this node's store, including the overhead of each key."""
     max_store_bytes: int | None = None
     """The limit on ``store_bytes``: the smallest of the voters that this node has heard from; None if none reports one."""
+    keeps_history: bool | None = None
+    """Whether any rule keeps earlier versions of keys. Without one, nothing can be undone."""
     history_bytes: int = 0
-    """Size of the past of the keys. It does not count as ``store_bytes``."""
+    """Size of the history. It does not count as ``store_bytes``."""
     max_history_bytes: int | None = None
-    """The limit on ``history_bytes``; None if the cluster has never kept a past."""
+    """The limit on ``history_bytes``; None if the cluster has never kept a history."""
+    history_cut_seconds_ago: int | None = None
+    """Time since the history was cut short for lack of memory or disk space. None if this node has not seen that since it started."""
     memory_limit_bytes: int | None = None
     """How much memory this node may use."""
     places: dict[str, PlacesDocument] = {}

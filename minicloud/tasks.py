@@ -10,6 +10,8 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from minicloud.throttle import Throttle
+
 FAILURE_LOG_INTERVAL_S = 60.0
 """Shortest time between two logged errors of a repeated task. A task may fail five times a second."""
 
@@ -25,12 +27,9 @@ class RepeatingTask:
     def __init__(self, act: Callable[[], object], interval_s: float, name: str, reactor: Any) -> None:
         self._interval_s = interval_s
         self._name = name
-        self._now = reactor.seconds
         self._loop = LoopingCall(act)
         self._loop.clock = reactor
-        self._failures = 0
-        """Number of exceptions since the last one that was logged."""
-        self._logged_at: float | None = None
+        self._failures = Throttle(reactor.seconds, FAILURE_LOG_INTERVAL_S)
 
     @property
     def is_running(self) -> bool:
@@ -48,17 +47,13 @@ class RepeatingTask:
 
     def _log_and_continue(self, failure: Failure) -> None:
         self.start(now=False)
-        self._failures += 1
-        now = self._now()
-        if self._logged_at is not None and now < self._logged_at + FAILURE_LOG_INTERVAL_S:
-            return
-        self._log.failure(
-            "A bug in minicloud: {name} failed, and will be repeated (failures since the last such line: {failures})",
-            failure=failure,
-            name=self._name,
-            failures=self._failures,
-        )
-        self._failures, self._logged_at = 0, now
+        if failures := self._failures.admits():
+            self._log.failure(
+                "A bug in minicloud: {name} failed, and will be repeated (failures since the last such line: {failures})",
+                failure=failure,
+                name=self._name,
+                failures=failures,
+            )
 
 
 class NamedTasks:

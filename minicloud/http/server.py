@@ -27,6 +27,7 @@ from minicloud.http.output import Output
 from minicloud.http.problems import Code, Problem
 from minicloud.http.slots import Slots
 from minicloud.http.turns import TurnBudget
+from minicloud.throttle import Throttle
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
 
@@ -124,7 +125,7 @@ class Server(protocol.Factory):
         self._displaced: set[Connection] = set()
         self._sweep_call: IDelayedCall | None = None
         self._stop_waiters: list[Deferred[None]] = []
-        self._has_warned = False
+        self._warnings = Throttle(self.now)
 
     def respond_together(self, respond: Callable[[], object]) -> None:
         """Call a function that responds to many clients, and send those responses when it ends.
@@ -214,8 +215,7 @@ class Server(protocol.Factory):
         return False
 
     def _warn(self) -> None:
-        if not self._has_warned:
-            self._has_warned = True
+        if self._warnings.admits():
             self._log.warn(
                 "{count} connections are open, and no idle one was found to close; new ones may be refused",
                 count=len(self.connections),
@@ -274,7 +274,6 @@ class Server(protocol.Factory):
         del of_network[connection]
         if not of_network:
             del self._by_network[connection.network]
-        self._has_warned = self._has_warned and len(self.connections) > self._max_connections // 2
         if not self.connections and self._stop_waiters:
             self._finish_stop()
 

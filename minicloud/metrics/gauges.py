@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from attrs import frozen
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
@@ -52,6 +52,9 @@ class NodeGauges(Collector):
         )
         if status.max_history_bytes is not None:
             yield _gauge("kv_max_history_bytes", "Limit on kv_history_bytes.", status.max_history_bytes)
+        yield CounterMetricFamily(
+            "kv_history_cuts", "Times that the history was cut short, for lack of room.", value=status.history_cuts
+        )
         if status.max_store_bytes is not None:
             yield _gauge(
                 "kv_max_store_bytes", "Limit on kv_store_bytes: that of the smallest voter.", status.max_store_bytes
@@ -59,12 +62,12 @@ class NodeGauges(Collector):
         yield _gauge("kv_watchers", "Clients that wait for changes of keys on this node.", self.node.watchers)
         yield _gauge("kv_leases", "Leases in this node's store.", len(self.node.store.leases))
         yield _gauge("kv_lock_waiters", "Clients in the queues of all locks.", len(self.node.store.queues))
-        places = GaugeMetricFamily(
+        capacities = GaugeMetricFamily(
             "kv_places_used_ratio", "Share of the places that is in use.", labels=["kind", "owner"]
         )
         for kind, found in status.places.items():
-            places.add_metric([kind, found.owner or ""], found.used / found.limit)
-        yield places
+            capacities.add_metric([kind, found.owner or ""], found.used / found.limit)
+        yield capacities
         members = self.node.members()
         tolerance = failure_tolerance(members)
         if tolerance is not None:

@@ -1,10 +1,17 @@
-"""How much of the disk is left for the log.
+"""How much of this node's disk is left for the log.
 
 The log shrinks only after a snapshot, and a snapshot is written beside the old one. A log that took the room for it could never shrink
-again, and not even a delete could be written. So that room is never spent on other writes.
+again, and not even a delete could be written. So that room is never spent on other writes. What is left is *spare*.
 
-Followers tell the leader how much room they have. Writes end when the leader, or every majority, is short of it. A minority may fill up:
-otherwise one disk, filled by anything, would stop the whole cluster.
+An example: a disk of 1,024 MiB has 300 MiB free, and a snapshot of the store would take 200 MiB.
+
+    |<------------- in use: 724 ------------->|<----------------- free: 300 ----------------->|
+    | other programs, the snapshot, the log   | spare: 68 | reserve: 32 | next snapshot: 200  |
+
+Bulk writes may take the 68 MiB, and :mod:`vital commands <minicloud.node.vital>` also the reserve. If another program now writes
+80 MiB, the spare bytes are -12 MiB: bulk writes end, but deletes, locks and the next snapshot still fit.
+
+:mod:`minicloud.node.cluster_disks` compares the disks of all voters.
 """
 
 from __future__ import annotations
@@ -14,14 +21,11 @@ from collections.abc import Callable
 
 from minicloud.kv.history.key_histories import TRAIL_OVERHEAD_BYTES
 from minicloud.kv.store import Store
-from minicloud.peer.interface import Network
-from minicloud.raft.core import Raft
 from minicloud.storage.storage import Storage
-from minicloud.wire.handshake import DiskReport
 from minicloud.wire.limits import base64_bytes
 
-RESERVE_SHARE = 16
-"""1/RESERVE_SHARE of the disk, but at most MAX_RESERVE_BYTES, is kept for deletes and expiry. Locks and renewals may use half of it."""
+RESERVE_SHARE = 1 / 16
+"""This share of the disk, but at most MAX_RESERVE_BYTES, is kept for vital commands."""
 
 MAX_RESERVE_BYTES = 32 * 1024 * 1024
 """Enough for 300,000 deletes of single keys."""
@@ -45,48 +49,41 @@ def snapshot_bytes_of(store: Store) -> int:
 
 
 class DiskBudget:
-    """Measures the free space. If ``disk_bytes``, the size of the disk, is 0 for unknown, there is always room."""
+    """Measures the spare bytes. If ``disk_bytes``, the size of the disk, is 0 for unknown, there is always room."""
 
     def __init__(self, storage: Storage, store: Callable[[], Store], disk_bytes: int, now: Callable[[], float]) -> None:
         self._storage = storage
         self._store = store
         self._now = now
-        self.reserve_bytes = min(MAX_RESERVE_BYTES, disk_bytes // RESERVE_SHARE)
+        self.reserve_bytes = min(MAX_RESERVE_BYTES, int(disk_bytes * RESERVE_SHARE))
         self.written_bytes = 0
         """Size of the snapshot under way so far. It has taken that much of its room already."""
+        self.measurements = 0
+        """How often the disk was measured."""
         self._spare_bytes = math.inf
-        self._measured = -math.inf, 0
-        """When ``_spare_bytes`` was measured, and ``Storage.appended_bytes`` then."""
-        self._told: object = None
-        self.followers: tuple[float, str, DiskReport | None] = math.inf, "", None
-        """On the leader: the spare bytes of the tightest follower that a majority needs, its id, and what it has told."""
-
-    def exchange(self, raft: Raft, network: Network, frees_space: Callable[[], bool]) -> None:
-        """Tell the leader of a new measurement, or update ``followers``. Called at each tick."""
-        self.followers = math.inf, "", None
-        if raft.lead is not None:
-            configuration = raft.log.configuration
-            rooms: list[tuple[float, str, DiskReport | None]] = []
-            for voter in filter(raft.is_active, configuration.voters):
-                room = network.room_of(voter)  # None for this node, too
-                rooms.append((math.inf if room is None else room.spare_bytes, voter, room))
-            if len(rooms) >= configuration.quorum > 0:
-                self.followers = sorted(rooms)[-configuration.quorum]
-        elif raft.leader_id is not None and self.reserve_bytes:
-            spare = self.spare_bytes()
-            if spare < math.inf and self._told != (raft.leader_id, self._measured):
-                self._told = raft.leader_id, self._measured
-                network.tell_room(raft.leader_id, DiskReport(int(spare), self.reserve_bytes, frees_space()))
+        self._fresh_until_s = -math.inf
+        self._fresh_until_bytes = 0
+        """The measurement is old once ``Storage.appended_bytes`` is beyond this."""
 
     def spare_bytes(self, is_exact: bool = False) -> float:
-        """Return the free space beyond the next snapshot and the reserve. It may be negative."""
-        if self.reserve_bytes:
-            (at_s, appended), storage = self._measured, self._storage
-            if is_exact or self._now() > at_s + FRESH_S or storage.appended_bytes > appended + self.reserve_bytes // 8:
-                self._measured = -math.inf if storage.has_garbage else self._now(), storage.appended_bytes
-                needed = max(0, snapshot_bytes_of(self._store()) - self.written_bytes) + self.reserve_bytes
-                self._spare_bytes = storage.room() - needed
+        """Return the free space beyond the next snapshot and the reserve. It may be negative, and is infinite if it is unknown.
+
+        A recent measurement is used, unless ``is_exact`` is set.
+        """
+        if self.reserve_bytes and (
+            is_exact or self._now() > self._fresh_until_s or self._storage.appended_bytes > self._fresh_until_bytes
+        ):
+            self._measure()
         return self._spare_bytes
+
+    def _measure(self) -> None:
+        storage = self._storage
+        rest_of_snapshot_bytes = max(0, snapshot_bytes_of(self._store()) - self.written_bytes)
+        self._spare_bytes = storage.room() - rest_of_snapshot_bytes - self.reserve_bytes
+        self.measurements += 1
+        # While obsolete files are being removed, there is more room at each look.
+        self._fresh_until_s = -math.inf if storage.has_garbage else self._now() + FRESH_S
+        self._fresh_until_bytes = storage.appended_bytes + self.reserve_bytes // 8
 
     def fits_snapshot(self) -> bool:
         """Return whether a snapshot would fit now. One that does not would fill the disk for a moment, and deletes would fail."""
@@ -94,9 +91,13 @@ class DiskBudget:
 
     @property
     def needs_snapshot(self) -> bool:
-        """Whether the disk is getting tight, and a snapshot can free a good part of the reserve. The log grows on meanwhile."""
-        spare, reserve = self.spare_bytes(), self.reserve_bytes
-        if spare == math.inf or not -reserve <= spare < 2 * reserve + self._storage.snapshot_bytes / 2:
+        """Whether the disk is getting tight, and a snapshot can free a good part of the reserve."""
+        spare_bytes = self.spare_bytes()
+        storage = self._storage
+        fits = spare_bytes >= -self.reserve_bytes
+        # The log grows on while the snapshot is written. So a large snapshot must begin earlier.
+        is_tight = spare_bytes < 2 * self.reserve_bytes + storage.snapshot_bytes / 2
+        if not (fits and is_tight):
             return False
-        shrinkage = max(0, self._storage.snapshot_bytes - snapshot_bytes_of(self._store()))
-        return self._storage.log_bytes + shrinkage > max(reserve / 2, spare)
+        shrinkage_bytes = max(0, storage.snapshot_bytes - snapshot_bytes_of(self._store()))
+        return storage.log_bytes + shrinkage_bytes > max(self.reserve_bytes / 2, spare_bytes)

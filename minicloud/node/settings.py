@@ -13,17 +13,17 @@ PROGRAM_BYTES = 96 * _MIB
 """Memory that even a node with a tiny store needs: 64 MiB for Python and the libraries, and the rest for the shortest log and for entries
 on their way to the disk and to peers."""
 
-STORE_SHARE = 4
-"""By default, the store may use 1/STORE_SHARE of the remaining memory. A second share is for a second copy of the store: a node holds
+STORE_SHARE = 1 / 4
+"""By default, the store may use this share of the remaining memory. A second share is for a second copy of the store: a node holds
 one while it receives a snapshot or a restore. The third is for the log, and the last for buffers, see :func:`buffer_scale`."""
 
-DISK_SHARE = 8
-"""By default, the store may use 1/DISK_SHARE of the disk. Files hold values in base64, and old values, too. There are two snapshots
+DISK_SHARE = 1 / 8
+"""By default, the store may use this share of the disk. Files hold values in base64, and old values, too. There are two snapshots
 for a while, and during a restore each has two stores. The rest is for the log."""
 
-HISTORY_SHARE = 4
-"""The past of the keys may use 1/HISTORY_SHARE of a share. It fits into the log's share, even with its second copy: a snapshot is due
-long before the log is as large as the store, see ``snapshots.LOG_SHARE``."""
+HISTORY_SHARE = 1 / 4
+"""The limit on the history, as a fraction of the limit on the store. The history fits into the log's memory, even with its second
+copy: a snapshot is due long before the log is as large as the store, see ``snapshots.LOG_SHARE``."""
 
 SMALLEST_SHARE_BYTES = 4 * _MIB
 """The store gets this much even if the memory is hardly enough for the program."""
@@ -48,7 +48,7 @@ NO_LEADER_TIMEOUT_S = 1.0
 
 
 def buffer_scale(share_bytes: int) -> float:
-    """Return the factor for the limits on the watch history, remembered outcomes and old log entries.
+    """Return the factor for the limits on the watch buffer, remembered outcomes and old log entries.
 
     At their full size, these buffers alone would end a small node. ``share_bytes`` is 0 if the memory is unknown.
     """
@@ -71,12 +71,15 @@ class MemoryBudget:
         """The largest store that is safe with this memory, see STORE_SHARE; 0 if the memory is unknown."""
         if not self.memory_bytes:
             return 0
-        return max(SMALLEST_SHARE_BYTES, (self.memory_bytes - PROGRAM_BYTES) // STORE_SHARE)
+        return max(SMALLEST_SHARE_BYTES, int((self.memory_bytes - PROGRAM_BYTES) * STORE_SHARE))
 
     @property
     def max_store_bytes(self) -> int:
         """The limit that this node reports to its peers; 0 for none."""
-        return self.configured_bytes or min(filter(None, (self.share_bytes, self.disk_bytes // DISK_SHARE)), default=0)
+        if self.configured_bytes:
+            return self.configured_bytes
+        known = [limit for limit in (self.share_bytes, int(self.disk_bytes * DISK_SHARE)) if limit]
+        return min(known, default=0)
 
     @property
     def scale(self) -> float:

@@ -35,24 +35,23 @@ from minicloud.kv.queues import Waiter
 from minicloud.kv.records import Record, extras_of
 from minicloud.kv.watch_buffer import WatchedKeys
 from minicloud.node.driver import Driver
-from minicloud.node.errors import NodeError, NotLeader, ProposalUnresolved, fire
-from minicloud.node.proposals import OnOutcome
+from minicloud.node.errors import NodeError, NotLeader, OnOutcome, ProposalUnresolved, fire
 from minicloud.node.watches import Watch
 from minicloud.raft.role import Role
 from minicloud.wire.commands import check_command
 
 GRACE_S = 2.0
-"""A ticket that is next for a free lock loses its place after this long without a request. That is enough to find a new leader.
+"""A ticket that is next for a free lock loses its position after this long without a request. That is enough to find a new leader.
 All dead waiters together delay a lock by about this much."""
 
 ABSENCE_S = 60.0
-"""Any other ticket loses its place after this long without a request."""
+"""Any other ticket loses its position after this long without a request."""
 
-SWEEP_S = 0.25
+REVIEW_S = 0.25
 """Time between two looks at all queues. A change of a lock's key is noticed at once."""
 
 STRANDED_S = GRACE_S / 4
-"""A former leader waits this long for the outcome of an early Acquire. Then its client must look for the new leader, or lose its place."""
+"""A former leader waits this long for the outcome of an early Acquire. Then its client must find the new leader, or lose its turn."""
 
 
 @define(eq=False)
@@ -90,14 +89,15 @@ class Waiters:
         self._absent_since_s: dict[Waiter, float] = {}
         self._leaving: set[str] = set()
         """The keys for which a Leave is under way."""
-        self._swept_s = 0.0
+        self._reviewed_s = 0.0
         self._unclaimed: dict[Delete, float] = {}
         """What takes back each lock that an early Acquire has taken for a request that had ended, and when it is due."""
 
     def acquire(self, command: Acquire, wait_s: float, timeout_s: float) -> Deferred[Outcome]:
         """See Node.acquire."""
         check_command(command)
-        key, store = command.key, self._driver.store
+        key = command.key
+        store = self._driver.store
         request = _Acquisition(command, timeout_s, self._reactor.seconds() + wait_s)
         request.done = Deferred(lambda _done: self._forget(request))
         if key not in self._locks:
@@ -117,7 +117,8 @@ class Waiters:
         return self._driver.raft.role is Role.LEADER and self._driver.rejection() is None
 
     def _applied(self, request: _Acquisition, outcome: Outcome | NodeError) -> None:
-        was_early, request.early_since_s = request.early_since_s is not None, None
+        was_early = request.early_since_s is not None
+        request.early_since_s = None
         is_unheard = was_early and request.done.called
         if is_unheard and isinstance(outcome, Acquired) and outcome.revision == outcome.create_revision:
             # Nobody has heard of this lock. Whoever does, through another Acquire with this ticket, changes its revision.
@@ -139,7 +140,8 @@ class Waiters:
 
     def _serve(self, key: str) -> None:
         """Take a free lock for its first waiter, if that has a request here."""
-        store, lock = self._driver.store, self._locks.get(key)
+        store = self._driver.store
+        lock = self._locks.get(key)
         if lock is not None and store.is_free(key):
             for request in list(lock.requests.get(store.queues.first(key) or "", ())):
                 self._resume(request)
@@ -174,7 +176,8 @@ class Waiters:
 
     def _forget(self, request: _Acquisition) -> None:
         self._stop_timer(request)
-        key, ticket = request.command.key, request.command.ticket
+        key = request.command.key
+        ticket = request.command.ticket
         lock = self._locks[key]
         lock.requests[ticket].remove(request)
         if not lock.requests[ticket]:
@@ -206,17 +209,19 @@ class Waiters:
 
     def tick(self) -> None:
         """Send the requests to a new leader, or remove absent waiters. Called at each tick."""
-        store, now = self._driver.store, self._reactor.seconds()
+        store = self._driver.store
+        now = self._reactor.seconds()
         if not (self._locks or store.queues or self._absent_since_s or self._unclaimed):
             return
         if not self._leads:
-            self._absent_since_s, self._unclaimed = {}, {}
+            self._absent_since_s = {}
+            self._unclaimed = {}
             self.fail_all(self._driver.rejection() or NotLeader(self._driver.leader()))
             for request in self._requests():
                 if request.early_since_s is not None and now >= request.early_since_s + STRANDED_S:
                     self._end(request, ProposalUnresolved())
-        elif now >= self._swept_s + SWEEP_S:
-            self._swept_s = now
+        elif now >= self._reviewed_s + REVIEW_S:
+            self._reviewed_s = now
             for undo in [undo for undo, due_s in self._unclaimed.items() if due_s <= now]:
                 del self._unclaimed[undo]
                 self._submit(undo, DEFAULT_TIMEOUT_S, lambda _outcome: None)  # If this fails, the lock expires.
@@ -229,7 +234,8 @@ class Waiters:
                 self._remove_absent(key, since_s, now)
 
     def _remove_absent(self, key: str, since_s: dict[Waiter, float], now: float) -> None:
-        store, lock = self._driver.store, self._locks.get(key)
+        store = self._driver.store
+        lock = self._locks.get(key)
         absent_s = {}
         for ticket in store.queues.tickets(key):
             if lock is None or ticket not in lock.requests:

@@ -22,8 +22,8 @@ from minicloud.peer.interface import IdentityEvents, PeerAddress, PeerEvents, Pe
 from minicloud.peer.link import KEEP_ALIVE_INTERVAL_S, Link
 from minicloud.peer.link_factory import LinkFactory, fresh_nonce
 from minicloud.peer.proofs import Keyring
-from minicloud.peer.throttled_log import ThrottledLog
 from minicloud.raft.messages import AppendEntries, InstallSnapshot, Message
+from minicloud.throttle import Throttle
 from minicloud.wire.handshake import DiskReport, MemberList, Rejection
 from minicloud.wire.messages import encode_message
 
@@ -77,7 +77,7 @@ class PeerLinks:
         self._local = local
         self._events, self._identity = events, identity
         self._log = log if log is not None else Logger()
-        self._warnings = ThrottledLog(reactor, self._log)
+        self._warnings = Throttle(reactor.seconds)
         self._admission = Admission(local, identity)
         self._factory = LinkFactory(reactor, local, Keyring(secret), jitter, new_nonce, endpoints, self)
         self._tokens: Sequence[str] = ()
@@ -318,7 +318,13 @@ class PeerLinks:
 
     def unreachable(self, node_id: str, reason: str) -> None:
         """Record that a peer cannot be reached."""
-        self._warnings.warn("unreachable", node_id, f"cannot reach node {node_id} {reason}")
+        self._warn("unreachable", node_id, f"cannot reach node {node_id} {reason}")
+
+    def _warn(self, cause: str, peer: str, text: str) -> None:
+        """Log a problem, unless that cause was just logged about the same peer. ``peer`` is empty for a stranger."""
+        if count := self._warnings.admits((cause, peer)):
+            again = f" (and {count - 1} more times since the last such line)" if count > 1 else ""
+            self._log.warn("{text}", text=text + again, cause=cause, peer=peer)
 
     def established(self, link: Link) -> None:
         """Record a link after its handshake."""
@@ -368,7 +374,7 @@ class PeerLinks:
             cause += f" {rejection.code}"
         node_id = link.dialled_id or link.claimed_id
         about = node_id if node_id in self._admission.peers else ""
-        self._warnings.warn(cause, about, f"no link with {link.description}: {failed.detail}")
+        self._warn(cause, about, f"no link with {link.description}: {failed.detail}")
         dialler = self._diallers.get(link.dialled_id)
         if dialler is not None and rejection is not None and rejection.code == Cause.WRONG_NODE.value:
             dialler.has_met_another |= link.dialled_addr == dialler.address.raft_addr

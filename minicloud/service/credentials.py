@@ -38,6 +38,7 @@ from minicloud.service.certificates import (
     names_node,
 )
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
+from minicloud.throttle import Throttle
 from minicloud.trust import date_flaw, shown_date
 
 LOOK_INTERVAL_S = 0.5
@@ -105,7 +106,7 @@ class Credentials:
         """The certificates in use, by the prefix of their settings under ``tls``."""
         self._lacks_own_address = False
         """Whether the certificate for HTTPS does not name the host of ``advertise_addr``."""
-        self._warned_at_s: dict[tuple[str, float], float] = {}
+        self._expiry_warnings = Throttle(clock.seconds, DAY_S)
         self.expiries: dict[str, CertificateExpiry] = {}
         """When the certificates in use expire, by their setting under ``tls``."""
         self._looking = LoopingCall(self._look)
@@ -203,11 +204,8 @@ class Credentials:
 
     def _warn_of_expiry(self) -> None:
         """Log each certificate that expires soon, once a day."""
-        now_s = self._clock.seconds()
         for name, expiry in self.expiries.items():
-            key = name, expiry.at
-            if self._wall_clock() > expiry.warn_at and now_s >= self._warned_at_s.get(key, -inf) + DAY_S:
-                self._warned_at_s[key] = now_s
+            if self._wall_clock() > expiry.warn_at and self._expiry_warnings.admits((name, expiry.at)):
                 _log.warn(
                     "the certificate in {path} (tls.{name}) {expires} on {date}: renew it. The node needs no restart",
                     path=str(getattr(self._settings.tls, name)),

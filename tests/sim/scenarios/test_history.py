@@ -120,7 +120,7 @@ def test_the_smallest_voter_limits_the_past_and_a_rewrite_counts_against_the_quo
     for _ in range(10):
         revision = propose(world, Put("k", b"v" * 3000)).revision
     settle(world)
-    assert all(0 < process.node.store.history.bytes_used <= 40_000 // HISTORY_SHARE for process in world.up)
+    assert all(0 < process.node.store.history.bytes_used <= 40_000 * HISTORY_SHARE for process in world.up)
     assert isinstance(submit(world, Rewrite((Edit("new", 0, b"v" * 39_000),), Guard("", revision, 1))), StoreFull)
     assert (
         submit(world, Rewrite((Edit("k", revision), Edit("new", 0, b"v" * 39_000)), Guard("", revision, 1))).added == 1

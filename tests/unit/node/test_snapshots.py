@@ -52,7 +52,7 @@ def test_a_larger_store_has_fewer_snapshots(small_log):
     for number in range(200):
         write(world, f"k{number}", size_bytes=VALUE_BYTES)
     large = entries_between_snapshots(world, "k")
-    assert 200 / snapshots.LOG_SHARE / 2 < large < 200 / snapshots.LOG_SHARE * 2
+    assert 200 * snapshots.LOG_SHARE / 2 < large < 200 * snapshots.LOG_SHARE * 2
 
 
 @pytest.mark.parametrize(("before", "after", "expected"), [(0, 10_000, 2), (10_000, 0, 100)])

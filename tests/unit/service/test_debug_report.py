@@ -80,7 +80,7 @@ def test_every_format_is_a_literal_and_every_listed_field_is_logged():
         source = path.read_text(encoding="utf-8")
         if "twisted.logger" not in source:
             continue
-        module = ".".join(path.relative_to(top.parent).with_suffix("").parts).replace("throttled_log", "links")
+        module = ".".join(path.relative_to(top.parent).with_suffix("").parts)
         for call in ast.walk(ast.parse(source)):
             if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute):
                 receiver = ast.unparse(call.func.value).rpartition(".")[2]

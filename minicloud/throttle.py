@@ -1,0 +1,50 @@
+"""Keeps a problem that repeats itself from flooding the log."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+
+from attrs import define
+
+INTERVAL_S = 60.0
+"""The usual shortest time between two lines about one problem. An unreachable peer would otherwise be logged every two seconds."""
+
+MAX_REMEMBERED = 1024
+"""How many problems are remembered: enough for every cause and every member. At this limit, all of them are forgotten."""
+
+
+@define
+class _Problem:
+    logged_s: float
+    skipped: int = 0
+    """How often it has happened since."""
+
+
+class Throttle:
+    """Tells whether to log a problem: the first time, and then at most once in ``interval_s``. ``now`` is a monotonic clock.
+
+    The caller writes the line itself, so that the line has the caller's module and fields::
+
+        if self._warnings.admits(peer):
+            _log.warn("cannot reach {peer}", peer=peer)
+    """
+
+    def __init__(self, now: Callable[[], float], interval_s: float = INTERVAL_S) -> None:
+        self._now = now
+        self._interval_s = interval_s
+        self._problems: dict[Hashable, _Problem] = {}
+
+    def admits(self, problem: Hashable = None) -> int:
+        """Count a problem. Return 0 if it is not to be logged, and otherwise how often it has happened since its last line.
+
+        ``problem`` tells different problems apart. Each is throttled by itself.
+        """
+        now_s = self._now()
+        known = self._problems.get(problem)
+        if known is not None and now_s - known.logged_s < self._interval_s:
+            known.skipped += 1
+            return 0
+        if len(self._problems) >= MAX_REMEMBERED:
+            self._problems.clear()
+        self._problems[problem] = _Problem(now_s)
+        return 1 if known is None else 1 + known.skipped
