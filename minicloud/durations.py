@@ -25,11 +25,26 @@ _PART = re.compile(f"({_NUMBER})({_UNIT}?)")
 _UNIT_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 0.001, "s": 1, "": 1, "m": 60, "h": 3600, "d": 86400}
 """Go writes microseconds with the micro sign, and also reads the Greek letter."""
 
+_TYPED_PART = re.compile(f"({_NUMBER})(?: (?=[A-Za-z]{{3}}))?([A-Za-z]+)")
+"""A number with its unit. Only a unit that is spelled out may follow a space."""
+_TYPED_DURATION = re.compile(f"(?:{_TYPED_PART.pattern} ?){{1,7}}")
+_TYPED_UNIT_S = {
+    **_UNIT_S,
+    **dict.fromkeys(("sec", "secs", "second", "seconds"), 1),
+    **dict.fromkeys(("min", "mins", "minute", "minutes"), 60),
+    **dict.fromkeys(("hr", "hrs", "hour", "hours"), 3600),
+    **dict.fromkeys(("day", "days"), 86400),
+    **dict.fromkeys(("w", "week", "weeks"), 7 * 86400),
+}
+"""Months and years are missing because their length varies."""
+
 
 def parse_ttl_ms(text: str) -> int | None:
     """Return a ttl in milliseconds, or None if the text is invalid or out of range (1 ms to MAX_TTL_S)."""
     seconds = parse_seconds(text) or 0.0
-    return round(seconds * 1000) or None if seconds <= MAX_TTL_S else None
+    if seconds > MAX_TTL_S:
+        return None
+    return round(seconds * 1000) or None
 
 
 def format_ttl(seconds: float) -> str:
@@ -42,3 +57,17 @@ def parse_seconds(text: str) -> float | None:
     if not _DURATION.fullmatch(text):
         return None
     return sum(float(number) * _UNIT_S[unit.lower()] for number, unit in _PART.findall(text))
+
+
+def parse_typed_seconds(text: str) -> float | None:
+    """Like :func:`parse_seconds`, but also take weeks, and units that are spelled out: ``1w``, ``10min``, ``2 hours``."""
+    seconds = parse_seconds(text)
+    if seconds is not None or not _TYPED_DURATION.fullmatch(text):
+        return seconds
+    total = 0.0
+    for number, unit in _TYPED_PART.findall(text):
+        unit_s = _TYPED_UNIT_S.get(unit.lower())
+        if unit_s is None:
+            return None
+        total += float(number) * unit_s
+    return total

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, TypeVar
 
@@ -14,7 +15,8 @@ import click
 from attrs import frozen
 
 from minicloud.addresses import DEFAULT_SERVER
-from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds
+from minicloud.cli.display.output import write_message
+from minicloud.durations import DEFAULT_TIMEOUT_S, MAX_TIMEOUT_S, parse_seconds, parse_typed_seconds
 from minicloud.inputs.client_folder import (
     CLIENT_VARIABLE,
     NO_FOLDER,
@@ -121,13 +123,42 @@ note_option = click.option(
 )
 
 
-def moment_option(name: str, beginning: str) -> Callable[[_Command], _Command]:
-    """Return an option for a moment of the past. ``beginning``: how its help begins. The node checks the value."""
-    words = f"{beginning} revision (42), age (10m) or time (2026-01-31T12:00:00Z)."
-    return click.option(name, metavar="WHEN", callback=_reject_empty, help=words)
+yes_option = click.option("--yes", is_flag=True, help="Skip the confirmation.")
+full_option = click.option("--full", is_flag=True, help="Do not shorten long values or long lists.")
+hide_values_option = click.option(
+    "--hide-values", is_flag=True, help="Show only the keys. This keeps passwords out of a log."
+)
 
 
-at_option = moment_option("--at", "Show the past, at this")
+def check_author(ctx: click.Context, param: click.Parameter, name: str | None) -> str | None:
+    """Reject the name of an author if it is empty or cannot be sent."""
+    _reject_empty(ctx, param, name)
+    return name and check_text(ctx, param, name)
+
+
+def _read_moment(ctx: click.Context, param: click.Parameter, typed: str | None) -> str | None:
+    """Convert a moment to what nodes take. If it is a local time, say how it was understood."""
+    if typed is None or ctx.resilient_parsing:
+        return typed
+    _reject_empty(ctx, param, typed)
+    from minicloud.cli.moments import parse_moment
+
+    try:
+        moment = parse_moment(typed, datetime.now(UTC))
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+    if moment.understood:
+        write_message(f"{param.opts[0]} means {moment.understood}, which is {moment.text}.")
+    return moment.text
+
+
+def moment_option(name: str, purpose: str) -> Callable[[_Command], _Command]:
+    """Return an option for a moment in the history. ``purpose``: the first sentence of its help."""
+    forms = "WHEN is a revision (42), an age (10m, 1w), a local time (09:30, '2026-01-31 09:30'), a date, or a time in RFC 3339."
+    return click.option(name, metavar="WHEN", callback=_read_moment, help=f"{purpose} {forms}")
+
+
+at_option = moment_option("--at", "Read the keys as they were at this moment.")
 
 
 def check_address(ctx: click.Context, param: click.Parameter, text: str | None) -> str | None:
@@ -142,10 +173,11 @@ def check_address(ctx: click.Context, param: click.Parameter, text: str | None) 
 
 def duration(shortest: str, longest: str) -> Callable[[object], float]:
     """Return an option type for durations in this range. It converts them to seconds."""
-    shortest_s, longest_s = parse_seconds(shortest) or 0.0, parse_seconds(longest) or 0.0
+    shortest_s = parse_seconds(shortest) or 0.0
+    longest_s = parse_seconds(longest) or 0.0
 
     def convert(text: object) -> float:  # click also passes the option's default, a float in seconds.
-        seconds = parse_seconds(str(text))
+        seconds = parse_typed_seconds(str(text))
         if seconds is None or not shortest_s <= seconds <= longest_s:
             expected = f"expected a duration from {shortest} to {longest}, such as 500ms, 30s or 5m"
             raise click.BadParameter(f"{expected}, not {text!r}")
@@ -223,16 +255,21 @@ _timeout = partial(
 def collect(ctx: click.Context) -> SharedOptions:
     """Return the options from the command line, the environment or the defaults, in this order. Raises click.UsageError."""
     given: dict[str, Any] = ctx.ensure_object(dict)
-    token_file, named = given.get("token_file"), given.get("client_folder")
+    named_folder = given.get("client_folder")
     try:
-        folder = read_client_folder(named) if named else folder_in_environment()
+        folder = read_client_folder(named_folder) if named_folder else folder_in_environment()
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    first = folder if named else NO_FOLDER
-    servers = first.servers or os.environ.get("MINICLOUD_SERVER") or folder.servers or DEFAULT_SERVER
+    # The folder of --client ranks above the variables, and that of MINICLOUD_CLIENT below them.
+    preferred = folder if named_folder else NO_FOLDER
+    servers = preferred.servers or os.environ.get("MINICLOUD_SERVER") or folder.servers or DEFAULT_SERVER
+    if token_file := given.get("token_file"):
+        token = _read_token(token_file)
+    else:
+        token = preferred.token or _token_from_environment() or folder.token
     return SharedOptions(
         servers=given.get("servers") or (servers,),
-        token=_read_token(token_file) if token_file else first.token or _token_from_environment() or folder.token,
+        token=token,
         output=given.get("output"),
         timeout_s=given.get("timeout_s", DEFAULT_TIMEOUT_S),
         folder=folder,

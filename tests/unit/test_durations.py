@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from minicloud.durations import format_ttl, parse_seconds, parse_ttl_ms
+from minicloud.durations import format_ttl, parse_seconds, parse_ttl_ms, parse_typed_seconds
 
 
 @pytest.mark.parametrize(
@@ -44,3 +44,16 @@ def test_the_parts_of_a_duration_add_up_and_a_formatted_ttl_is_read_back():
         text = "".join(f"{count}{random.choice((unit, unit.upper()))}" for unit, count in counts.items())
         total_ms = sum(count * units_ms[unit] for unit, count in counts.items())
         assert parse_ttl_ms(text) == parse_ttl_ms(format_ttl(total_ms / 1000)) == total_ms, text
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [("90", 90), ("1h 30m", 5400), ("10min", 600), ("1W", 604800), ("1w2d", 777600), ("1.5 hours 3sec", 5403)],
+)
+def test_people_may_spell_units_out(text, seconds):
+    assert parse_typed_seconds(text) == seconds
+
+
+@pytest.mark.parametrize("text", ["", "min", "1mo", "1 month", "1y", "1w2", "-1w", "1w" * 9999])
+def test_a_unit_without_a_fixed_length_is_refused(text):
+    assert parse_typed_seconds(text) is None

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import sys
+import textwrap
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from math import inf
 from typing import TextIO
 
 import click
@@ -14,11 +14,15 @@ from rich.cells import cell_len
 from rich.console import Console, Group
 from rich.live import Live
 from rich.progress import BarColumn, Progress, TextColumn
-from rich.table import Table
 from rich.text import Text
 
-UNLIMITED_WIDTH = 100_000
-"""Console width if stdout is not a terminal. Large enough that no line wraps."""
+from minicloud.cli.display import terminal
+
+UNLIMITED_WIDTH = sys.maxsize
+"""The room for a table if stdout is not a terminal."""
+
+MIN_WRAPPED_WIDTH = 20
+"""The last column of a table gives up room down to this width, before the others do."""
 
 GAP = 2
 """Spaces between columns."""
@@ -36,26 +40,91 @@ def table(
     *,
     widths: Sequence[int] = (),
     heading: bool = True,
-) -> Table:
-    """Return a table. ``styles``: the style of each row. ``widths``: the minimum width of each column."""
-    drawn = Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0), show_header=heading, header_style="bold")
-    for position, column in enumerate(columns):
-        # Wrap long cells instead of cutting them off: half an address is of no use.
-        drawn.add_column(column, overflow="fold", min_width=widths[position] if widths else None)
+) -> Text:
+    """Return a table for stdout. ``styles``: the style of each row. ``widths``: those of the columns, if not what the rows need.
+
+    Half a key, time or address is of no use, so no cell is cut or broken to fit a terminal. As in the output of ``df``,
+    a cell that is too wide runs over its column, and its row goes on in the next line::
+
+        key               revision  bytes
+        short             7         3
+        a/key/that/is/wider/than/its/column
+                          8         3
+
+    Only the last column, which may have a sentence, is wrapped at spaces.
+    """
+    room = _room()
+    narrowed = _narrowed(columns, widths or widths_of(columns, rows), room)
+    lines = []
+    if heading:
+        lines += [Text(line, "bold") for line in _lines_of_row(columns, narrowed, room)]
     for position, row in enumerate(rows):
         style = _STYLES[styles[position]] if styles else ""
-        drawn.add_row(*(Text(cell, style=style) for cell in row))
-    return drawn
+        lines += [Text(line, style) for line in _lines_of_row(row, narrowed, room)]
+    return Text("\n").join(lines)
+
+
+def _room() -> int:
+    return terminal.width(sys.stdout) or UNLIMITED_WIDTH
+
+
+def _total(widths: Collection[int]) -> int:
+    return sum(widths) + GAP * (len(widths) - 1)
+
+
+def _narrowed(columns: Sequence[str], needed: Sequence[int], room: int) -> list[int]:
+    """Return widths that fit into ``room``, if the headings do. The last column gives way first, and then the widest."""
+    widths = list(needed)
+    if _total(widths) > room:
+        room_for_last = room - _total(widths) + widths[-1]
+        widths[-1] = min(widths[-1], max(room_for_last, MIN_WRAPPED_WIDTH))
+    for _ in range(_total(widths) - room):
+        shrinkable = [position for position, column in enumerate(columns) if widths[position] > len(column)]
+        if not shrinkable:
+            break
+        widest = max(shrinkable, key=lambda position: widths[position])
+        widths[widest] -= 1
+    return widths
+
+
+def _lines_of_row(cells: Sequence[str], widths: Sequence[int], room: int) -> list[str]:
+    lines = [""]
+    start = 0
+    for cell, width in zip(cells[:-1], widths, strict=False):
+        _add_cell(lines, cell, start, room)
+        start += width + GAP
+    last = cells[-1]
+    if cell_len(last) <= widths[-1]:
+        _add_cell(lines, last, start, room)
+    else:
+        for part in textwrap.wrap(last, widths[-1], break_long_words=False, break_on_hyphens=False):
+            _add_cell(lines, part, start, room)
+            lines.append("")
+    return [line for line in lines if line]
+
+
+def _add_cell(lines: list[str], cell: str, start: int, room: int) -> None:
+    """Put a cell at the position ``start``, or further left if it would not fit. Begin a new line if that position is taken."""
+    if not cell:
+        return
+    start = max(min(start, room - cell_len(cell)), 0)
+    if lines[-1] and cell_len(lines[-1]) + GAP > start:
+        lines.append("")
+    lines[-1] += " " * (start - cell_len(lines[-1])) + cell
+
+
+def fits(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
+    """Return whether each row of a table takes one line on stdout."""
+    return _total(widths_of(columns, rows)) <= _room()
 
 
 def fitted(
     columns: Sequence[str], rows: Sequence[Sequence[str]], styles: Sequence[str], optional: Sequence[str]
-) -> Table:
+) -> Text:
     """Return a table for stdout. On a terminal, the columns in ``optional`` are dropped one by one until the others fit."""
     needed = dict(zip(columns, widths_of(columns, rows), strict=True))
-    width = _console(sys.stdout).width if sys.stdout.isatty() else inf
     for column in optional:
-        if sum(needed.values()) + GAP * (len(needed) - 1) <= width:
+        if _total(needed.values()) <= _room():
             break
         del needed[column]
     shown = [position for position, column in enumerate(columns) if column in needed]
@@ -67,24 +136,21 @@ def widths_of(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[int
     return [max(map(cell_len, column)) for column in zip(columns, *rows, strict=True)]
 
 
-def write(drawn: Table) -> None:
-    """Write a table to stdout. For a pipe or file, do not wrap lines, and strip trailing spaces."""
+def write(drawn: Text) -> None:
+    """Write a table to stdout."""
     if sys.stdout.isatty():
-        _console(sys.stdout).print(drawn)
-        return
-    console = _console(sys.stdout, UNLIMITED_WIDTH)
-    with console.capture() as captured:
-        console.print(drawn)
-    for line in captured.get().removesuffix("\n").split("\n"):
-        click.echo(line.rstrip())
+        # A key that is wider than the terminal gets no line end in it, so that it can still be copied.
+        _console(sys.stdout).print(drawn, soft_wrap=True)
+    else:
+        click.echo(drawn.plain)
 
 
-def _console(stream: TextIO, width: int | None = None) -> Console:
-    return Console(file=stream, width=width, highlight=False, markup=False, emoji=False)
+def _console(stream: TextIO) -> Console:
+    return Console(file=stream, highlight=False, markup=False, emoji=False)
 
 
 @contextmanager
-def live() -> Iterator[Callable[[Table, str, str], None]]:
+def live() -> Iterator[Callable[[Text, str, str], None]]:
     """Show a table with a line of text below it, updated in place on the terminal. The last table stays there.
 
     The function replaces the table, the line and the line's style.

@@ -421,7 +421,7 @@ class PreparedImport:
         self.lines.seek(0)
         return (msgspec.json.decode(line)["key"] for line in self.lines)
 
-    def place(self, position: int) -> str:
+    def origin(self, position: int) -> str:
         """Return where the user finds the line at this position, which counts from 0."""
         if line := self._origins[position]:
             return f"Line {line}"

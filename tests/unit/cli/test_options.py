@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from minicloud.cli import command
+from minicloud.cli.group import COMMANDS_BY_JOB, cli
 from minicloud.client.routing import RESPONSE_MARGIN_S
 from minicloud.limits import MAX_TOKEN_BYTES
 from tests.support.scripted_servers import Network, found
@@ -261,3 +262,11 @@ def test_a_bug_keeps_its_traceback(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(command.cli, "main", broken)
     with pytest.raises(ZeroDivisionError):
         command.run(["get", "k"])
+
+
+def test_the_help_lists_each_command_once_under_its_job(cloudctl: Cloudctl) -> None:
+    listed = [name for names in COMMANDS_BY_JOB.values() for name in names]
+    assert sorted(listed) == sorted(cli.commands)
+    shown = cloudctl("--help").out.decode()
+    assert re.findall(r"^  ([a-z][a-z-]+)  +[A-Z]", shown, re.MULTILINE) == listed
+    assert shown.index("Read and write keys:") < shown.index("Find and repair faults:") < shown.index("Options:")

@@ -1,4 +1,4 @@
-"""The commands for the past, and through them the client's methods, with the real routes on a simulated cluster."""
+"""The commands for the history, and through them the client's methods, with the real routes on a simulated cluster."""
 
 import json
 from datetime import UTC, datetime, timedelta
@@ -67,7 +67,7 @@ def test_a_history_says_since_when_it_is_complete(cloudctl, world):
     assert "missing" not in cloudctl("history", "--prefix", "other/").err
 
 
-def test_get_list_and_export_read_the_past(cloudctl, world):
+def test_get_list_and_export_read_earlier_values(cloudctl, world):
     at = str(world.put("app/k", b"old"))
     cloudctl("delete", "--prefix", "app/")
     assert cloudctl("get", "app/k", "--at", at).out == b"old"
@@ -79,7 +79,7 @@ def test_get_list_and_export_read_the_past(cloudctl, world):
     assert cloudctl("forget", "app/k").status == 0
     result = cloudctl("get", "app/k", "--at", at)
     assert (result.status, result.out) == (1, b"") and "is not known" in result.err
-    assert "forgot the past of the key 'app/k'" in cloudctl("history", "app/k").err
+    assert "forgot the history of the key 'app/k'" in cloudctl("history", "app/k").err
 
 
 @pytest.mark.parametrize(

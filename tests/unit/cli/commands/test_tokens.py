@@ -64,6 +64,18 @@ def test_a_prefix_like_a_pattern_or_a_list_gives_a_warning(
     assert f"Warning: {prefix!r} is one prefix" in created.err
 
 
+def test_a_permanent_replacement_of_an_expiring_token_gives_a_warning(
+    cluster: StandInCluster, cloudctl: Cloudctl
+) -> None:
+    cloudctl("token", "create", "hour", "--ttl", "1h")
+    permanent = cloudctl("token", "create", "new", "--replaces", "hour")
+    assert (permanent.status, len(permanent.out.splitlines())) == (0, 1)
+    assert "Warning: 'hour' expires in 1h 0m, but 'new' never expires" in permanent.err
+    assert "Warning" not in cloudctl("token", "create", "day", "--replaces", "hour", "--ttl", "1d").err
+    assert "Warning" not in cloudctl("token", "create", "newer", "--replaces", "new").err
+    assert cloudctl("token", "create", "other", "--replaces", "unknown").status == 3
+
+
 def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
     assert [cloudctl("token", "create", "a").status for _ in range(2)] == [0, 4]
     assert cloudctl("token", "revoke", "b").status == cloudctl("token", "revoke", "../kv/a").status == 3

@@ -103,7 +103,8 @@ def test_a_part_of_an_import_is_sent_again_until_a_node_has_written_it(
     network.serve(SERVER, written(2), NO_LEADER, problem(504, "outcome_unknown"), written(2))
     assert cloudctl("import", file).out == b"4 keys written\n"
     assert [seen.body for seen in network.seen] == [LINES] * 4
-    assert all("idempotency-key" not in seen.headers for seen in network.seen), "nodes reject it for an import"
+    first, *attempts = (seen.headers["idempotency-key"] for seen in network.seen)
+    assert len(set(attempts)) == 1 and first not in attempts, "a node must recognise a retry, and only a retry"
 
 
 def test_the_error_for_an_invalid_line_has_its_number_in_the_file(

@@ -9,6 +9,7 @@ import pytest
 from tests.support.scripted_servers import Network, document, member, members
 from tests.unit.cli.bench_server import Store
 from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.pages import item, page
 
 LISTED = members(
     member("node1", SERVER, is_leader=True), member("node2", "127.0.0.1:9002", lag_entries=4, healthy=False)
@@ -59,6 +60,29 @@ def test_status_at_80_columns_keeps_the_important_columns(
         "node1  Leader       40      -       127.0.0.1:9001",
         "node2  unreachable  -       -       127.0.0.1:9002  connection refused",
     ]
+
+
+@pytest.mark.parametrize("options", [(), ("--values",)])
+def test_a_listing_fits_80_columns_without_breaking_a_key(
+    network: Network, cloudctl: Cloudctl, terminal: Terminal, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    keys = ["short", "a key with spaces/" * 3 + "end", "k" * 78]
+    network.serve(SERVER, page(*(item(key) | {"value": "v" * 100} for key in keys)))
+    cloudctl("list", *options, on=terminal)
+    shown = lines(terminal)
+    assert max(map(len, shown)) <= 80
+    assert [key for key in keys if any(line.startswith(key) for line in shown)] == keys
+    revision_column = shown[0].index("revision")
+    assert sum(line[revision_column:].startswith("7 ") for line in shown) == len(keys)
+
+
+def test_a_key_that_is_wider_than_the_terminal_gets_no_line_end(
+    network: Network, cloudctl: Cloudctl, terminal: Terminal
+) -> None:
+    network.serve(SERVER, page(item("k" * 300)))
+    cloudctl("list", on=terminal)
+    assert "k" * 300 in lines(terminal)
 
 
 def test_a_file_gets_every_column(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> None:

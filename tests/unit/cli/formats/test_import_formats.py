@@ -280,6 +280,17 @@ def test_apply_refuses_what_is_no_file_of_settings(run, network: Network, conten
     assert message in done.err
 
 
+def test_apply_counts_before_it_sends(run, network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minicloud.cli.commands.apply.MAX_APPLY_KEYS", 2)
+    monkeypatch.setattr("minicloud.cli.commands.apply.MAX_APPLY_BYTES", 100)
+    for content, message in (("A=1\nB=2\nC=3\n", "at most 2 keys"), (f"A={'x' * 90}\n", "values in base64")):
+        done = run("apply", content, "--prefix", "app/", "--check")
+        assert (done.status, network.seen) == (1, [])
+        assert message in done.err and "Split the settings" in done.err
+    network.serve(SERVER, always=UNCHANGED)
+    assert run("apply", "A=1\nB=2\n" * 50, "--prefix", "app/", "--check").status == 0
+
+
 def test_apply_needs_a_prefix_that_ends_with_a_slash(run, network: Network) -> None:
     for prefix in ((), ("--prefix", ""), ("--prefix", "app")):
         assert (run("apply", "a: 1", "--yes", *prefix).status, network.seen) == (2, [])

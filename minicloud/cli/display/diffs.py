@@ -1,0 +1,284 @@
+"""Shows how the value of a key changes. ``apply``, ``undo`` and ``history --diff`` all use it.
+
+::
+
+    + app/new = 1                           a key is added
+    - app/gone = 2                          a key is deleted
+    ~ app/host: db1 -> db2                  a short value changes
+    ~ app/url:                              a long one: the changed part, with some context
+        -...&pool=10&sslmode=require
+        +...&pool=10&sslmode=disable
+    ~ app/hosts:                            several lines: a unified diff
+        @@ -1,2 +1,2 @@
+         db1
+        -db2
+        +db3
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, Any, TextIO
+
+import click
+from attrs import define
+
+from minicloud.cli.display import output, terminal
+from minicloud.cli.display.comparison import Difference, Piece, different_lines, mark_words
+from minicloud.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client import KeyChange
+
+MAX_VALUE_CHARACTERS = 200
+"""An added or deleted value is cut to this length, and so is each changed part of a value."""
+
+MAX_LINE_CHARACTERS = 1000
+"""A line with many changed parts ends after about this many characters."""
+
+MAX_DIFF_LINES = 40
+"""Limit on the lines that show how a value of several lines changes."""
+
+MAX_RUN_LINES = 15
+"""Limit on the removed or added lines in a row, so that a long removal leaves room for what replaces it."""
+
+CONTEXT_CHARACTERS = 24
+"""How much is shown on each side of a changed part, if a line is too long to be shown whole."""
+
+CONTEXT_LINES = 1
+"""How many unchanged lines are shown on each side of the changed ones."""
+
+_INDENT = "    "
+_GAP = "..."
+_SIGNS = {"add": "+", "change": "~", "delete": "-"}
+_COLORS = {"+": "green", "~": "yellow", "-": "red", "@": "cyan"}
+_VALUE_FIELDS = ("value", "value_base64", "previous_value", "previous_value_base64")
+_LINE = re.compile(r"[^\n]*\n|[^\n]+")
+
+
+@define
+class DiffRenderer:
+    """Turns changes into lines of text, and remembers whether it had to leave a part of a change out."""
+
+    hide_values: bool = False
+    full: bool = False
+    """Whether nothing is shortened."""
+    has_colors: bool = False
+    width: int | None = None
+    """The columns of the terminal; None for a file or a pipe."""
+    has_shortened: bool = False
+
+    @classmethod
+    def for_stream(cls, stream: TextIO, *, hide_values: bool, full: bool) -> DiffRenderer:
+        """Return a renderer whose lines suit stdout or stderr."""
+        return cls(hide_values, full, terminal.has_colors(stream), terminal.width(stream))
+
+    def lines(self, change: KeyChange) -> list[str]:
+        """Return the lines for one key."""
+        heading = self._heading(change.action, change.key)
+        old = change.previous_value
+        new = change.value
+        if self.hide_values:
+            return [heading]
+        if old is None or new is None:
+            value = new if old is None else old
+            return [heading if value is None else f"{heading} = {self._one_line(value)}"]
+        if old == new:
+            return [self.remark(change.action, change.key, "only its flags change")]
+        if b"\n" in old.rstrip() or b"\n" in new.rstrip():
+            return [f"{heading}:", *self._unified_diff(_decode(old), _decode(new))]
+        return self._changed_line(heading, _decode(old), _decode(new))
+
+    def remark(self, action: str, key: str, text: str) -> str:
+        """Return a line that describes a change in words."""
+        return f"{self._heading(action, key)}: {text}"
+
+    def _heading(self, action: str, key: str) -> str:
+        sign = _SIGNS[action]
+        return self._paint(f"{sign} {printable(key)}", sign)
+
+    def _one_line(self, value: bytes) -> str:
+        """Return a value that is compared with nothing."""
+        whole = output.value_cell(value)
+        if self.full or len(whole) <= MAX_VALUE_CHARACTERS:
+            return whole
+        self.has_shortened = True
+        return output.shortened(value, MAX_VALUE_CHARACTERS)
+
+    # Values of one line
+
+    def _changed_line(self, heading: str, old: str, new: str) -> list[str]:
+        escape = _escaping_for(old, new)
+        old_pieces, new_pieces = mark_words(old, new)
+        old_text = self._excerpt(old_pieces, "-", escape)
+        new_text = self._excerpt(new_pieces, "+", escape)
+        together = f"{heading}: {old_text} -> {new_text}"
+        if self.width is None or len(click.unstyle(together)) <= self.width:
+            return [together]
+        return [f"{heading}:", self._diff_line("-", old_text), self._diff_line("+", new_text)]
+
+    def _excerpt(self, pieces: Sequence[Piece], sign: str, escape: Callable[[str], str]) -> str:
+        """Return one line with its changed pieces marked. If it is too long, only their surroundings are kept."""
+        escaped = _with_visible_end([Piece(escape(piece.text), piece.is_changed) for piece in pieces])
+        room = MAX_VALUE_CHARACTERS if self.width is None else self.width - len(_INDENT + sign)
+        if not self.full and sum(len(piece.text) for piece in escaped) > room:
+            escaped = list(self._shortened_pieces(escaped))
+        return "".join(self._paint(piece.text, sign, is_marked=piece.is_changed) for piece in escaped)
+
+    def _shortened_pieces(self, pieces: Sequence[Piece]) -> Iterator[Piece]:
+        if not any(piece.is_changed for piece in pieces):
+            yield Piece(_without_middle(pieces[0].text, 2 * CONTEXT_CHARACTERS, 0), is_changed=False)
+            return
+        length = 0
+        for position, piece in enumerate(pieces):
+            if length > MAX_LINE_CHARACTERS:
+                self.has_shortened = True
+                yield Piece(_GAP, is_changed=False)
+                return
+            if piece.is_changed:
+                text = _without_middle(piece.text, MAX_VALUE_CHARACTERS // 2, MAX_VALUE_CHARACTERS // 2)
+                self.has_shortened |= text != piece.text
+            else:
+                after_change = 0 if position == 0 else CONTEXT_CHARACTERS
+                before_change = 0 if position == len(pieces) - 1 else CONTEXT_CHARACTERS
+                text = _without_middle(piece.text, after_change, before_change)
+            length += len(text)
+            yield Piece(text, piece.is_changed)
+
+    # Values of several lines
+
+    def _unified_diff(self, old: str, new: str) -> list[str]:
+        old_lines = _LINE.findall(old)
+        new_lines = _LINE.findall(new)
+        hunks = _hunks(different_lines(old_lines, new_lines))
+        lines = (line for hunk in hunks for line in self._hunk(hunk, old_lines, new_lines))
+        shown = list(lines if self.full else islice(lines, MAX_DIFF_LINES))
+        if next(lines, None) is not None:
+            self.has_shortened = True
+            shown.append(f"{_INDENT}... and more lines")
+        if old and new and old.endswith("\n") != new.endswith("\n"):
+            what = "added" if new.endswith("\n") else "removed"
+            shown.append(f"{_INDENT}\\ The newline at the end is {what}.")
+        return shown
+
+    def _hunk(self, hunk: Sequence[Difference], old: Sequence[str], new: Sequence[str]) -> Iterator[str]:
+        first = hunk[0]
+        last = hunk[-1]
+        before = min(CONTEXT_LINES, first.old_start)
+        after = min(CONTEXT_LINES, len(old) - last.old_end)
+        old_range = _line_range(first.old_start - before, last.old_end + after)
+        new_range = _line_range(first.new_start - before, last.new_end + after)
+        yield _INDENT + self._paint(f"@@ -{old_range} +{new_range} @@", "@")
+        position = first.old_start - before
+        for found in hunk:
+            yield from self._unchanged_lines(old[position : found.old_start])
+            yield from self._changed_lines(old[found.old_start : found.old_end], new[found.new_start : found.new_end])
+            position = found.old_end
+        yield from self._unchanged_lines(old[position : position + after])
+
+    def _unchanged_lines(self, lines: Sequence[str]) -> Iterator[str]:
+        for line in lines:
+            whole = Piece(line.removesuffix("\n"), is_changed=False)
+            yield self._diff_line(" ", self._excerpt([whole], " ", _escape))
+
+    def _changed_lines(self, old: Sequence[str], new: Sequence[str]) -> Iterator[str]:
+        """Yield removed lines, and then those that replace them. Their words are compared across the line ends."""
+        old_text = "".join(old).removesuffix("\n")
+        new_text = "".join(new).removesuffix("\n")
+        escape = _escaping_for(old_text, new_text)
+        old_pieces, new_pieces = mark_words(old_text, new_text)
+        if old:
+            yield from self._run_of_lines("-", _split_into_lines(old_pieces), escape)
+        if new:
+            yield from self._run_of_lines("+", _split_into_lines(new_pieces), escape)
+
+    def _run_of_lines(self, sign: str, lines: Sequence[list[Piece]], escape: Callable[[str], str]) -> Iterator[str]:
+        shown = lines if self.full else lines[:MAX_RUN_LINES]
+        for pieces in shown:
+            yield self._diff_line(sign, self._excerpt(pieces, sign, escape))
+        if len(shown) < len(lines):
+            self.has_shortened = True
+            yield f"{_INDENT}... and {output.count_text(len(lines) - len(shown), 'more line')}"
+
+    def _diff_line(self, sign: str, text: str) -> str:
+        return _INDENT + self._paint(sign, sign) + text
+
+    def _paint(self, text: str, sign: str, *, is_marked: bool = False) -> str:
+        if not self.has_colors or not text or sign not in _COLORS:
+            return text
+        return click.style(text, fg=_COLORS[sign], reverse=True if is_marked else None)
+
+
+def without_values(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a change or a version as ``-o json`` shows it with ``--hide-values``."""
+    return {name: item for name, item in document.items() if name not in _VALUE_FIELDS}
+
+
+def _hunks(differences: Sequence[Difference]) -> list[list[Difference]]:
+    """Group the differences whose lines of context would touch."""
+    hunks: list[list[Difference]] = []
+    for found in differences:
+        if hunks and found.old_start - hunks[-1][-1].old_end <= 2 * CONTEXT_LINES:
+            hunks[-1].append(found)
+        else:
+            hunks.append([found])
+    return hunks
+
+
+def _line_range(start: int, end: int) -> str:
+    """Return lines as the heading of a hunk names them: the first one, counted from 1, and their number unless it is 1."""
+    count = end - start
+    if count == 0:
+        return f"{start},0"
+    return str(start + 1) if count == 1 else f"{start + 1},{count}"
+
+
+def _split_into_lines(pieces: Sequence[Piece]) -> list[list[Piece]]:
+    lines: list[list[Piece]] = [[]]
+    for piece in pieces:
+        first, *others = piece.text.split("\n")
+        lines[-1].append(Piece(first, piece.is_changed))
+        lines += [[Piece(text, piece.is_changed)] for text in others]
+    return lines
+
+
+def _without_middle(text: str, head: int, tail: int) -> str:
+    """Keep so many characters at the beginning and at the end."""
+    if len(text) <= head + len(_GAP) + tail:
+        return text
+    return text[:head] + _GAP + text[len(text) - tail :]
+
+
+def _with_visible_end(pieces: list[Piece]) -> list[Piece]:
+    """Escape changed spaces at the end of a line, which nobody could see."""
+    filled = [position for position, piece in enumerate(pieces) if piece.text]
+    if not filled or not pieces[filled[-1]].is_changed:
+        return pieces
+    last = filled[-1]
+    text = pieces[last].text
+    stripped = text.rstrip(" ")
+    visible = Piece(stripped + "\\x20" * (len(text) - len(stripped)), is_changed=True)
+    return [*pieces[:last], visible, *pieces[last + 1 :]]
+
+
+def _decode(value: bytes) -> str:
+    """Return a value as text. An invalid byte becomes one character, which ``_escape`` shows as ``\\xff``."""
+    return value.decode("utf-8", "surrogateescape")
+
+
+def _escaping_for(old: str, new: str) -> Callable[[str], str]:
+    """Choose an escaping in which two texts look different. A tab and ``\\t`` look alike, and so do the two ways to write ``é``."""
+    look_alike = unicodedata.normalize("NFC", _escape(old)) == unicodedata.normalize("NFC", _escape(new))
+    return _escape_bytes if look_alike and old != new else _escape
+
+
+def _escape(text: str) -> str:
+    return output.value_cell(text.encode("utf-8", "surrogateescape"))
+
+
+def _escape_bytes(text: str) -> str:
+    """Escape each backslash, and each byte that is not printable ASCII."""
+    return text.encode("utf-8", "surrogateescape").decode("latin-1").encode("unicode_escape").decode("ascii")

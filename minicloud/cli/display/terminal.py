@@ -1,0 +1,26 @@
+"""What a terminal can show."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import TextIO
+
+DEFAULT_WIDTH = 80
+"""The columns of a terminal that does not tell its size."""
+
+
+def has_colors(stream: TextIO) -> bool:
+    """Return whether stdout or stderr is a terminal that shows colours, and the user has not turned them off."""
+    return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+
+
+def width(stream: TextIO) -> int | None:
+    """Return how many columns stdout or stderr has; None if it is no terminal."""
+    if not stream.isatty():
+        return None
+    with suppress(ValueError):
+        return max(int(os.environ.get("COLUMNS", "")), 1)
+    with suppress(OSError, ValueError):
+        return os.get_terminal_size(stream.fileno()).columns or DEFAULT_WIDTH
+    return DEFAULT_WIDTH

@@ -1,0 +1,99 @@
+"""Says what an undo cannot take back, and how to take back a change that has needed several revisions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from attrs import asdict
+
+from minicloud.cli.display.output import count_text, write_message
+from minicloud.revision_lists import MAX_REVISIONS, format_revisions
+from minicloud.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client import LeftOutKey, RewriteResult
+
+_REASONS = {
+    "changed": "it has changed since",
+    "unknown": "the history does not reach back so far",
+    "expires": "it now expires",
+    "held": "it is held by a lock or a session",
+}
+
+
+def reason_of(left_out: LeftOutKey) -> str:
+    """Return why a key cannot be taken back."""
+    if left_out.reason == "changed" and left_out.revision is not None:
+        author = printable(left_out.by or "somebody")
+        return f"{author} changed it in revision {left_out.revision}"
+    return _REASONS.get(left_out.reason) or printable(left_out.reason)
+
+
+def is_partial(planned: RewriteResult) -> bool:
+    """Return whether an undo leaves out some of what it was asked to take back."""
+    return bool(planned.left_out_count or planned.unknown_revisions or planned.incomplete)
+
+
+def left_out_lines(planned: RewriteResult, limit: int | None) -> list[str]:
+    """Return a line for each key that an undo does not touch. Of each kind, at most ``limit`` are named."""
+    skipped = planned.skipped[:limit]
+    lines = [f"! {printable(key)} is left alone: it now expires or is held" for key in skipped]
+    if len(planned.skipped) > len(skipped):
+        lines.append(f"! ... and {len(planned.skipped) - len(skipped)} more are left alone")
+    named = planned.left_out[:limit]
+    lines += [f"! {printable(each.key)} is left out: {reason_of(each)}" for each in named]
+    if planned.left_out_count > len(named):
+        lines.append(f"! ... and {planned.left_out_count - len(named)} more are left out")
+    if planned.left_out_count > len(planned.left_out):
+        lines.append(f"! A node names at most {len(planned.left_out)}; 'cloudctl history' shows all later changes")
+    if planned.unknown_revisions:
+        lines.append(f"! The history lacks changes of revision {format_revisions(planned.unknown_revisions)}")
+    if planned.incomplete:
+        lines.append("! Further keys may be missing: the history has lost deleted keys, with their names")
+    return lines
+
+
+def left_out_fields(planned: RewriteResult) -> dict[str, Any]:
+    """Return the same as :func:`left_out_lines`, for ``-o json``."""
+    return {
+        "skipped": planned.skipped,
+        "left_out": [asdict(each) for each in planned.left_out],
+        "left_out_count": planned.left_out_count,
+        "unknown_revisions": planned.unknown_revisions,
+        "incomplete": planned.incomplete,
+    }
+
+
+def revisions_field(revisions: Sequence[int]) -> dict[str, Any]:
+    """Return the field ``revisions`` for ``-o json``. It is missing if there are none, or if they are not known."""
+    return {"revisions": revisions} if revisions else {}
+
+
+def write_revisions(revisions: Sequence[int]) -> None:
+    """If a change took several revisions, say so. Its result line names at most the last one."""
+    if len(revisions) > 1:
+        write_message(f"This took {len(revisions)} revisions. To take all of them back:")
+        _write_undo_commands(revisions)
+
+
+def write_revisions_before_error(revisions: Sequence[int]) -> None:
+    """Say how to take back the part of a change that was made before it failed."""
+    if revisions:
+        write_message(f"Before the error, this made at least {count_text(len(revisions), 'revision')}. To undo that:")
+        _write_undo_commands(revisions)
+
+
+def write_unknown_revisions() -> None:
+    """Say that a change may have taken more revisions than are known, as with nodes that are too old to name them."""
+    write_message(
+        "This may have taken several revisions, and the cluster has not named all of them. "
+        "'cloudctl history' lists them. To take all of them back: cloudctl undo --prefix PREFIX --at WHEN"
+    )
+
+
+def _write_undo_commands(revisions: Sequence[int]) -> None:
+    """One undo takes a limited number of revisions. The newest come first, because a key may be in several."""
+    newest_first = sorted(revisions, reverse=True)
+    for start in range(0, len(newest_first), MAX_REVISIONS):
+        write_message(f"  cloudctl undo --revision {format_revisions(newest_first[start : start + MAX_REVISIONS])}")

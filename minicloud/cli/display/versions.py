@@ -1,0 +1,151 @@
+"""Writes the result of ``history``: the versions, as a table or as a log, and what the history lacks.
+
+The log has one entry for each revision. It shows ``--diff``, and replaces a table that is wider than the terminal::
+
+    revision 13  2026-12-26T09:31:02.417Z  by ann
+    note: db1 is full
+    ~ site/db/host: db1 -> db2
+"""
+
+from __future__ import annotations
+
+import sys
+import textwrap
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+import click
+
+from minicloud.cli.display import output, terminal
+from minicloud.cli.display.diffs import DiffRenderer
+from minicloud.cli.moments import time_text
+from minicloud.text import printable
+
+if TYPE_CHECKING:
+    from minicloud.client import HistoryGap, HistoryPage, KeyVersion
+
+MAX_CELL_CHARACTERS = 60
+"""A table cuts values to this many characters."""
+
+MAX_NAMED_GAPS = 10
+"""How many of the keys that have lost versions are named."""
+
+NO_HISTORY = "This cluster keeps no history. To begin: cloudctl history-rule set"
+
+_COLUMNS = ("revision", "time", "by", "key", "value", "note")
+
+
+def write_table(chosen: str | None, versions: Sequence[KeyVersion], *, hide_values: bool, full: bool) -> None:
+    """Write one row for each version, as a table or as plain text."""
+    is_table = output.list_format(chosen) == "table"
+    limit = MAX_CELL_CHARACTERS if is_table and not full else None
+
+    def value_of(version: KeyVersion) -> str:
+        if version.value is None:
+            return "(deleted)" if version.kind == "delete" else "(expires)"
+        if hide_values:
+            return "(hidden)"
+        return output.value_cell(version.value) if limit is None else output.shortened(version.value, limit)
+
+    rows = [(each.revision, each.document["time"], each.by, each.key, value_of(each), each.note) for each in versions]
+    if is_table and not _fits(rows):
+        _write_log(versions, lambda version: _key_with_value(version.key, value_of(version)))
+    else:
+        output.write_rows(chosen, _COLUMNS, rows)
+    if limit is not None and not hide_values and any(_is_longer(each.value, limit) for each in versions):
+        output.write_message("Long values are shortened. --full shows them whole, and --diff shows what changed.")
+
+
+def _fits(rows: Sequence[Sequence[object]]) -> bool:
+    from minicloud.cli.display import screen
+
+    return screen.fits(_COLUMNS, output.cells(rows))
+
+
+def _is_longer(value: bytes | None, limit: int) -> bool:
+    return len(output.shortened(value or b"", limit + 1)) > limit
+
+
+def _key_with_value(key: str, value: str) -> list[str]:
+    line = f"  {printable(key)}  {value}"
+    if len(line) <= (terminal.width(sys.stdout) or len(line)):
+        return [line]
+    return [f"  {printable(key)}", f"    {value}"]
+
+
+def write_diffs(versions: Sequence[KeyVersion], *, hide_values: bool, full: bool) -> None:
+    """Write a log that compares each version with the one that it has replaced."""
+    renderer = DiffRenderer.for_stream(sys.stdout, hide_values=hide_values, full=full)
+    _write_log(versions, lambda version: _diff(renderer, version))
+    if renderer.has_shortened:
+        output.write_message("This is shortened. To see all of it, add --full.")
+
+
+def _diff(renderer: DiffRenderer, version: KeyVersion) -> list[str]:
+    from minicloud.client import KeyChange
+
+    key = version.key
+    if version.kind == "expiring":
+        return [renderer.remark("change", key, "it now expires, so its value is not kept")]
+    if version.kind == "delete":
+        return renderer.lines(KeyChange(key, "delete", None, version.previous_value))
+    if version.previous_kind == "absent":
+        return renderer.lines(KeyChange(key, "add", version.value, None))
+    if version.previous_kind != "put":
+        (line,) = renderer.lines(KeyChange(key, "change", version.value, None))
+        return [line, "    (what it replaced is not known)"]
+    has_same_flags = version.document.get("flags", 0) == version.document.get("previous_flags", 0)
+    if version.value == version.previous_value and has_same_flags:
+        return [renderer.remark("change", key, "the same value again")]
+    return renderer.lines(KeyChange(key, "change", version.value, version.previous_value))
+
+
+def _write_log(versions: Sequence[KeyVersion], lines_of: Callable[[KeyVersion], list[str]]) -> None:
+    for position, (_, grouped) in enumerate(groupby(versions, key=lambda version: version.revision)):
+        of_revision = list(grouped)
+        lines = [""] if position else []
+        lines += _heading(of_revision[0])
+        lines += [line for version in of_revision for line in lines_of(version)]
+        output.write_keys("".join(f"{line}\n" for line in lines))
+
+
+def _heading(version: KeyVersion) -> Iterator[str]:
+    heading = f"revision {version.revision}"
+    if version.time is not None:
+        heading += f"  {time_text(version.time)}"
+    if version.by is not None:
+        heading += f"  by {printable(version.by)}"
+    yield click.style(heading, bold=True) if terminal.has_colors(sys.stdout) else heading
+    if version.note:
+        width = terminal.width(sys.stdout) or sys.maxsize
+        note = f"note: {printable(version.note)}"
+        yield from textwrap.wrap(
+            note, width, subsequent_indent="      ", break_long_words=False, break_on_hyphens=False
+        )
+
+
+def write_forgettings(page: HistoryPage) -> None:
+    """Say who has removed versions on purpose."""
+    for each in page.forgotten:
+        what = f"the key {each['key']!r}" if "key" in each else f"all keys that begin with {each['prefix']!r}"
+        author = output.cell(each["by"])
+        output.write_message(f"{author} forgot the history of {what} at revision {each['revision']}, {each['time']}.")
+
+
+def write_gaps(page: HistoryPage, after_revision: int) -> None:
+    """Say which keys have lost versions. A gap up to ``after_revision`` lies beyond what ``--limit`` has let through."""
+    gaps = [gap for gap in page.gaps if gap.revision > after_revision]
+    for gap in gaps[:MAX_NAMED_GAPS]:
+        output.write_message(_gap_text(gap))
+    unnamed = len(gaps[MAX_NAMED_GAPS:]) + page.gap_count - len(page.gaps)
+    if unnamed > 0:
+        advice = f"-o json names the first {len(page.gaps)}, and 'cloudctl history KEY' tells for any key"
+        output.write_message(f"Versions of {output.count_text(unnamed, 'more key')} are gone; {advice}.")
+
+
+def _gap_text(gap: HistoryGap) -> str:
+    if gap.kind == "repeats":
+        return f"Some versions of {gap.key!r} are gone. They only repeated the value before them."
+    when = "" if gap.time is None else f" ({time_text(gap.time)})"
+    return f"The versions of {gap.key!r} before revision {gap.revision}{when} are gone."

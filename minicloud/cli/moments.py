@@ -1,0 +1,97 @@
+"""Reads a moment as people type it, and converts it to what nodes take: a revision, an age, or a time in RFC 3339.
+
+==============================  ===================================
+typed                           meaning
+==============================  ===================================
+``42``                          a revision
+``10m``, ``10min``, ``1w``      an age
+``09:30``                       that time today, in local time
+``2026-12-27 09:19``            local time
+``2026-12-27``                  the beginning of that day
+``2026-12-27T08:19:00.250Z``    a time with its zone
+==============================  ===================================
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, date, datetime, time
+from typing import NamedTuple
+
+from minicloud.durations import format_ttl, parse_seconds, parse_typed_seconds
+
+_TIME = re.compile(
+    r"""
+    (?: (?P<date> [0-9]{4}-[0-9]{2}-[0-9]{2} ) (?: [T\ ] (?=[0-9]) | $ ) )?
+    (?:
+        (?P<hour> [0-9]{1,2} ) (?P<rest> :[0-9]{2} (?: :[0-9]{2} (?: \.[0-9]{1,9} )? )? )
+        \ ? (?P<zone> Z | UTC | [-+][0-9]{2} (?: :?[0-9]{2} )? )?
+    )?
+    """,
+    re.VERBOSE,
+)
+
+_EXPECTED = "expected a revision (42), an age (10m, 1w), or a time (09:30, '2026-01-31 09:30', 2026-01-31T08:30:00Z)"
+
+
+class TypedMoment(NamedTuple):
+    """A moment that the user has typed."""
+
+    text: str
+    """As nodes take it."""
+    understood: str = ""
+    """What to tell the user, if the date or the zone had to be filled in."""
+
+
+def parse_moment(typed: str, now: datetime) -> TypedMoment:
+    """Return the moment. Raises ValueError, whose message says what to type instead."""
+    text = typed.strip()
+    if text.isascii() and text.isdigit():
+        return TypedMoment(text)
+    age = text.removesuffix(" ago")
+    if age[-1:].isalpha() and (seconds := parse_typed_seconds(age)) is not None:
+        return TypedMoment(age if parse_seconds(age) is not None else format_ttl(seconds))
+    found = _TIME.fullmatch(text.upper())
+    if found is None or not text:
+        raise ValueError(f"{_EXPECTED}, not {typed!r}")
+    try:
+        return _time(found, now)
+    except (OverflowError, OSError):  # Windows has no local time before 1970.
+        raise ValueError(f"{typed!r} is out of range") from None
+
+
+def time_text(moment: datetime) -> str:
+    """Return a time as cloudctl shows it. It has milliseconds, so that ``--at`` with this text selects the version of that time."""
+    return moment.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def _time(found: re.Match[str], now: datetime) -> TypedMoment:
+    zone = (found["zone"] or "").replace("UTC", "Z")
+    try:
+        clock = time.fromisoformat(f"{found['hour']:0>2}{found['rest']}{zone}") if found["hour"] else time()
+        day = date.fromisoformat(found["date"]) if found["date"] else now.astimezone(clock.tzinfo).date()
+    except ValueError as error:
+        raise ValueError(f"{found[0]!r} does not exist: {error}") from None
+    moment = datetime.combine(day, clock)
+    if zone and found["date"]:
+        return TypedMoment(time_text(moment))
+    if not zone:
+        moment = _in_local_zone(moment)
+    understood = f"{moment:%Y-%m-%d %H:%M:%S} {moment.tzname()}"
+    if moment > now:
+        advice = "" if found["date"] else ". For an earlier day, give the date, too"
+        raise ValueError(f"{understood} is in the future{advice}")
+    return TypedMoment(time_text(moment), understood)
+
+
+def _in_local_zone(naive: datetime) -> datetime:
+    """Add this machine's zone. Raises ValueError for a time that a change of the clocks skips or repeats."""
+    first = datetime.fromtimestamp(naive.replace(fold=0).timestamp(), UTC).astimezone()
+    second = datetime.fromtimestamp(naive.replace(fold=1).timestamp(), UTC).astimezone()
+    if first == second:
+        return first
+    shown = f"{naive:%Y-%m-%d %H:%M}"
+    if first.replace(tzinfo=None) != naive:
+        raise ValueError(f"{shown} does not exist in local time, because the clocks were put forward")
+    choices = f"{first.isoformat()} or {second.isoformat()}"
+    raise ValueError(f"{shown} occurs twice in local time, because the clocks were put back. Give {choices}")
