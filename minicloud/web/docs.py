@@ -1,6 +1,6 @@
 """The README and the docs as web pages.
 
-A page has the name of its file, so ``docs/operations.md#verdicts`` is both a place in the checkout and a URL below a node's address.
+A page has the name of its file, so ``docs/operations.md#verdicts`` is both a path in the checkout and a URL below a node's address.
 All URLs are relative, as in the dashboard.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections import Counter
+from collections.abc import Iterator
 from functools import cache
 from html import escape
 from pathlib import Path
@@ -29,7 +30,11 @@ PICTURE_TYPES = {suffix: CONTENT_TYPES[suffix] for suffix in (".png", ".svg")}
 _PICTURE = re.compile(r'^<picture>.*?<img src="([^"]+)" alt="([^"]*)".*?</picture>', re.DOTALL | re.MULTILINE)
 """GitHub needs HTML to choose between a light and a dark picture. All HTML but this and exponents is shown as text."""
 
-_EXPONENT, _RAISED = re.compile(r"<sup>(\d+)</sup>"), str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")
+_EXPONENT = re.compile(r"<sup>(\d+)</sup>")
+_RAISED = str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")
+
+_TABLE_TAGS = {"table_open": '<section class="table" tabindex="0"><table>\n', "table_close": "</table></section>\n"}
+"""A wide table scrolls in a box of its own, which must be able to take the focus for that."""
 
 _PAGE = """\
 <!doctype html>
@@ -41,6 +46,7 @@ _PAGE = """\
 <link rel="icon" href="../static/favicon.svg" type="image/svg+xml">
 <link rel="stylesheet" href="../static/base.css">
 <link rel="stylesheet" href="../static/docs.css">
+<script type="module" src="../static/docs.js"></script>
 </head>
 <body>
 <header class="top"><div class="top-inner">
@@ -67,20 +73,35 @@ class Docs:
         order = sorted(texts, key=lambda name: readme.rfind(f"(docs/{name})") % (len(readme) + 1))
         self.texts = {README: readme} | {name: texts[name] for name in order}
         """The Markdown of each page, in the order of the README's table. Pages that it lacks come last."""
-        self.page = cache(self._render)
-        """Returns the HTML of one of ``texts``."""
+        self.pages: dict[str, bytes] = {}
+        """The HTML of those ``texts`` that are rendered."""
 
-    def _render(self, name: str) -> bytes:
-        from markdown_it import MarkdownIt  # most nodes never show a page
+    def render(self, name: str) -> Iterator[None]:
+        """Add a page to ``pages``, unless it is there. That can take a third of a second, so this yields between its steps."""
+        if name in self.pages:
+            return
+        # Most nodes never show a page, so the libraries are imported only now.
+        from markdown_it import MarkdownIt
 
+        yield
+        from minicloud.web.code_blocks import code_block
+
+        yield
         markdown = MarkdownIt("commonmark", {"html": False}).enable(["table", "strikethrough"])
         text = _EXPONENT.sub(lambda found: found[1].translate(_RAISED), self.texts[name])
         tokens = markdown.parse(_PICTURE.sub(r"![\2](\1)", text))
+        yield
         sections = _name_sections(tokens)
         for token in tokens:
             if style := token.attrs.pop("style", ""):  # of a column; the security headers forbid inline styles
                 token.attrs["class"] = str(style).removeprefix("text-align:")
             self._adapt_links(token.children or [], "" if name == README else "docs")
+            if token.type in _TABLE_TAGS:
+                _replace(token, _TABLE_TAGS[token.type])
+            elif token.type == "fence":
+                language = token.info.partition(" ")[0]
+                _replace(token, code_block(language, token.content))
+                yield
         article = markdown.renderer.render(tokens, markdown.options, {})
         pages = "".join(
             f'<li><a href="{escape(each)}" aria-current="page">{self._title(each)}</a><ul>{sections}</ul></li>'
@@ -88,7 +109,8 @@ class Docs:
             else f'<li><a href="{escape(each)}">{self._title(each)}</a></li>'
             for each in self.texts
         )
-        return _PAGE.format(title=self._title(name), version=__version__, article=article, pages=pages).encode()
+        page = _PAGE.format(title=self._title(name), version=__version__, article=article, pages=pages)
+        self.pages[name] = page.encode()
 
     def _title(self, name: str) -> str:
         return (
