@@ -83,8 +83,16 @@ def blocks(guide: str) -> list[Block]:
 
 
 def examples(guide: str) -> list[Example]:
-    """Return the examples of a guide, in order. An output, or commands for PowerShell, belong to the example before them."""
+    """Return the examples of a guide, in order.
+
+    An output, or commands for PowerShell, belong to the example before them. Commands for PowerShell that have a mark belong to the
+    first example with that mark.
+    """
     found = blocks(guide)
+    for twin in [block for block in found if block.language == "powershell" and block.mark]:
+        found.remove(twin)
+        original = next(block for block in found if block.mark == twin.mark)
+        found.insert(found.index(original) + 1, twin)
     starts = [number for number, block in enumerate(found) if block.language not in ("powershell", "text")]
     return [_example(guide, found[start:stop]) for start, stop in pairwise([*starts, len(found)])]
 

@@ -48,11 +48,12 @@ def place(example: document.Example) -> str:
 def test_the_readme_begins_with_the_lines_that_start_a_cluster_put_a_key_and_run_the_tests() -> None:
     readme = document.read("README.md")
     first_screen = "\n".join(readme.splitlines()[:FIRST_SCREEN_LINES])
-    assert first_screen.count("cloudctl dev") == 2, "for sh and PowerShell"
-    assert "curl -L -X PUT" in first_screen
-    assert [example.block.mark for example in document.examples("README.md")[:3]] == ["install", "dev", "check"]
-    assert readme.partition("\n## ")[0].count("python -m pytest") == 2, "for sh and PowerShell"
-    assert readme.index("curl -L -X PUT") < readme.index("twistd -n minicloud") < readme.index("<picture>")
+    for line in ("cloudctl dev", "python -m pytest", "curl -L -X PUT"):
+        assert line in first_screen
+    first = document.examples("README.md")[:3]
+    assert [example.block.mark for example in first] == ["install", "check", "dev"]
+    assert all(example.powershell for example in first)
+    assert "```powershell" not in readme.partition("\n## In PowerShell")[0]
 
 
 @pytest.mark.parametrize("guide", document.GUIDES)
