@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.client import TwistedClient, Unavailable
+from minicloud.client import Unavailable
 from tests.support.certificates import Authority
-from tests.support.clients import client_of
+from tests.support.clients import CLIENTS, client_of
 
 LONG_AGO = datetime(2021, 3, 4, 5, 6, tzinfo=UTC)
 FAR_AHEAD = datetime(2099, 3, 4, 5, 6, tzinfo=UTC)
@@ -43,7 +43,7 @@ def https_server(certificate: Path, key: Path, received: list[bytes]) -> Iterato
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("kind", [TwistedClient])
+@pytest.mark.parametrize("kind", CLIENTS)
 @pytest.mark.parametrize(
     ("of_ca", "of_server", "reason"),
     [
