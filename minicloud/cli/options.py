@@ -108,7 +108,7 @@ fence_option = click.option(
     envvar=FENCE_VARIABLE,
     callback=check_key,
     metavar="LOCK",
-    help=f"Only if this lock is still held.  [env: {FENCE_VARIABLE}, which 'cloudctl lock' sets]",
+    help=f"Write only if this lock is still held.  [env: {FENCE_VARIABLE}, which 'cloudctl lock' sets]",
 )
 
 
@@ -119,7 +119,12 @@ def _check_note(ctx: click.Context, param: click.Parameter, note: str) -> str:
 
 
 note_option = click.option(
-    "-m", "--note", default="", callback=_check_note, metavar="TEXT", help="Say why, for 'cloudctl history'."
+    "-m",
+    "--note",
+    default="",
+    callback=_check_note,
+    metavar="TEXT",
+    help="Say why you make this change. 'cloudctl history' shows it.",
 )
 
 

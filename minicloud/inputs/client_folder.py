@@ -13,7 +13,9 @@ from minicloud.inputs.text import BadInput, decode, to_utf8
 CLIENT_VARIABLE = "MINICLOUD_CLIENT"
 """Names the folder."""
 
-SERVERS_FILE, TOKEN_FILE, CA_FILE = "servers", "token", "ca.pem"
+SERVERS_FILE = "servers"
+TOKEN_FILE = "token"
+CA_FILE = "ca.pem"
 
 MAX_FILE_BYTES = 1024 * 1024
 """Limit on each file. That is four times a system's list of CAs."""
@@ -45,7 +47,8 @@ def folder_in_environment() -> ClientFolder:
 def read_client_folder(folder: str | Path) -> ClientFolder:
     """Return the content of a folder. Raises ValueError, which names the file and quotes no token."""
     path = Path(os.path.expanduser(folder)).absolute()
-    token_file, ca_file = path / TOKEN_FILE, path / CA_FILE
+    token_file = path / TOKEN_FILE
+    ca_file = path / CA_FILE
     servers = ",".join(_values(path / SERVERS_FILE))
     token = _values(token_file)[0] if token_file.exists() else ""
     return ClientFolder(str(path), servers, token, str(ca_file) if ca_file.exists() else None)

@@ -31,7 +31,7 @@ MAX_KEY_BYTES = 1024
 """The same as in the store, which ``cloudctl`` does not import."""
 
 MAX_FLAGS = 2**64 - 1
-"""Likewise."""
+"""The largest flags of a key, also the same as in the store."""
 
 _SHORT_LINE_BYTES = 64 * 1024
 """The slow parser needs at most a few milliseconds for a line of this length."""
@@ -85,11 +85,10 @@ def _from_unusual_line(text: bytes) -> ImportedKey:
 
 def _is_flat(text: bytes) -> bool:
     try:
-        return len(msgspec.json.decode(text, type=dict[str, str | int | float | bool | None])) <= len(
-            _FIELDS + _RARE_FIELDS + _IGNORED_FIELDS
-        )
+        fields = msgspec.json.decode(text, type=dict[str, str | int | float | bool | None])
     except (msgspec.DecodeError, UnicodeDecodeError):
         return False
+    return len(fields) <= len(_FIELDS + _RARE_FIELDS + _IGNORED_FIELDS)
 
 
 def from_object(found: Any) -> ImportedKey:
@@ -139,7 +138,8 @@ def _entry(key: str, text: str | None, raw: bytes | None, ttl: str | None) -> Im
     ttl_ms = 0 if ttl is None else parse_ttl_ms(ttl)
     if ttl_ms is None:
         raise BadInput(f"ttl: expected a duration such as 500ms, 30s or 5m, not {describe(ttl)}")
-    return ImportedKey(key, raw or b"" if text is None else to_bytes(text), ttl_ms)
+    value = (raw or b"") if text is None else to_bytes(text)
+    return ImportedKey(key, value, ttl_ms)
 
 
 def check_key(key: str) -> None:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
 
 _SKIPPED = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
 NAME = re.compile(r"(?:export[ \t]+)?([\w./-]+)[ \t]*=")
 """The beginning of an assignment."""
-_QUOTED = re.compile(r"""[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE)
+_QUOTED = re.compile(
+    r"""[ \t]*(?:'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\[\s\S])*+)")[ \t]*(?:#.*)?$""", re.MULTILINE
+)
 _QUOTED_BY_DOTENV = re.compile(_QUOTED.pattern.replace("[^']*", r"(?:[^'\\]|\\[\s\S])*+"), re.MULTILINE)
 _UNQUOTED = re.compile(r"(?![ \t]*['\"]).*")
 _COMMENT = re.compile(r"[ \t]#.*")
@@ -20,13 +23,22 @@ _SAME_AS_PROPERTY = re.compile(r"[ \t]*+(?:#.*|[\w./-]++[ \t]*+=(?![ \t]*+['\"]|
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 
 
-def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[tuple[int, str, str]]:
-    """Yield the line, the name and the value of each assignment. Raises BadInput, which quotes no value.
+class Assignment(NamedTuple):
+    """One ``NAME=value`` of a file."""
+
+    line: int
+    name: str
+    value: str
+
+
+def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[Assignment]:
+    """Yield each assignment. Raises BadInput, which quotes no value.
 
     In single quotes, a shell takes each backslash as it is. ``like_dotenv``: there, one escapes a quote or another backslash.
     """
     quoted = _QUOTED_BY_DOTENV if like_dotenv else _QUOTED
-    position, line = 0, 1
+    position = 0
+    line = 1
     while (skipped := _SKIPPED.match(text, position)) and skipped.end() < len(text):
         line += skipped[0].count("\n")
         name = NAME.match(text, skipped.end())
@@ -38,20 +50,25 @@ def assignments(text: str, *, like_dotenv: bool = False) -> Iterator[tuple[int, 
         if value.re is _UNQUOTED:
             if _CONTINUED.match(text, value.end() - 2) and not _COMMENT.search(value[0]):
                 raise BadInput("a backslash does not join lines; write the value in one line, or in quotes", line)
-            yield line, name[1], _COMMENT.sub("", value[0]).strip(" \t")
-        elif value[2] is None:
-            yield line, name[1], re.sub(r"\\([\\'])", r"\1", value[1]) if like_dotenv else value[1]
+            meant = _COMMENT.sub("", value[0]).strip(" \t")
+        elif value["double"] is not None:
+            meant = _unescape(value["double"], line)
+        elif like_dotenv:
+            meant = re.sub(r"\\([\\'])", r"\1", value["single"])
         else:
-            yield line, name[1], _unescape(value[2], line)
-        position, line = value.end(), line + value[0].count("\n")
+            meant = value["single"]
+        yield Assignment(line, name[1], meant)
+        position = value.end()
+        line += value[0].count("\n")
 
 
-def in_any_dialect(text: str) -> tuple[list[tuple[int, str, str]], int]:
+def in_any_dialect(text: str) -> tuple[list[Assignment], int]:
     """Return the assignments as a shell reads them, or as python-dotenv does if only that can. Raises BadInput.
 
     If both can, but disagree, also return the first line where they do. Otherwise, that is 0.
     """
-    readings, errors = [], []
+    readings = []
+    errors = []
     for like_dotenv in (False, True):
         try:
             readings.append(list(assignments(text, like_dotenv=like_dotenv)))
@@ -59,7 +76,11 @@ def in_any_dialect(text: str) -> tuple[list[tuple[int, str, str]], int]:
             errors.append(error)
     if not readings:
         raise max(errors, key=lambda error: error.line)
-    return readings[0], next((one[0] for one, other in zip(readings[0], readings[-1], strict=False) if one != other), 0)
+    preferred = readings[0]
+    for one, other in zip(preferred, readings[-1], strict=False):
+        if one != other:
+            return preferred, one.line
+    return preferred, 0
 
 
 def reject_other_meaning_as_properties(text: str) -> None:

@@ -85,9 +85,11 @@ class _Cursor:
     def error(self, message: str, position: int | None = None) -> BadInput:
         """Return the error for a message in the words of the module ``json``."""
         position = self._position if position is None else position
-        before, rest = self._text[:position].rstrip(), self._text[position:].lstrip()
+        before = self._text[:position].rstrip()
+        rest = self._text[position:].lstrip()
         if not rest:
-            reason, position = "it ends too early", len(before)
+            reason = "it ends too early"
+            position = len(before)
         elif rest.startswith(("//", "/*", "#")):
             reason = "JSON has no comments"
         elif "trailing comma" in message or (before.endswith(",") and rest[0] in "]}"):
@@ -98,7 +100,8 @@ class _Cursor:
             reason = 'expected straight double quotes (") around text'
         else:
             reason = message.replace("Expecting", "expected").removesuffix(" at").removesuffix(" starting").lower()
-        line, column = self._text.count("\n", 0, position) + 1, position - self._text.rfind("\n", 0, position)
+        line = self._text.count("\n", 0, position) + 1
+        column = position - self._text.rfind("\n", 0, position)
         return BadInput(f"JSON is malformed: {reason}", line, column)
 
 

@@ -58,9 +58,11 @@ class BadInput(ValueError):
     """Text is not as expected. ``line`` counts from 1, and is 0 if the error is not about one line."""
 
     def __init__(self, reason: str, line: int = 0, column: int = 0) -> None:
-        place = f"line {line}, column {column}: " if column else f"line {line}: "
-        super().__init__(place + reason if line else reason)
-        self.reason, self.line, self.column = reason, line, column
+        location = f"line {line}, column {column}: " if column else f"line {line}: "
+        super().__init__(location + reason if line else reason)
+        self.reason = reason
+        self.line = line
+        self.column = column
 
 
 class UnknownEncoding(BadInput):
@@ -81,7 +83,8 @@ class Recoder:
     def __init__(self, encoding: str = "") -> None:
         self.encoding = encoding
         """Unless it was given, it is empty until the first bytes have arrived."""
-        self._has_cr = self._ends_with_cr = False
+        self._has_cr = False
+        self._ends_with_cr = False
         self._beginning = b""
         self._end = ""
         self._decoder: codecs.IncrementalDecoder | None = None
@@ -99,10 +102,12 @@ class Recoder:
     def add(self, piece: bytes, is_last: bool = False) -> bytes:
         """Return the text that this piece completes."""
         if not self.encoding:
-            piece = self._beginning = self._beginning + piece
+            self._beginning += piece
+            piece = self._beginning
             if len(piece) < _BEGINNING_BYTES and not is_last:
                 return b""
-            self.encoding, self._beginning = encoding_of(piece), b""
+            self.encoding = encoding_of(piece)
+            self._beginning = b""
         if self.encoding != "utf-8":
             piece = self._to_utf8(piece, is_last)
         if not piece:
@@ -187,7 +192,8 @@ class TextFile:
             self._stream.seek(self._start)
         self._recoder = Recoder(self._encoding)
         read = getattr(self._stream, "read1", self._stream.read)  # read1 does not wait for a pipe to fill the buffer.
-        count, partial = 0, bytearray()
+        count = 0
+        partial = bytearray()
         while True:
             piece = read(PIECE_BYTES)
             text = self._recoder.add(piece, is_last=not piece)
@@ -197,11 +203,12 @@ class TextFile:
             partial += first
             if len(partial) > MAX_TEXT_BYTES:
                 raise BadInput(f"expected a line of at most {MAX_TEXT_BYTES} bytes", count + 1)
-            lines = [bytes(partial), *others] if others or not piece else [b""]
+            lines = []
             if others:
+                lines = [bytes(partial), *others[:-1]]
                 partial = bytearray(others[-1])
-            if piece or not lines[-1]:
-                del lines[-1]
+            if not piece and partial:  # The last line has no line end.
+                lines.append(bytes(partial))
             if lines:
                 count += len(lines)
                 yield [_undo(line, self.undone_code_page) or line for line in lines] if self.undone_code_page else lines

@@ -70,8 +70,19 @@ class KeyFile:
         self.format = self._chosen or self._detect()
         if self._number and self.format != "yaml":
             raise BadInput(f"--document is for YAML, but this is {self.format}")
-        readers = {"ndjson": self._lines, "backup": self._backup, "yaml": self._yaml, "toml": self._toml}
-        return (readers | {"env": self._env, "dotenv": self._env}).get(self.format, self._json)()
+        readers = {
+            "ndjson": self._lines,
+            "backup": self._backup,
+            "json": self._json,
+            "consul": self._json,
+            "etcd": self._json,
+            "yaml": self._yaml,
+            "toml": self._toml,
+            "env": self._env,
+            "dotenv": self._env,
+        }
+        read = readers[self.format]
+        return read()
 
     def _refuse_as_settings(self, what: str) -> None:
         if self._only_settings:
@@ -83,15 +94,17 @@ class KeyFile:
         return list(islice(((number, line) for number, line in lines if not _IGNORED_LINE.match(line)), 2))
 
     def _detect(self) -> str:
-        (number, first), *others = self._first_lines() or [(0, b"")]
-        found, text = backups.read_object(first), decode(first, number).strip()
+        first_lines = self._first_lines()
+        number, first = first_lines[0] if first_lines else (0, b"")
+        found = backups.read_object(first)
+        text = decode(first, number).strip()
         if found.get("format") == backups.FORMAT:
             return "backup"
         if not text:
             return "yaml" if self._only_settings else "ndjson"
         if text.startswith("```"):
             raise BadInput("expected no ``` around the text, as Markdown has it", number)
-        if others and _is_entry(found):
+        if len(first_lines) > 1 and _is_entry(found):
             return "ndjson"
         return self._detect_settings(number, text, found)
 
@@ -101,7 +114,8 @@ class KeyFile:
             return "env"
         if self._name.endswith((".yaml", ".yml")) and not _is_entry(found):
             return "yaml"
-        is_section, is_ini = _SECTION.fullmatch(text), self._name.endswith(".ini")
+        is_section = _SECTION.fullmatch(text) is not None
+        is_ini = self._name.endswith(".ini")
         if (is_section and not is_ini) or (self._name.endswith((".toml", ".toml.txt")) and not text.startswith("{")):
             return "toml"
         if text.startswith(("{", "[", "/*")) and not is_section:
@@ -151,23 +165,23 @@ class KeyFile:
         return self._list(items)
 
     def _document(self, line: int, document: dict[str, Any]) -> _Entries:
-        is_free = not self._chosen
+        is_detected = not self._chosen
         if self._only_settings:
-            is_one_line = not self._first_lines()[1:]
-            if is_free and _is_export(document, is_one_line):
+            is_one_line = len(self._first_lines()) < 2
+            if is_detected and _is_export(document, is_one_line):
                 raise BadInput("expected settings, but this is an export. If it has settings, use --format json")
             return _settings(document)
-        if self.format == "etcd" or (is_free and isinstance(document.get("header"), dict) and _is_etcd(document)):
+        if self.format == "etcd" or (is_detected and isinstance(document.get("header"), dict) and _is_etcd(document)):
             return self._etcd(document)
-        if is_free and isinstance(document.get("items"), list) and "revision" in document and len(document) <= 4:
+        if is_detected and isinstance(document.get("items"), list) and "revision" in document and len(document) <= 4:
             if document.get("next_cursor"):
                 self.warnings.append("This is one page of a listing; more keys follow it.")
             return self._list((0, item) for item in document["items"])
-        if is_free and document.get("action") == "get" and isinstance(document.get("node"), dict):
+        if is_detected and document.get("action") == "get" and isinstance(document.get("node"), dict):
             raise BadInput(f"{_USE_EXPORTS}. If the file has settings, use --format json", line)
         if self.format == "consul":
             return self._list([(line, document)])
-        if is_free and _is_entry(document):
+        if is_detected and _is_entry(document):
             return _each([(line, document)], _lone_entry)
         return _settings(document)
 
@@ -223,7 +237,7 @@ class KeyFile:
             return self._list((node.start_mark.line + 1, item) for node, item in zip(root.value, document, strict=True))
         if not isinstance(document, dict | None):
             raise BadInput("expected lines such as NAME: value, with a space after the colon")
-        if self._only_settings and not self._chosen and _is_export(document or {}, False):
+        if self._only_settings and not self._chosen and _is_export(document or {}, is_one_line=False):
             raise BadInput("expected settings, but this is an export. If it has settings, use --format yaml")
         return _settings(document or {})
 
@@ -232,7 +246,8 @@ class KeyFile:
 
     def _env(self) -> _Entries:
         if self.format == "dotenv":
-            found, disputed = list(env_text.assignments(self._file.text(), like_dotenv=True)), 0
+            found = list(env_text.assignments(self._file.text(), like_dotenv=True))
+            disputed = 0
         else:
             found, disputed = env_text.in_any_dialect(self._file.text())
         if disputed and not self._chosen:
@@ -295,7 +310,7 @@ def _has_sections(text: str) -> bool:
 
 
 def _is_consuls(item: Any) -> bool:
-    """Our own items may have flags, too, but their values are not base64."""
+    """Return whether an item is from Consul's export, which has flags. Ours may have flags, too, but then also one of our fields."""
     return (
         isinstance(item, dict) and bool({"flags", "Flags"} & set(item)) and not {"revision", "value_base64"} & set(item)
     )
@@ -408,7 +423,8 @@ class PreparedImport:
             if entry.is_lock:
                 file.warn("The file has locks. They are left out, because nobody would release them.")
                 continue
-            key, value = prefix + entry.key, entry.value
+            key = prefix + entry.key
+            value = entry.value
             check_limits(key, value, line)
             if len(value) > len(self.largest.value):
                 self.largest = ImportedKey(key, value)
@@ -431,10 +447,15 @@ class PreparedImport:
 def _line(key: str, value: bytes, ttl_ms: int, flags: int) -> bytes:
     """Return a line that nodes of every release accept, unless it has flags."""
     fields: dict[str, Any] = {"key": key}
-    try:
-        fields |= {"flags": flags, "value_base64": value} if flags else {"value": value.decode("utf-8")}
-    except UnicodeDecodeError:
+    if flags:
+        # With flags, a node refuses ``value``: it could be the base64 of Consul's export.
+        fields["flags"] = flags
         fields["value_base64"] = value
+    else:
+        try:
+            fields["value"] = value.decode("utf-8")
+        except UnicodeDecodeError:
+            fields["value_base64"] = value
     if ttl_ms:
         fields["expires_in"] = format_ttl(ttl_ms / 1000)
     return _encode(fields) + b"\n"

@@ -18,8 +18,11 @@ _kernel32.CreateFileW.restype = wintypes.HANDLE
 _OWN_TOKEN = wintypes.HANDLE(-4)
 """What ``GetCurrentProcessToken`` returns."""
 _INVALID_HANDLE = wintypes.HANDLE(-1).value
-_TOKEN_USER, _SDDL_REVISION = 1, 1
-_GENERIC_WRITE, _CREATE_NEW, _FILE_ATTRIBUTE_NORMAL = 0x40000000, 1, 0x80
+_TOKEN_USER = 1
+_SDDL_REVISION = 1
+_GENERIC_WRITE = 0x40000000
+_CREATE_NEW = 1
+_FILE_ATTRIBUTE_NORMAL = 0x80
 
 
 class _SecurityAttributes(ctypes.Structure):
@@ -29,7 +32,8 @@ class _SecurityAttributes(ctypes.Structure):
 def create_private(path: str) -> int:
     """Create a file that only this user may open, and return its descriptor for writing. Raises OSError, also if it exists."""
     # P: inherit nothing. A;;FA: allow full access.
-    rules, descriptor = f"D:P(A;;FA;;;{_own_user()})", wintypes.LPVOID()
+    rules = f"D:P(A;;FA;;;{_own_user()})"
+    descriptor = wintypes.LPVOID()
     parse = _advapi32.ConvertStringSecurityDescriptorToSecurityDescriptorW
     _check(parse(rules, _SDDL_REVISION, ctypes.byref(descriptor), None))
     try:
@@ -43,7 +47,8 @@ def create_private(path: str) -> int:
 
 def _own_user() -> str:
     """Return the security identifier of this process's user, such as ``S-1-5-21-…``."""
-    user, size = (wintypes.LPVOID * 32)(), wintypes.DWORD()  # a pointer to the identifier, and room for it
+    user = (wintypes.LPVOID * 32)()  # a pointer to the identifier, and room for it
+    size = wintypes.DWORD()
     _check(_advapi32.GetTokenInformation(_OWN_TOKEN, _TOKEN_USER, user, ctypes.sizeof(user), ctypes.byref(size)))
     text = wintypes.LPWSTR()
     _check(_advapi32.ConvertSidToStringSidW(wintypes.LPVOID(user[0]), ctypes.byref(text)))
