@@ -8,6 +8,7 @@ All guides share one session, and so one cluster. The mark after the language of
 ``leader=node1``   first make node1 the leader
 ``dev``            ``cloudctl dev`` runs during this example, instead of the three nodes
 ``token``          the three nodes have the token ``my-secret-token`` during this example
+``admin``          the same, and the reader has that token in ``AUTH_TOKEN``
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
 ``yaml NAME``      save the block as this file; the same for ``json NAME``
@@ -122,7 +123,7 @@ class Session:
             return self._start_endless_command(example)
         if block.mark == "dev":
             return self._run_with_dev(example)
-        if block.mark == "token":
+        if block.mark in ("token", "admin"):
             return self._run_with_token(example)
         if block.mark == "leader=node1":
             self.prepare()
@@ -154,7 +155,10 @@ class Session:
     def _run_with_token(self, example: Example) -> str:
         self._stop_or_start("stop=all")
         self._start([f"AUTH_TOKEN={TOKEN} {command}" for command in _commands(SHIPPED)])
+        if example.block.mark == "admin":
+            self._terminal.paste(f"export AUTH_TOKEN={TOKEN}")
         output = self._run(example)
+        self._terminal.paste("unset AUTH_TOKEN")
         self.prepare()
         return output
 
