@@ -1,0 +1,118 @@
+"""TLS that sends at once, over real sockets."""
+
+import contextlib
+import random
+import select
+import socket
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_twisted
+from twisted.internet import reactor
+from twisted.internet.error import ConnectionDone
+from twisted.internet.protocol import Factory, Protocol
+from twisted.protocols.tls import TLSMemoryBIOProtocol
+
+from minicloud.peer import prompt_tls
+from minicloud.peer.endpoints import TcpEndpoints
+from minicloud.peer.tls import PeerConnections
+from tests.support.certificates import Authority
+from tests.support.ports import free_ports
+from tests.support.turns import until
+
+
+class End(Protocol):
+    def __init__(self) -> None:
+        self.received = bytearray()
+        self.end = None
+
+    def dataReceived(self, data: bytes) -> None:
+        self.received += data
+
+    def connectionLost(self, reason) -> None:
+        self.end = reason
+
+    def has_unread_bytes(self, timeout_s: float) -> bool:
+        """Look at the socket, without letting the reactor run."""
+        readable, _, _ = select.select([self.transport.transport.getHandle()], [], [], timeout_s)
+        return bool(readable)
+
+
+@contextlib.asynccontextmanager
+async def connection_in(folder: Path) -> AsyncIterator[dict[str, End]]:
+    """Yield both ends of a connection on which nothing is under way."""
+    endpoints = TcpEndpoints(reactor, PeerConnections(Authority(folder).peer_tls("node")))
+    acceptor = End()
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    port = await endpoints.listen(address, Factory.forProtocol(lambda: acceptor))
+    dialler = await endpoints.client(address).connect(Factory.forProtocol(End))
+    for sender, receiver in ((dialler, acceptor), (acceptor, dialler)):
+        sender.transport.write(b"hello")
+        await until(lambda receiver=receiver: receiver.received, "the greeting arrives")
+        receiver.received.clear()
+    try:
+        yield {"dialler": dialler, "acceptor": acceptor}
+    finally:
+        dialler.transport.loseConnection()
+        await until(lambda: dialler.end and acceptor.end, "both ends are closed")
+        await port.stopListening()
+
+
+@pytest.mark.parametrize(("sender", "receiver"), [("dialler", "acceptor"), ("acceptor", "dialler")])
+@pytest_twisted.ensureDeferred
+async def test_a_write_leaves_before_the_reactor_runs_again(tmp_path: Path, sender: str, receiver: str) -> None:
+    async with connection_in(tmp_path) as ends:
+        assert not ends[receiver].has_unread_bytes(timeout_s=0)
+        ends[sender].transport.write(b"entries")
+        assert ends[receiver].has_unread_bytes(timeout_s=30)
+
+
+@pytest_twisted.ensureDeferred
+async def test_bytes_stay_in_order_while_the_socket_fills_and_empties(tmp_path: Path) -> None:
+    async with connection_in(tmp_path) as ends:
+        sender, receiver = ends["dialler"], ends["acceptor"]
+        tcp = sender.transport.transport
+        tcp.getHandle().setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16_384)
+        sent = random.Random(1).randbytes(2_000_000)
+        sender.transport.write(sent)
+        while len(receiver.received) < 2_000_000:
+            # Each of these finds room in the socket, while the transport still holds earlier bytes.
+            before = len(receiver.received)
+            sender.transport.write(b"later")
+            sent += b"later"
+            await until(lambda before=before: len(receiver.received) > before or receiver.end, "more arrives")
+            assert receiver.end is None
+        await until(lambda: receiver.received == sent, "all arrives")
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_aborted_connection_does_not_look_complete(tmp_path: Path) -> None:
+    async with connection_in(tmp_path) as ends:
+        ends["acceptor"].transport.abortConnection()
+        assert not ends["dialler"].has_unread_bytes(timeout_s=0.01), "no close_notify is sent"
+        await until(lambda: ends["dialler"].end, "the other side notices it")
+        assert not ends["dialler"].end.check(ConnectionDone)
+
+
+@pytest.mark.parametrize("missing", ["dataBuffer", "_tempDataLen"])
+@pytest_twisted.ensureDeferred
+async def test_without_an_inner_name_of_twisted_all_goes_through_the_transport(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, missing: str
+) -> None:
+    names = tuple("renamed" if name == missing else name for name in prompt_tls._BUFFER_NAMES)
+    monkeypatch.setattr(prompt_tls, "_BUFFER_NAMES", names)
+    async with connection_in(tmp_path) as ends:
+        ends["dialler"].transport.write(b"entries")
+        assert not ends["acceptor"].has_unread_bytes(timeout_s=0.01)
+        await until(lambda: ends["acceptor"].received == b"entries", "it arrives later")
+
+
+@pytest_twisted.ensureDeferred
+async def test_if_twisted_no_longer_calls_our_method_all_goes_through_the_transport(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(prompt_tls.PromptTls, "_flushSendBIO", TLSMemoryBIOProtocol._flushSendBIO)
+    async with connection_in(tmp_path) as ends:
+        ends["dialler"].transport.write(b"entries")
+        await until(lambda: ends["acceptor"].received == b"entries", "it arrives")
