@@ -8,7 +8,8 @@ from __future__ import annotations
 import ipaddress
 import struct
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
 
 from attrs import frozen
@@ -67,15 +68,17 @@ class HttpEndpoints:
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         """Return the endpoint for a URI.
 
-        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError if the host is not ASCII, or if HTTPS is
-        used with a host name that is not allowed in certificates.
+        The agent calls this for each request, even if it has an open connection. So the options for TLS, which are costly, are
+        made only when the endpoint connects. Each new connection then checks the server with the CAs of that moment.
+
+        Raises SchemeNotSupported for a scheme other than http and https. Raises ValueError if the host is not ASCII.
         """
         # The % before an IPv6 zone id (fe80::1%eth0) may be escaped in a URL (RFC 6874).
         plain = self._plain(uri.host.decode("ascii").replace("%25", "%"), uri.port)
         if uri.scheme == b"http":
             return _PunctualEndpoint(self.reactor, plain, self.connect_timeout_s)
         if uri.scheme == b"https":
-            tls = TlsEndpoint(self.reactor, plain, self._connection_creator(uri))
+            tls = TlsEndpoint(self.reactor, plain, partial(self._connection_creator, uri))
             return _PunctualEndpoint(self.reactor, tls, self.connect_timeout_s + HANDSHAKE_TIMEOUT_S)
         raise SchemeNotSupported(f"expected http or https, not {uri.scheme!r}")
 
@@ -201,8 +204,10 @@ def _connect_without_retransmission(descriptor: int) -> None:
     if sys.platform == "win32":  # pragma: no cover (the tests run on POSIX)
         import ctypes
 
-        options, size = _NO_RETRANSMISSION, len(_NO_RETRANSMISSION)
-        code, returned = ctypes.c_ulong(_SIO_TCP_INITIAL_RTO), ctypes.byref(ctypes.c_ulong())
+        options = _NO_RETRANSMISSION
+        size = len(_NO_RETRANSMISSION)
+        code = ctypes.c_ulong(_SIO_TCP_INITIAL_RTO)
+        returned = ctypes.byref(ctypes.c_ulong())
         ctypes.WinDLL("ws2_32").WSAIoctl(
             ctypes.c_void_p(descriptor), code, options, size, None, 0, returned, None, None
         )
@@ -255,15 +260,15 @@ class TlsEndpoint:
     """Provides the time."""
     plain: IStreamClientEndpoint
     """Makes the TCP connection."""
-    connection_creator: Any
-    """An ``IOpenSSLClientConnectionCreator``. It decides which servers are trusted."""
+    make_connection_creator: Callable[[], Any]
+    """Returns an ``IOpenSSLClientConnectionCreator``, which decides which servers are trusted."""
 
     def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
-        """Connect and complete the handshake."""
+        """Connect and complete the handshake. Raises ValueError at once if certificates cannot contain the host's name."""
         from twisted.protocols.tls import TLSMemoryBIOFactory
 
         factory = TLSMemoryBIOFactory(
-            self.connection_creator, True, _DelayedProtocols(protocolFactory), clock=self.reactor
+            self.make_connection_creator(), True, _DelayedProtocols(protocolFactory), clock=self.reactor
         )
         connected: Deferred[Any] = self.plain.connect(cast(IProtocolFactory, factory))
         return connected.addCallback(self._wait_for_handshake)
