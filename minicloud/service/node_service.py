@@ -47,11 +47,17 @@ GC_THRESHOLDS = (10_000, 10, 10)
 """Thresholds that make the garbage collector run less often. Requests leave few reference cycles for it to collect, and Python's
 defaults would cost a tenth of the throughput."""
 
-LARGE_BLOCK_BYTES = 256 * 1024
-"""glibc returns a freed block of at least this size to the system at once. Unless we set this threshold, glibc raises it over
-time. The process would then hold tens of megabytes of freed memory after many key listings."""
+LARGE_BLOCK_BYTES = 2 * 1024 * 1024
+"""glibc returns a freed block of at least this size to the system at once. Smaller blocks are used again, which saves the page
+faults of new memory for each large value. Unless we set this threshold, glibc raises it over time. The process would then hold tens
+of megabytes of freed memory after many key listings."""
+
+KEPT_FREE_BYTES = 8 * 1024 * 1024
+"""How much free memory glibc keeps at the end of its heap. A write of a large value needs several copies of it at once."""
+
+_M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
-"""A constant of ``malloc.h``."""
+"""Constants of ``malloc.h``."""
 
 FAILED = 1
 """Exit status of a node after a failure."""
@@ -151,8 +157,7 @@ class NodeService(Service):
         assert self._http_port is not None, "bound before"
         assert self._endpoints is not None, "bound before"
         gc.set_threshold(*GC_THRESHOLDS)
-        if platform.libc_ver()[0] == "glibc":
-            ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
+        _tune_malloc()
         self._assembly = Assembly(self._settings, self._credentials, self._reactor, self._endpoints, self._node_failed)
         try:
             self._assembly.open()
@@ -167,7 +172,7 @@ class NodeService(Service):
         assembly = self._assembly
         assert assembly is not None, "created before"
         assert self._http_port is not None, "bound before"
-        self._log_places()
+        self._log_locations()
         if self._damage is not None:
             try:
                 yield assembly.rebuild(self._damage)
@@ -186,7 +191,7 @@ class NodeService(Service):
             raft=str(self._settings.raft_addr),
         )
 
-    def _log_places(self) -> None:
+    def _log_locations(self) -> None:
         config = self._config_file.absolute() if self._config_file else "none, only environment variables"
         self._log.info("config file: {config}", config=str(config))
         self._log.info("data folder: {folder}", folder=str(self._settings.data_dir.absolute()))
@@ -208,7 +213,8 @@ class NodeService(Service):
     def stopService(self) -> Any:
         """Stop the node gracefully. The Deferred fires when everything has stopped."""
         Service.stopService(self)
-        assembly, self._assembly = self._assembly, None
+        assembly = self._assembly
+        self._assembly = None
         if assembly is None:
             return
         if self._http_port is not None:
@@ -236,6 +242,13 @@ class NodeService(Service):
         tell()
         self._reactor.addSystemEventTrigger("after", "shutdown", os._exit, FAILED)
         self._stop_reactor()
+
+
+def _tune_malloc() -> None:
+    if platform.libc_ver()[0] == "glibc":
+        libc = ctypes.CDLL(None)
+        libc.mallopt(_M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
+        libc.mallopt(_M_TRIM_THRESHOLD, KEPT_FREE_BYTES)
 
 
 def _storage_reason(error: StorageError) -> str:
