@@ -8,8 +8,9 @@ Read the server in this order:
 - ``connection``: serves one client.
 - ``output``: writes to one client.
 - ``turns``: limits the time spent on HTTP in each turn (one iteration of the reactor's event loop).
-- ``server``: enforces connection limits, memory limits and deadlines.
-- ``places``: limits the requests that last long.
+- ``server``: enforces memory limits and deadlines, and stops gracefully.
+- ``capacity``: limits the open connections, and chooses which one must give way.
+- ``slots``: limits the requests that last long.
 - ``counts``: counts finished requests for the metrics.
 - ``sockets``: polls the clients' sockets.
 - ``limits``: every limit, with its reason.

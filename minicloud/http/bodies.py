@@ -107,7 +107,8 @@ class ArrivingBody:
     def startProducing(self, consumer: IConsumer) -> Deferred[None]:
         """Begin to send."""
         self._consumer = consumer
-        early, self._early = self._early, []
+        early = self._early
+        self._early = []
         for piece in early:
             self.add(piece)
         self._pause(False)

@@ -1,4 +1,57 @@
-"""The connection of one client. Its requests are served in order, one at a time."""
+"""The connection of one client. Its requests are served in order, one at a time.
+
+A connection is always in one *phase*, which says what it waits for. Most phases have a deadline (``limits.TIMEOUTS_S``).
+
+==========  ===========================  ========================================================================
+phase       waits for                    and then goes on to
+==========  ===========================  ========================================================================
+HANDSHAKE   TLS to be set up             IDLE. A connection without TLS begins there
+IDLE        a request                    HEAD if only a part of the head has come; otherwise as from HEAD
+HEAD        the rest of the head         RESPONDING if the request is complete, or if the application postpones
+                                         its check of the head; BODY if a part of the body is missing
+BODY        the rest of the body         RESPONDING at its end; DRAINING if a response is sent before that; IDLE
+                                         if the application responds at once to the end of a streamed body
+RESPONDING  the application              IDLE after a response; STREAMING after the head of a streamed response;
+                                         BODY after a postponed check
+STREAMING   the end of the stream        one of the last three, because no request may follow a stream
+DRAINING    the rest of a useless body   one of the last three
+CLOSING     the client to read the rest  the end. This is the usual last phase
+ENDING      the same, but briefly        the end. This follows a stream that has no end of its own, such as a watch
+LINGERING   the client to close          the end. While the server stops, this replaces CLOSING
+==========  ===========================  ========================================================================
+
+After a response that is the connection's last one (see ``keeps_alive``), one of the last three phases comes instead of IDLE.
+
+A small PUT usually arrives in one piece, so it goes from IDLE to RESPONDING and back::
+
+    dataReceived → serve → _begin_request → _check_request (Application.begin) → _respond (Application.respond)
+    … the write commits …
+    Request.resume, which is _run → _finish → send
+
+A large PUT without a token goes from IDLE through BODY and DRAINING to CLOSING. Its 401 is known from the head alone: it is an *early
+response*. The body is read and dropped, because closing with unread bytes would reset the connection, and destroy the response.
+
+We can end a connection in four ways, from any phase. The first three lead to one of the last three phases.
+
+============  ====================================  ============================================================
+way           the client gets                       when
+============  ====================================  ============================================================
+``close``     all output, then the end              after the last response, or if the client is idle too long
+``reject``    an error response, then as ``close``  the request is malformed or too slow, or must be interrupted
+``shed``      a 503, and is not waited for          another client needs the slot (see ``capacity``)
+``abort``     a reset; unsent output is dropped     the client does not read, or a finite stream cannot go on
+============  ====================================  ============================================================
+
+``expire`` and ``interrupt`` only choose among these. Whoever ends the connection, Twisted calls ``connectionLost`` last.
+
+These rules always hold:
+
+- The next request is not parsed before the current one has its response, nor while the client does not read its responses.
+- The application sees the head before any of the body is kept. So a client without the right to write cannot fill the memory.
+- A write whose body is complete is executed even if the client goes. Only reads, uploads and requests with ``needs_client`` are
+  cancelled then.
+- A client that closes only its sending side still gets its responses, except to a request with ``needs_client``.
+"""
 
 from __future__ import annotations
 
@@ -33,56 +86,71 @@ from minicloud.http.reader import Reader
 if TYPE_CHECKING:
     from minicloud.http.server import Server
 
-_IDLE, _HEAD, _BODY, _RESPONDING = Phase.IDLE, Phase.HEAD, Phase.BODY, Phase.RESPONDING
+# Each request looks these up several times, and a global name is found faster than a member of an enum.
+_IDLE = Phase.IDLE
+_HEAD = Phase.HEAD
+_BODY = Phase.BODY
+_RESPONDING = Phase.RESPONDING
 _STREAMING = Phase.STREAMING
+
 _OUTCOMES = (Response, Failure)
 
 
 @implementer(IHalfCloseableProtocol, IHandshakeListener)
 class Connection(Protocol):
-    """An HTTP/1.1 connection.
+    """An HTTP/1.1 connection. ``network`` is the client's address, as ``capacity.network_of`` returns it."""
 
-    At its connection limit, the server still accepts a few reserved connections. A client may send one vital request on such a
-    connection, for example a health check. A cluster member may send any number of requests, of any kind, on up to
-    ``limits.MEMBER_CONNECTIONS`` of these connections. That limit is shared by all members.
-
-    Connections are numbered from 1 in the order they are accepted.
-    """
-
-    def __init__(self, server: Server, network: str, is_reserved: bool, number: int) -> None:
+    def __init__(self, server: Server, network: str) -> None:
         # No class-level defaults: Python 3.11 is slower to read an instance attribute that shadows a class attribute.
-        self._server, self.network, self.is_reserved, self.number = server, network, is_reserved, number
+        self._server = server
+        self.network = network
+        self._reader = Reader()
         self.output: Output
         self.phase = _IDLE
         self.since = 0.0
-        """When the current timeout started. Most phase changes restart it. So does progress on queued output or on a streamed body."""
+        """When the time for this phase's deadline began. Progress of the output or of a streamed body lets it begin anew."""
         self.served = 0
         """Number of responses sent."""
-        self.stream: Stream | None = None
+
+        # Its slot, see ``capacity``
+        self.number = 0
+        """Connections are numbered from 1 in the order in which they are accepted."""
+        self.is_reserved = False
+        """Whether the server was full. See ``_check_reserved`` for what such a connection may do."""
         self.is_refused = False
-        """Whether this connection will be closed at once, because the server is full."""
-        self._reader = Reader()
-        self._request: Request | None = None
+        """Whether even the reserve was full. The connection is then shed at once."""
+        self.is_shed = False
+        """Whether the connection is being closed to free its slot."""
+        self.was_of_member = False
+        """Whether the last finished request came from a cluster member."""
+
+        # The current request
+        self.request: Request | None = None
+        """From its head until its response is sent. For a stream, that is the head of the response."""
+        self.keeps_alive = True
+        """Whether another request may follow the current one."""
+        self._early_response: Response | None = None
+        """The response to a request that was rejected or redirected because of its head, or because its body is too large."""
+        self._pending: Pending | None = None
+        """Stands for the response that the application is still working on, and can cancel that work."""
+        self.stream: Stream | None = None
+        """The body of a streamed response. It stays set, because the connection ends with it."""
         self._streamed_request: Request | None = None
-        self._keeps_alive = True
-        self._is_lost = False
+        """The request to which ``stream`` responds."""
+
+        # Input
         self.is_half_closed = False
         """Whether the client sends no more. It may still wait for its responses (RFC 9112, section 9.6), or it may be gone."""
-        self._is_shed = False
-        self._was_of_member = False
-        """Whether the last finished request came from a cluster member."""
+        self._is_lost = False
+        """Whether ``connectionLost`` was called."""
         self._is_reading_paused = False
-        """Whether reading is paused, because the client has sent too much while its request is in progress."""
+        """Whether we leave the socket unread, because too many bytes wait in ``_reader``."""
         self._is_body_paused = False
-        """Whether the application has paused a streamed body."""
+        """Whether the application wants no more pieces of a streamed body for now."""
         self._is_serving = False
-        """Whether ``serve`` is running."""
+        """Whether ``serve`` is running. A response that is ready at once must not start it a second time."""
         self._has_built = False
-        """Whether a LazyResponse was built for this client in this turn."""
-        self._early_response: Response | None = None
-        """The response to a request that was rejected or redirected before its body was complete."""
-        self._pending: Pending | None = None
-        """Placeholder for the response that the application is still working on."""
+        """Whether a LazyResponse was just built. That is costly, so this client's next request waits for the next turn."""
         self._drained_bytes = 0
         """Bytes received and discarded."""
 
@@ -92,18 +160,27 @@ class Connection(Protocol):
         if ITCPTransport.providedBy(transport):
             transport.setTcpNoDelay(True)
         self.output = Output(transport, self._output_changed, self._on_room)
-        self._enter(self._server.begin_handshake(self) if ISSLTransport.providedBy(transport) else _IDLE)
+        if ISSLTransport.providedBy(transport):
+            self._server.capacity.begin_handshake(self)
+            self._enter(Phase.HANDSHAKE)
+        else:
+            self._enter(_IDLE)
         if self._server.is_stopping:
             self.reject(Code.OVERLOADED("This server is stopping; ask another."))
         elif self.is_refused:
             self.shed()
 
     def handshakeCompleted(self) -> None:
-        """Wait for a request."""
-        self._server.handshakes.pop(self, None)
-        self._enter(_IDLE)
+        """Wait for a request, unless the connection was rejected meanwhile."""
+        self._server.capacity.end_handshake(self)
+        if self.phase is Phase.HANDSHAKE:
+            self._enter(_IDLE)
 
     def _enter(self, phase: Phase) -> None:
+        """Enter a phase, and begin the time for its deadline.
+
+        Elsewhere, ``phase`` is simply set: if the new phase has no deadline, or if ``_end_request`` has just set ``since``.
+        """
         self.phase = phase
         self.since = self._server.now()
 
@@ -111,61 +188,72 @@ class Connection(Protocol):
 
     def dataReceived(self, data: bytes) -> None:
         """Receive bytes from the client."""
-        if self.phase is not _IDLE and self.phase in IGNORING:
+        if self.phase is not _IDLE and self.phase in IGNORING:  # The first test only makes the usual case faster.
             self._drained_bytes += len(data)
             if self._drained_bytes > limits.DRAIN_LIMIT_BYTES:
                 self.abort()
             return
         self._reader.add(data)
-        if self.phase is not _RESPONDING:
-            self._server.turns.run(self.serve)
+        if self.phase is _RESPONDING:
+            self._take_heavy_slot_if_needed()
         else:
-            self._weigh()
-        if (
-            self._reader.unread_bytes > limits.MAX_UNREAD_BYTES
-            and self.phase not in IGNORING
-            and not self._is_reading_paused
-        ):
-            self._is_reading_paused = True
-            cast(Any, self.transport).pauseProducing()
-            if self.phase is not _BODY:
-                self._server.may_be_gone(self)  # we would not see it close
+            self._server.turns.run(self.serve)
+        if self._reader.unread_bytes > limits.MAX_UNREAD_BYTES:
+            self._pause_reading()
+
+    def _pause_reading(self) -> None:
+        """Stop reading from the socket, until ``serve`` has caught up."""
+        if self._is_reading_paused or self.phase in IGNORING:
+            return
+        self._is_reading_paused = True
+        cast(Any, self.transport).pauseProducing()
+        if self.phase is not _BODY:
+            self._server.capacity.may_be_gone(self)  # we would not see it close
 
     def serve(self) -> None:
-        """Serve buffered requests until this turn's time budget is spent or the output is blocked."""
+        """Work on the bytes that have arrived, until they are used up or we must wait.
+
+        We wait for the application, for the client to read its output, or for the next turn if this one has no time left.
+        Whatever ends such a wait calls this method again.
+        """
         if self._is_serving or self._is_lost:
             return
-        self._is_serving, reader, is_first, is_postponed = True, self._reader, True, False
+        self._is_serving = True
+        reader = self._reader
+        is_first_piece = True  # It is read even without time left, so that each call makes progress.
+        goes_on_next_turn = False
         while reader.unread_bytes and not (self.output.is_blocked or self._is_body_paused):
-            if self._has_built or not (is_first or self._server.turns.has_time()):
+            if self._has_built or not (is_first_piece or self._server.turns.has_time()):
                 self._has_built = False
                 self._server.turns.do_next_turn(self.serve)
-                is_postponed = True
+                goes_on_next_turn = True
                 break
-            is_first = False
+            is_first_piece = False
             try:
                 if not self._read_piece():
                     break
             except Problem as problem:
                 self.reject(problem)
         self._is_serving = False
+        # An early response has waited until now: if the whole body had come with the head, the connection could stay open.
         if self._early_response is not None and self.phase is _BODY:
-            self.send(self._early_response)  # the rest of the body will be discarded
+            self.send(self._early_response)
         if self._is_reading_paused and reader.unread_bytes <= limits.MAX_UNREAD_BYTES:
             self._is_reading_paused = False
             cast(Any, self.transport).resumeProducing()
-        if self.is_half_closed and not is_postponed:
+        if self.is_half_closed and not goes_on_next_turn:
             self._close_if_done()
         if reader.unread_bytes:
-            self._weigh()
+            self._take_heavy_slot_if_needed()
 
-    def _weigh(self) -> None:
-        """Count a request that waits or streams as heavy, if much has arrived behind it."""
-        if (
-            self._reader.unread_bytes > limits.LIGHT_BYTES
-            and self._reader.is_complete
-            and (request := self.lasting_request)
-        ):
+    def _take_heavy_slot_if_needed(self) -> None:
+        """Count a lasting request as heavy if many bytes wait behind it, because they stay in memory for as long as it lasts.
+
+        If no slot for heavy requests is free, the request is interrupted.
+        """
+        if self._reader.unread_bytes <= limits.LIGHT_BYTES or not self._reader.is_complete:
+            return
+        if (request := self.lasting_request) is not None:
             try:
                 self._server.heavy.take(request)
             except Problem as problem:
@@ -173,7 +261,8 @@ class Connection(Protocol):
 
     def _read_piece(self) -> bool:
         """Read one head or one piece of a body, and return whether there may be more to read. Raises Problem."""
-        phase, reader = self.phase, self._reader
+        phase = self.phase
+        reader = self._reader
         if phase is _IDLE or phase is _HEAD:
             if reader.read_head():
                 self._begin_request()
@@ -188,17 +277,21 @@ class Connection(Protocol):
 
     def _begin_request(self) -> None:
         """Begin a request whose head has arrived: reject it, respond to it, or wait for its body."""
-        reader, server = self._reader, self._server
-        application, headers = server.application, reader.headers
-        request = self._request = application.request_type(reader.method, reader.target, headers, reader.is_http_1_0)
-        request.request_id = server.request_id(headers)
+        reader = self._reader
+        server = self._server
+        request = server.application.request_type(reader.method, reader.target, reader.headers, reader.is_http_1_0)
+        request.request_id = server.request_id(reader.headers)
         request.started_at = server.now()
-        request.resume, request.network = self._run, self.network
-        self._keeps_alive = reader.keeps_alive and not self.is_reserved
+        request.resume = self._run
+        request.network = self.network
+        self.request = request
+        self.keeps_alive = reader.keeps_alive and not self.is_reserved
         self._check_request(request)
 
     def _check_request(self, request: Request) -> None:
-        reader, server = self._reader, self._server
+        """Let the application check the head. Then respond, or wait for the body."""
+        reader = self._reader
+        server = self._server
         try:
             if reader.is_heavy:
                 server.heavy.take(request)
@@ -220,6 +313,7 @@ class Connection(Protocol):
             self._begin_body(request)
 
     def _check_again(self, request: Request, _: None) -> None:
+        """Repeat a check that the application has postponed."""
         self._pending = None
         self._check_request(request)
         self._server.turns.run(self.serve)
@@ -233,12 +327,20 @@ class Connection(Protocol):
             self._server.check_room(request, size)
 
     def _check_reserved(self, request: Request) -> None:
-        """Raise Problem if the request may not use a reserved connection."""
-        server = self._server
-        if (request.is_from_member and server.admit_member(self)) or (not request.is_vital and server.displace(self)):
-            self._keeps_alive = self._reader.keeps_alive
-        elif not request.is_vital:
-            self._is_shed = True  # The reserve is small, so do not wait for the client to close.
+        """Raise Problem if the request may not use a reserved connection.
+
+        A cluster member may keep the connection, for requests of any kind. Anybody may send one vital request, such as a health
+        check. Any other request needs a regular slot, which it may get from a client that has far more of them.
+        """
+        capacity = self._server.capacity
+        if request.is_from_member and capacity.admit_member(self):
+            self.keeps_alive = self._reader.keeps_alive
+        elif request.is_vital:
+            self.keeps_alive = False
+        elif capacity.displace(self):
+            self.keeps_alive = self._reader.keeps_alive
+        else:
+            self.is_shed = True  # The reserve is small, so do not wait for the client to close.
             raise Code.OVERLOADED(
                 "This node is at its connection limit. It serves only health checks, metrics, renewals, members and administration."
             )
@@ -246,6 +348,7 @@ class Connection(Protocol):
     # Bodies
 
     def _begin_body(self, request: Request) -> None:
+        """Wait for the rest of a body. If the body is streamed, the application begins to work now."""
         self._enter(_BODY)
         early = self._early_response
         if b"100-continue" in request.headers.get(b"expect", b"").lower() and not request.is_http_1_0:
@@ -259,7 +362,9 @@ class Connection(Protocol):
             self._run(self._server.application.respond, request)
 
     def _receive_body(self, piece: bytes) -> None:
-        request, reader = self._request, self._reader
+        """Keep, pass on or drop the next piece of a body. After the last piece, go on to the response."""
+        request = self.request
+        reader = self._reader
         if self.phase is Phase.DRAINING or request is None:
             self._drained_bytes += len(piece)
             if reader.is_complete or self._drained_bytes > limits.DRAIN_LIMIT_BYTES:
@@ -267,14 +372,14 @@ class Connection(Protocol):
             return
         if self._early_response is None and piece:
             self._receive_piece(request, piece)
-        # The application may have responded when it got this piece. ``_request`` is then None.
-        if reader.is_complete and self._request is request:
+        # The application may have responded when it got this piece. ``self.request`` is then None.
+        if reader.is_complete and self.request is request:
             if not request.streams_body or self._early_response is not None:
                 self._respond(request)
             else:
                 self.phase = _RESPONDING
                 self._is_body_paused = False
-                request.on_body(b"")
+                request.on_body(b"")  # tells the application that the body has ended
 
     def _receive_piece(self, request: Request, piece: bytes) -> None:
         if request.streams_body:
@@ -294,6 +399,7 @@ class Connection(Protocol):
     # Responses
 
     def _respond(self, request: Request) -> None:
+        """Let the application execute a complete request, unless it has an early response."""
         self.phase = _RESPONDING
         if self._early_response is None:
             self._run(self._server.application.respond, request)
@@ -302,7 +408,8 @@ class Connection(Protocol):
 
     def _run(self, step: Callable[..., Result], *args: Any) -> None:
         """Call a function of the application. Send the response that it returns, or wait for one."""
-        request, pending = self._request, self._pending
+        request_before = self.request
+        pending_before = self._pending
         try:
             result = step(*args)
         except Exception:
@@ -313,19 +420,18 @@ class Connection(Protocol):
         elif isinstance(result, Deferred):
             self._pending = result
             result.addBoth(self._finish)
-        elif self._request is request and self._pending is pending:
-            # Store the placeholder, unless ``step`` has already finished the request or stored a newer one.
+        elif self.request is request_before and self._pending is pending_before:
+            # ``step`` has returned a Pending. It is out of date if ``step`` has called ``Request.resume`` meanwhile.
             self._pending = result
 
     def _finish(self, outcome: Response | Failure) -> None:
         """Send the application's response, or its error."""
-        request = self._request
+        request = self.request
         if request is None:
             return  # The request was rejected while its body was being read.
         try:
             if isinstance(outcome, Failure):
-                is_cancelled = outcome.check(CancelledError)
-                self.send(request.failed(no_room()) if is_cancelled else self._server.error_response(outcome, request))
+                self.send(self._error_response(outcome, request))
             elif isinstance(outcome, LazyResponse) and request.method != b"HEAD":
                 self._server.turns.do_costly(partial(self._build, outcome))
             else:
@@ -334,43 +440,53 @@ class Connection(Protocol):
             self._server.log_unsent(Failure(), request)
             self.abort()
 
+    def _error_response(self, failure: Failure, request: Request) -> Response:
+        if failure.check(CancelledError):  # by ``shed``, or because the client is gone
+            return request.failed(no_room())
+        return self._server.error_response(failure, request)
+
     def _build(self, lazy: LazyResponse) -> None:
-        if self._request is None:
+        """Build the body of a response, now that a turn has time for it, and send it."""
+        if self.request is None:
             return  # The request was rejected while it waited for this turn.
-        self._has_built, response = True, cast(Response, lazy)
+        self._has_built = True
+        response: Response = lazy
         try:
             lazy.body = b"" if self._is_lost else lazy.build()
         except Exception:
-            response = self._server.error_response(Failure(), self._request)
+            response = self._server.error_response(Failure(), self.request)
         self.send(response)
 
     def send(self, response: Response) -> None:
-        """Send the response to the current request."""
-        request, reader = self._request, self._reader
+        """Send the response to the current request, and go on to the next phase."""
+        request = self.request
+        reader = self._reader
         assert request is not None
-        self._pending = self._early_response = None
+        self._pending = None
+        self._early_response = None
         if request.body_bytes:
             self._server.release_body(request)
         if self._is_lost:
-            self._count(CLIENT_GONE)
+            self._end_request(CLIENT_GONE)
             return
         if not reader.is_complete or self._server.is_stopping or request.is_last:
-            self._keeps_alive = False
+            self.keeps_alive = False
         response.identity_lines = response.identity_lines or self._server.application.identity_lines()
         if isinstance(response, StreamedResponse) and request.method != b"HEAD":
             self._begin_stream(request, response)
             return
-        head, body = response.encode(request, self._server.common_lines, self._keeps_alive)
+        head, body = response.encode(request, self._server.common_lines, self.keeps_alive)
         if len(body) > limits.JOINED_BODY_BYTES:
             self.output.write(head)
             self.output.write(body)
-        elif self._server.holding is None or reader.unread_bytes:  # a pipeline must see at once that the socket is full
+        elif self._server.holding is None or reader.unread_bytes:
+            # If more requests wait, nothing is held back: ``serve`` must see at once when the socket is full.
             self.output.write(head + body)
         else:
-            self.output.hold(head + body)
+            self.output.hold(head + body)  # see ``Server.respond_together``
             self._server.holding.append(self.output)
-        self._count(response.status)
-        if self._keeps_alive:
+        self._end_request(response.status)
+        if self.keeps_alive:
             self.phase = _IDLE
         elif reader.is_complete:
             self.close()
@@ -380,45 +496,104 @@ class Connection(Protocol):
         if (reader.unread_bytes or self.is_half_closed) and not self._is_serving:
             self._server.turns.run(self.serve)
 
-    def _count(self, status: int) -> None:
-        """Record the finished request in the metrics."""
-        request, now = self._request, self._server.now()
+    def _end_request(self, status: int) -> None:
+        """Record the current request in the metrics, and let go of it. A stream keeps its slots until it ends."""
+        request = self.request
+        now = self._server.now()
         assert request is not None
         self._server.count(request, status, now - request.started_at)
-        self._request = None
+        self.request = None
         self.since = now
         self.served += 1
-        self._was_of_member = request.is_from_member
+        self.was_of_member = request.is_from_member
         if request.on_end and self.stream is None:
             request.end()
         if self._reader.is_heavy:
-            self._reader.headers, self._reader.target = {}, b""  # an idle connection must not keep them
+            # An idle connection has no slot for heavy requests, so it must not keep a large head.
+            self._reader.headers = {}
+            self._reader.target = b""
 
     def _begin_stream(self, request: Request, response: StreamedResponse) -> None:
         """Send the head of a streamed response, and start the stream.
 
         The request is recorded in the metrics now, so that a long stream does not distort the latencies.
         """
-        self.output.write(response.encode(request, self._server.common_lines, keeps_alive=False)[0])
-        self.phase = Phase.STREAMING
+        head, _ = response.encode(request, self._server.common_lines, keeps_alive=False)
+        self.output.write(head)
+        self.phase = _STREAMING
         self._streamed_request = request
         self.stream = Stream(self.output, self._server.turns, self.close, self.abort, request)
         self.stream.filler = response.filler
-        self._count(response.status)
+        self._end_request(response.status)
         response.begin(self.stream)
+
+    def _output_changed(self, added_bytes: int) -> None:
+        """Record that the unsent output has grown or shrunk. Either counts as progress."""
+        self.since = self._server.now()
+        self._server.count_unsent(added_bytes)
+
+    def _on_room(self) -> None:
+        """Resume work after all waiting output has been sent."""
+        if self.stream is None:
+            self._server.turns.run(self.serve)
+        else:
+            self.stream.on_room()
+
+    # The ways to end
+
+    def close(self) -> None:
+        """Close the connection once all output has been sent."""
+        if self.phase in ENDED:
+            return
+        if self.stream is not None and not self.stream.has_end:
+            self._enter(Phase.ENDING)
+        elif self._server.is_stopping:
+            self._enter(Phase.LINGERING)
+        else:
+            self._enter(Phase.CLOSING)
+        self.output.close(lingers=self.phase is Phase.LINGERING)
+        if self.is_shed or self.is_half_closed:
+            self._disconnect()
 
     def reject(self, problem: Problem) -> None:
         """Respond with a problem, and close the connection."""
-        self._keeps_alive = False
-        result = self._pending
-        if self.phase is not Phase.DRAINING:
-            if self._request is None:
-                self._request = Request(b"", b"", {}, False)
-                self._request.request_id, self._request.started_at = self._server.request_id({}), self._server.now()
-            self.send(self._request.failed(problem.amended(**self._request.progress)))
-        if result is not None:
-            result.cancel()  # the application is reading a body that will never be complete
+        self.keeps_alive = False
+        pending = self._pending
+        if self.phase is not Phase.DRAINING:  # In that phase, the request has had its response.
+            if self.request is None:
+                self.request = self._unread_request()
+            self.send(self.request.failed(problem.amended(**self.request.progress)))
+        if pending is not None:
+            pending.cancel()  # Nobody waits for the application's own response any more.
         self.close()
+
+    def _unread_request(self) -> Request:
+        """Return a stand-in for a request whose head we have not got, so that we can respond to it."""
+        server = self._server
+        return Request(b"", b"", {}, is_http_1_0=False, request_id=server.request_id({}), started_at=server.now())
+
+    def shed(self) -> None:
+        """Close the connection to make room for another.
+
+        Send a 503 first. If a request is already on its way, the 503 tells the client that it was not executed.
+        """
+        self.is_shed = True
+        if self.output.is_blocked:
+            self.abort()
+        elif self.phase is _RESPONDING and self._pending is not None:
+            self.keeps_alive = False
+            self._pending.cancel()  # ``_finish`` sends the 503
+        elif self.phase in (_IDLE, _HEAD, _BODY):
+            self.reject(no_room())
+        else:
+            self.abort()
+
+    def abort(self) -> None:
+        """Reset the connection now, and drop its unsent output."""
+        self.output.discard()
+        if self.stream is not None:
+            self.stream.lost()
+        cast(Any, self.transport).abortConnection()
 
     def interrupt(self, problem: Problem) -> None:
         """End the ``lasting_request`` now. A finite stream is aborted, so that the client sees that it is incomplete."""
@@ -429,17 +604,12 @@ class Connection(Protocol):
         else:
             self.stream.end()
 
-    # Closing
+    def _disconnect(self) -> None:
+        """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
+        tcp: Any = getattr(self.transport, "transport", self.transport)  # A TLS transport wraps another one.
+        tcp.loseConnection()
 
-    def close(self) -> None:
-        """Close the connection once all output has been sent."""
-        if self.phase not in ENDED:
-            phase = Phase.LINGERING if self._server.is_stopping else Phase.CLOSING
-            is_endless = self.stream is not None and not self.stream.has_end
-            self._enter(Phase.ENDING if is_endless else phase)
-            self.output.close(lingers=self.phase is Phase.LINGERING)
-            if self._is_shed or self.is_half_closed:
-                self._disconnect()
+    # When the client ends
 
     def readConnectionLost(self) -> None:
         """Serve the requests that have arrived, then close the connection."""
@@ -449,7 +619,7 @@ class Connection(Protocol):
         elif self.stream is not None:
             self.stream.probe()
         else:
-            self._server.may_be_gone(self)
+            self._server.capacity.may_be_gone(self)
             self._server.turns.run(self.serve)
 
     def writeConnectionLost(self) -> None:
@@ -459,27 +629,16 @@ class Connection(Protocol):
         """Close a half-closed connection if it only waits for more from the client. Cancel a request that needs its client."""
         if self.phase in READING and not (self.output.is_blocked or self._is_body_paused):
             self.close()
-        elif self._pending is not None and self._request is not None and self._request.needs_client:
+        elif self._pending is not None and self.request is not None and self.request.needs_client:
             self.reject(
                 Code.BAD_REQUEST("The client has closed its side of the connection. Keep it open while you wait.")
             )
-
-    def _disconnect(self) -> None:
-        """Close the TCP connection once all output is sent. Do not wait for the client's TLS close_notify."""
-        getattr(self.transport, "transport", cast(Any, self.transport)).loseConnection()
-
-    def abort(self) -> None:
-        """Abort the connection now."""
-        self.output.discard()
-        if self.stream is not None:
-            self.stream.lost()
-        cast(Any, self.transport).abortConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Cancel the current request. A write request is still executed if its whole body is already in memory."""
         self._is_lost = True
         self._server.forget(self)
-        request = self._request
+        request = self.request
         if request is not None:
             self._server.release_body(request)
             request.is_abandoned = True
@@ -488,35 +647,33 @@ class Connection(Protocol):
         self.output.discard()
         if self.stream is not None:
             self.stream.lost()
-        needs_client = request is not None and (request.streams_body or request.needs_client)
-        if self._pending is not None and (self._only_reads or needs_client or not self._reader.is_complete):
+        if self._pending is not None and not self._outlives_client():
             self._pending.cancel()
 
-    def _output_changed(self, waiting_bytes: int) -> None:
-        self.since = self._server.now()
-        self._server.count_unsent(waiting_bytes)
+    def _outlives_client(self) -> bool:
+        """Return whether the current request is a complete write, which goes on without its client."""
+        request = self.request
+        if request is not None and (request.only_reads or request.streams_body or request.needs_client):
+            return False
+        return self._reader.is_complete
 
-    def _on_room(self) -> None:
-        """Resume work after all waiting output has been sent."""
-        if self.stream is None:
-            self._server.turns.run(self.serve)
-        else:
-            self.stream.on_room()
-
-    # Called by the server
+    # Deadlines
 
     def is_overdue(self, now: float) -> bool:
         """Return whether the deadline of this phase has passed."""
         if self.phase is _STREAMING and not self.output.is_blocked:
-            return False  # quickly, because there may be thousands
+            return False  # The lines below would say the same, but slowly, and there may be thousands of watches.
         timeout_s = limits.STALL_TIMEOUT_S if self.output.is_blocked else TIMEOUTS_S[self.phase]
         return self.since + timeout_s <= now
 
     def probe(self, now: float) -> None:
-        """Write to a half-closed connection that waits for the application. Only a write shows whether the client is gone."""
+        """Find out whether the client of a half-closed connection is gone, while it waits for the application.
+
+        Only a write shows that. So we send bytes that do no harm: a stream's filler, or the first bytes of the next status line.
+        """
         if self.stream is not None:
             self.stream.probe()
-        elif self.phase is _RESPONDING and self._request and self._request.started_at + limits.PROBE_AFTER_S <= now:
+        elif self.phase is _RESPONDING and self.request and self.request.started_at + limits.PROBE_AFTER_S <= now:
             self.output.probe()
 
     def expire(self) -> None:
@@ -530,73 +687,32 @@ class Connection(Protocol):
         else:
             self.close()
 
-    @property
-    def can_be_shed(self) -> bool:
-        """Whether this connection may be closed to make room.
-
-        A client that has stopped reading its responses may always be disconnected. Any other connection stays open if it was recently
-        active, has a buffered request, is executing a write request, or is streaming a response.
-        """
-        if self._is_shed:
-            return False
-        now = self._server.now()
-        if self.output.is_blocked:  # so is that of every large download, now and then
-            return self.since + limits.ACTIVE_S <= now
-        has_waited = self._only_reads and self._request is not None and self._request.started_at + limits.WAITED_S < now
-        is_active = self.served > 0 and self.since + limits.ACTIVE_S > now and not has_waited
-        is_at_work = self.phase in (_RESPONDING, Phase.STREAMING) and not self._only_reads
-        is_waiting = self.phase is _IDLE and self._reader.unread_bytes > 0
-        return not (is_active or is_waiting or is_at_work)
-
-    @property
-    def only_waits(self) -> bool:
-        """Whether the client waits for a read, or for its first request to begin."""
-        return self._only_reads or (self.phase is _IDLE and not self.served)
+    # What the server and its ``capacity`` look at
 
     @property
     def client(self) -> bytes | str:
-        """``Request.client`` of the newest request."""
+        """``Request.client`` of the newest request: its token, or else its address."""
         return self._reader.headers.get(b"authorization") or self.network
+
+    @property
+    def unread_bytes(self) -> int:
+        """How many bytes have arrived, and are not parsed yet."""
+        return self._reader.unread_bytes
+
+    @property
+    def waiting_read(self) -> Request | None:
+        """The current request if the application is working on it, and it changes nothing. It is safe to cancel."""
+        request = self.request
+        if request is not None and self._pending is not None and request.only_reads:
+            return request
+        return None
 
     @property
     def lasting_request(self) -> Request | None:
         """The current request if it can last long: a stream, a wait, or an upload. Not a write that is being executed."""
-        if self.phase is Phase.STREAMING:
+        if self.phase is _STREAMING:
             return self._streamed_request
-        request = self._request
-        return request if request and (self._only_reads or self.phase is _BODY or request.needs_client) else None
-
-    @property
-    def _only_reads(self) -> bool:
-        """Whether the application is working on a GET or HEAD request. Those are safe to cancel."""
-        request = self._request
-        return self._pending is not None and request is not None and request.only_reads
-
-    def give_way(self) -> bool:
-        """Close the connection now, or after the response to its write. Return False if that may take long."""
-        if self._is_shed or self.phase is _STREAMING or self.phase in ENDED:
-            return False
-        if self.phase is _IDLE and self._was_of_member:
-            return False  # Twisted's client drops a 503 that arrives with the last response. Its next write would have no outcome.
-        if self.phase is _IDLE or self._only_reads:
-            self.shed()
-        elif self._request is None or self.lasting_request is not None:
-            return False
-        self._keeps_alive = False
-        return True
-
-    def shed(self) -> None:
-        """Close the connection to make room for another.
-
-        Send a 503 first. If a request is already on its way, the 503 tells the client that it was not executed.
-        """
-        self._is_shed = True
-        if self.output.is_blocked:
-            self.abort()
-        elif self.phase is _RESPONDING and self._pending is not None:
-            self._keeps_alive = False
-            self._pending.cancel()
-        elif self.phase in (_IDLE, _HEAD, _BODY):
-            self.reject(no_room())
-        else:
-            self.abort()
+        request = self.request
+        if request is not None and (self.waiting_read is not None or self.phase is _BODY or request.needs_client):
+            return request
+        return None

@@ -31,13 +31,15 @@ class RequestCounts:
         kind = (_METHOD_LABELS.get(request.method, OTHER_METHOD), request.route, status)
         finished = self._finished.get(kind)
         if finished is None:
-            finished = self._finished[kind] = []
+            finished = []
+            self._finished[kind] = finished
         finished.append(seconds)
         if len(finished) >= _COUNTED_TOGETHER:
             self.report()
 
     def report(self) -> None:
         """Report the buffered requests. Call this before reading the metrics."""
-        finished, self._finished = self._finished, {}
+        finished = self._finished
+        self._finished = {}
         for (method, route, status), seconds in finished.items():
             self._on_requests(method, route, status, seconds)

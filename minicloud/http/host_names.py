@@ -101,7 +101,8 @@ class HostNames:
                     resolutionReceiver.addressResolved(evolve(address, port=portNumber))
             resolutionReceiver.resolutionComplete()
 
-        resolution, name = HostResolution(hostName), self.refresh(hostName)
+        resolution = HostResolution(hostName)
+        name = self.refresh(hostName)
         resolutionReceiver.resolutionBegan(resolution)
         name.waiting.append(respond)
         if name.addresses or name.asked_s is None:
@@ -111,7 +112,8 @@ class HostNames:
 
     def refresh(self, host: str) -> _Name:
         """Begin a lookup, unless one runs."""
-        name = self._names[host] = self._names.pop(host, _Name())
+        name = self._names.pop(host, _Name())
+        self._names[host] = name
         if len(self._names) > _MAX_NAMES:
             del self._names[next(iter(self._names))]
         if name.asked_s is None:
@@ -123,7 +125,7 @@ class HostNames:
         name.asked_s = None
         if not isinstance(result, Failure):
             name.denied_s = None
-            name.addresses = [_KINDS[family]("TCP", *place) for family, *_, place in result if family in _KINDS]
+            name.addresses = [_KINDS[family]("TCP", *address) for family, *_, address in result if family in _KINDS]
         elif getattr(result.value, "errno", None) in _DENIALS:
             name.denied_s = self._reactor.seconds() if name.denied_s is None else name.denied_s
             if self._reactor.seconds() - name.denied_s > DENIAL_S:

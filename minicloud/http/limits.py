@@ -28,7 +28,8 @@ SMALL_BODY_BYTES = 4096
 LARGE_BODIES_SHARE = 15 / 16
 """Share of MAX_ALL_BODIES_BYTES that larger bodies may fill."""
 
-LIGHT_BYTES, LIGHT_HEADERS = 4096, 32
+LIGHT_HEADERS = 32
+LIGHT_BYTES = 4096
 """A request is *heavy* if its head has more bytes or more headers, or if it lasts while more bytes wait behind it. The memory of light
 requests is bounded by the number of connections."""
 
@@ -49,7 +50,7 @@ chunks), a piece takes 2 ms."""
 
 
 class Phase(enum.Enum):
-    """The state of a connection."""
+    """What a connection waits for. ``minicloud.http.connection`` has the table of how one phase leads to the next."""
 
     HANDSHAKE = "handshake"
     IDLE = "idle"
@@ -126,7 +127,7 @@ LASTING_SHARE = 7 / 8
 proxy, all clients have one address."""
 
 KEPT_FOR_OTHERS = 0.1
-"""Share of the places for lasting requests that an owner gets only while it has less than this share. See ``Places``."""
+"""Share of the slots for lasting requests that an owner gets only while it has less than this share. See ``Slots``."""
 
 MAX_MAYBE_GONE = 256
 """Limit on the waiting clients that have closed their side, or have sent so much that we would not see them close. Most of them are gone,
@@ -148,7 +149,7 @@ MEMBER_CONNECTIONS = 16
 connection limit. The other reserved connections stay free for health checks."""
 
 MAX_DISPLACED = 16
-"""Limit on the reserved connections that have lost their place to another client, and are about to close. See ``Server.displace``."""
+"""Limit on the reserved connections that have lost their slot to another client, and are about to close. See ``Capacity.displace``."""
 
 ACTIVE_S = 5.0
 """How long a connection counts as active after a response, in seconds. Active connections are not closed to make room.

@@ -79,7 +79,7 @@ class Request:
     """How far the application has got, such as ``{"written": 500}`` for an import. If the server rejects the request partway through
     its body, the error response includes these fields."""
     on_end: tuple[Callable[[Request], object], ...] = ()
-    """Called when the response or the stream has ended, or the client is gone. See ``Places``."""
+    """Called when the response or the stream has ended, or the client is gone. See ``Slots``."""
     network: str = ""
     """The client's address, as the limit on connections counts it."""
     is_last: bool = False
@@ -125,7 +125,8 @@ class Request:
 
     def end(self) -> None:
         """Call ``on_end``."""
-        callbacks, self.on_end = self.on_end, ()
+        callbacks = self.on_end
+        self.on_end = ()
         for callback in callbacks:
             callback(self)
 
@@ -153,7 +154,7 @@ class Response:
 
     def encode(self, request: Request, common_lines: bytes, keeps_alive: bool) -> tuple[bytes, bytes]:
         """Return the head and the body as sent."""
-        return b"%b%b%bX-Request-ID: %b\r\n%b%b%b" % (
+        head = b"%b%b%bX-Request-ID: %b\r\n%b%b%b" % (
             STATUS_LINES.get(self.status) or b"HTTP/1.1 %d Other\r\n" % self.status,
             common_lines,
             self.identity_lines,
@@ -161,7 +162,10 @@ class Response:
             self.header_lines,
             self.body_lines(request),
             b"\r\n" if keeps_alive else b"Connection: close\r\n\r\n",
-        ), b"" if request.method == b"HEAD" or self.status in _CODES_WITHOUT_BODY else self.body
+        )
+        if request.method == b"HEAD" or self.status in _CODES_WITHOUT_BODY:
+            return head, b""
+        return head, self.body
 
     def body_lines(self, request: Request) -> bytes:
         """Return the header lines that describe the body."""

@@ -55,7 +55,8 @@ class Output:
 
     def release(self) -> None:
         """Send the data that ``hold`` has kept."""
-        data, self._held = self._held, b""
+        data = self._held
+        self._held = b""
         if data:
             self.write(data)
 
@@ -64,7 +65,8 @@ class Output:
         if self._held:
             self.release()
         if self._sent_ahead:
-            data, self._sent_ahead = data[self._sent_ahead :], 0
+            data = data[self._sent_ahead :]
+            self._sent_ahead = 0
         if self.is_blocked:
             self._wait(memoryview(data))
         elif self._is_direct:
@@ -78,7 +80,8 @@ class Output:
     def probe(self) -> None:
         """Send one more byte of the next response before it exists. If the client is gone, that ends the connection."""
         self.release()
-        count, self._sent_ahead = self._sent_ahead, 0
+        count = self._sent_ahead
+        self._sent_ahead = 0
         if count < len(_STATUS_LINE_START):
             self.write(_STATUS_LINE_START[count : count + 1])
             count += 1
@@ -119,7 +122,8 @@ class Output:
 
     def pauseProducing(self) -> None:
         """Pause: the transport's buffer is full."""
-        self._is_full = self.is_blocked = True
+        self._is_full = True
+        self.is_blocked = True
         self._on_change(0)
 
     def resumeProducing(self) -> None:
@@ -136,11 +140,13 @@ class Output:
 
     def discard(self) -> None:
         """Discard waiting output, and report no more changes: the connection is gone."""
-        waiting_bytes, self.waiting_bytes = self.waiting_bytes, 0
+        waiting_bytes = self.waiting_bytes
+        self.waiting_bytes = 0
         self._waiting.clear()
         self._held = b""
         self._on_change(-waiting_bytes)
-        self._on_change = self._on_room = do_nothing
+        self._on_change = do_nothing
+        self._on_room = do_nothing
 
     def close(self, lingers: bool) -> None:
         """Close the connection once all output is sent. If ``lingers`` is true, half-close a plain socket instead."""

@@ -76,20 +76,25 @@ class Reader:
 
     def read_head(self) -> bool:
         """Read the request line and the header; return False if they have not fully arrived."""
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         end = data.find(_HEAD_END, at) + _HEAD_END_BYTES
         if end < _HEAD_END_BYTES:
             self._check_unfinished(data[at:])
             return False
-        self._at, self.unread_bytes, self.is_heavy = end, len(data) - end, end - at > LIGHT_BYTES
+        self._at = end
+        self.unread_bytes = len(data) - end
+        self.is_heavy = end - at > LIGHT_BYTES
         if end > LIGHT_BYTES and not self.unread_bytes:
-            self._data, self._at = b"", 0  # a request that waits must not keep its head twice
+            self._data = b""  # a request that waits must not keep its head twice
+            self._at = 0
         common = _COMMON_LINE.match(data, at, end)
         if common is None:
             return self._read_new_head(data[at:end])
         lines = data[common.end() : end]
         block: bytes | tuple[bytes, bytes] = lines
-        cached, unique = _header_cache.get(lines), None
+        cached = _header_cache.get(lines)
+        unique = None
         if cached is None and (unique := _UNIQUE_LINE.search(lines)) is not None:
             start, stop = unique.span(1)
             cached = _header_cache.get(block := (lines[:start], lines[stop:]))
@@ -99,7 +104,8 @@ class Reader:
             if unique is not None:
                 self.headers = self.headers.copy()
                 self.headers[b"idempotency-key"] = unique[1]
-            self.is_http_1_0, self.is_complete = False, not self.missing_bytes
+            self.is_http_1_0 = False
+            self.is_complete = not self.missing_bytes
             return True
         self._read_new_head(data[at:end])
         if self.missing_bytes is not None and len(lines) <= _MAX_CACHED_BYTES and not self.is_heavy:
@@ -121,11 +127,14 @@ class Reader:
             line = _REQUEST_LINE.match(head)
         if line is None:
             raise Code.BAD_REQUEST("A request must begin with METHOD TARGET HTTP/1.1 (RFC 9112, section 3).")
-        self.method, self.target, self.is_http_1_0 = line[1], line[2], line[3] == b"0"
+        self.method = line[1]
+        self.target = line[2]
+        self.is_http_1_0 = line[3] == b"0"
         self._parse(head, line.end(1))
         options = self.headers.get(b"connection")
         self.keeps_alive = not self.is_http_1_0 and (options is None or not _says_close(options))
-        self.missing_bytes, self.is_heavy = 0, self.is_heavy or len(self.headers) > LIGHT_HEADERS
+        self.missing_bytes = 0
+        self.is_heavy = self.is_heavy or len(self.headers) > LIGHT_HEADERS
         if not self.is_complete or b"content-length" in self.headers:
             self._find_length()
         return True
@@ -153,14 +162,16 @@ class Reader:
             raise Code.BAD_REQUEST(f"This is not a well-formed HTTP/1.1 request: {error}.") from None
 
     def _feed(self, head: bytes) -> None:
-        self.headers, self.is_complete = {}, False
+        self.headers = {}
+        self.is_complete = False
         parser = HttpRequestParser(self)
         parser.feed_data(head)
         if b"transfer-encoding" in self.headers:
             self._parser = parser
 
     def _find_length(self) -> None:
-        coding, length = self.headers.get(b"transfer-encoding"), self.headers.get(b"content-length", b"")
+        coding = self.headers.get(b"transfer-encoding")
+        length = self.headers.get(b"content-length", b"")
         if coding is not None:
             if coding.lower() != b"chunked" or self.is_http_1_0:
                 raise Code.BAD_REQUEST("The only supported transfer encoding is chunked, with HTTP/1.1.")
@@ -173,7 +184,8 @@ class Reader:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Receive a header line from the parser."""
-        name, value = name.lower(), value.rstrip(b" \t")
+        name = name.lower()
+        value = value.rstrip(b" \t")
         headers = self.headers
         headers[name] = headers[name] + b", " + value if name in headers else value
 
@@ -185,7 +197,8 @@ class Reader:
 
     def read_body(self) -> bytes:
         """Return the next piece of the body. It is empty if only the framing of a chunk has arrived."""
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         if self.missing_bytes is not None:
             piece = data[at : at + self.missing_bytes]
             size = len(piece)
@@ -195,15 +208,19 @@ class Reader:
             self.is_complete = not self.missing_bytes
             return piece
         end = _end_of_chunks(data, at)
-        self._at, self.unread_bytes, self.is_heavy = end, len(data) - end, end - at > LIGHT_BYTES
+        self._at = end
+        self.unread_bytes = len(data) - end
+        self.is_heavy = end - at > LIGHT_BYTES
         if end > LIGHT_BYTES and not self.unread_bytes:
-            self._data, self._at = b"", 0  # a request that waits must not keep its head twice
+            self._data = b""  # a request that waits must not keep its body twice
+            self._at = 0
         self.headers = {}  # trailers are ignored
         try:
             self._parser.feed_data(memoryview(data)[at:end])
         except HttpParserError as error:
             raise Code.BAD_REQUEST(f"The body is not well-formed: {error}.") from None
-        body, self._body = self._body, []
+        body = self._body
+        self._body = []
         self._framing_bytes = 0 if body else self._framing_bytes + end - at
         if self._framing_bytes > MAX_HEAD_BYTES:
             raise _too_large()

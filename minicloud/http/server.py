@@ -1,18 +1,38 @@
-"""Accepts connections, and enforces connection limits and deadlines."""
+"""What all connections of an HTTP port share: the application, the limits on memory, one timer for all deadlines, and the stop.
+
+Twisted asks the server for a ``Connection`` for each client. The connection does the work, and asks the server wherever it uses
+something that all clients compete for:
+
+====================  ==================  ===========================================================================
+resource              bounded by          beyond the bound
+====================  ==================  ===========================================================================
+open connections      ``capacity``        an idle connection is closed, or the new one may make only vital requests
+request bodies        ``check_room``      the request gets a 503. The last part of the room is kept for small bodies
+large heads           ``heavy``           the request gets a 503
+unsent output         ``count_unsent``    the client that has not read for the longest time is disconnected
+processor time        ``turns``           the rest waits for the reactor's next turn, so that consensus goes on
+time in one phase     ``_check_all``      the connection gets a 408, or is closed
+====================  ==================  ===========================================================================
+
+``shut_down`` stops the server in these steps:
+
+1. At once, streams without an end, such as watches, are ended. From now on, each response closes its connection.
+2. After STOP_LINGER_S, idle connections get a 408, and are closed. Until then, they may still send a request.
+3. After the grace time, all remaining connections are aborted.
+
+It is done as soon as no connection is left.
+"""
 
 from __future__ import annotations
 
 import itertools
 import re
 import time
-from collections import Counter
 from collections.abc import Callable
 from email.utils import formatdate
-from ipaddress import IPv6Address
 from operator import attrgetter
 from typing import Any, Protocol
 
-from attrs import define
 from twisted.internet import protocol
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IAddress, IDelayedCall
@@ -20,6 +40,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from minicloud.http import limits
+from minicloud.http.capacity import Capacity, network_of
 from minicloud.http.connection import Connection
 from minicloud.http.counts import RequestCounts
 from minicloud.http.messages import Headers, Request, Response, Result, request_timeout
@@ -27,7 +48,6 @@ from minicloud.http.output import Output
 from minicloud.http.problems import Code, Problem
 from minicloud.http.slots import Slots
 from minicloud.http.turns import TurnBudget
-from minicloud.throttle import Throttle
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
 
@@ -39,9 +59,10 @@ class Application(Protocol):
     """The server creates requests of this class, and passes them to ``begin`` and ``respond``."""
 
     def begin(self, request: Any) -> Response | None:
-        """Check the header of a request.
+        """Check the head of a request, before its body is read.
 
-        Raises Problem to reject the request, or Postponed. Returns a response if the body is not needed, else None.
+        Returns None to go on, or a response if the body is not needed, such as a redirect. Raises Problem to reject the request.
+        Raises Postponed to be called again later.
         """
 
     def respond(self, request: Any) -> Result:
@@ -61,16 +82,6 @@ class Application(Protocol):
 
     def close(self) -> None:
         """Called when no connection is left."""
-
-
-@define
-class Counters:
-    """Counts of connections since the start."""
-
-    accepted: int = 0
-    shed: int = 0
-    """Closed to make room for others."""
-    refused: int = 0
 
 
 class Server(protocol.Factory):
@@ -93,39 +104,41 @@ class Server(protocol.Factory):
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self.application = application
+        self._reactor = reactor
+        self._wall_clock = wall_clock
         self.now: Callable[[], float] = reactor.seconds
         self.turns = TurnBudget(reactor)
-        self.common_lines = b""
-        """Header lines of every response."""
-        self.is_stopping = False
-        self.holding: list[Output] | None = None
-        """During ``respond_together``: the outputs that hold a response."""
-        self.handshakes: dict[Any, None] = {}
-        """Connections with a TLS handshake in progress, oldest first."""
+
+        self.capacity = Capacity(sizes.connections, self.now)
+        self.connections = self.capacity.connections
+        self.counters = self.capacity.counters
+        self._check_call: IDelayedCall | None = None
+        """The timer of ``_check_all``. None while there are no connections."""
+
         self.body_bytes = 0
         """Size of all request bodies in memory."""
-        self.max_body_bytes, self.max_unsent_bytes = sizes.body_bytes, sizes.unsent_bytes
-        heavy = "requests with large headers, or with more requests behind them, are in progress."
-        self.heavy = Slots(max(1, sizes.body_bytes // limits.HEAVY_BYTES), heavy, attrgetter("client"))
-        self._maybe_gone: dict[Connection, None] = {}
-        """See ``limits.MAX_MAYBE_GONE``. The oldest comes first."""
-        self.count, self.report_requests = counts.count, counts.report
+        self.max_body_bytes = sizes.body_bytes
+        self.unsent_bytes = 0
+        """Size of the output that waits for slow clients."""
+        self.max_unsent_bytes = sizes.unsent_bytes
+        self.heavy = Slots(
+            max(1, sizes.body_bytes // limits.HEAVY_BYTES),
+            "requests with large headers, or with more requests behind them, are in progress.",
+            owner_of=attrgetter("client"),
+        )
+        """Slots for the requests that need much memory besides their body. See ``limits.LIGHT_BYTES``."""
+
+        self.common_lines = b""
+        """Header lines of every response."""
+        self.holding: list[Output] | None = None
+        """During ``respond_together``, the outputs that hold a response back. Otherwise None."""
+        self.count = counts.count
+        self.report_requests = counts.report
         self._id_prefix = request_id_prefix.encode("ascii")
         self._ids = itertools.count(1)
-        self.counters = Counters()
-        self.unsent_bytes = 0
-        """Total waiting output of all connections."""
-        self.connections: dict[Connection, None] = {}
-        self._reactor = reactor
-        self._max_connections = sizes.connections
-        self._wall_clock = wall_clock
-        self._by_network: dict[str, dict[Connection, None]] = {}
-        self._of_members: set[Connection] = set()
-        """Reserved connections that members use."""
-        self._displaced: set[Connection] = set()
-        self._sweep_call: IDelayedCall | None = None
+
+        self.is_stopping = False
         self._stop_waiters: list[Deferred[None]] = []
-        self._warnings = Throttle(self.now)
 
     def respond_together(self, respond: Callable[[], object]) -> None:
         """Call a function that responds to many clients, and send those responses when it ends.
@@ -133,7 +146,8 @@ class Server(protocol.Factory):
         Building them all and then sending them all is faster than alternating: each send may wake a client, and evicts our code from
         the processor's caches.
         """
-        holding = self.holding = []
+        holding: list[Output] = []
+        self.holding = holding
         try:
             respond()
         finally:
@@ -146,154 +160,59 @@ class Server(protocol.Factory):
     @property
     def room(self) -> int:
         """How many more connections can be accepted, including reserved ones."""
-        return self._max_connections + limits.RESERVED_CONNECTIONS - len(self.connections)
+        return self.capacity.room
 
     def buildProtocol(self, addr: IAddress | None) -> Connection:
-        """Accept a new client, and close an idle connection if there is no room."""
-        if self._sweep_call is None:
-            self._sweep()
-        network = _network(getattr(addr, "host", ""))
-        rivals = self._rivals(network)
-        is_full = rivals is not self.connections or len(rivals) >= self._max_connections
-        is_reserved = is_full and self._make_room(rivals)
-        connection = Connection(self, network, is_reserved, self.counters.accepted + 1)
-        if is_reserved and self.room <= 0:
-            self.counters.refused += 1
-            connection.is_refused = True
-            return connection
-        self.counters.accepted += 1
-        self.connections[connection] = self._by_network.setdefault(network, {})[connection] = None
+        """Accept a new client. If the server is full, another connection may be closed for it."""
+        if self._check_call is None:
+            self._check_all()
+        connection = Connection(self, network_of(getattr(addr, "host", "")))
+        self.capacity.admit(connection)
         return connection
 
-    def _rivals(self, network: str) -> dict[Connection, None]:
-        """Return the connections of an address if it has its share, otherwise all."""
-        of_network = self._by_network.get(network, {})
-        has_its_share = len(of_network) >= self._max_connections * limits.SHARE_OF_ONE_ADDRESS
-        return of_network if has_its_share else self.connections
-
-    def _make_room(self, connections: dict[Connection, None]) -> bool:
-        """Close the idlest connection in a sample, if any may be closed. Those of the client that has most of them go first, and of
-        these, connections that never got a response.
-
-        The newest connections are never closed (see ``limits.NEWEST_CONNECTIONS``).
-
-        Returns False if a regular slot was freed, and True if the new connection must use a reserved slot.
-        """
-        sample = list(itertools.islice(connections, limits.SHED_SAMPLE))
-        for connection in sample:  # move to the end, so the next call takes a new sample
-            del connections[connection]
-            connections[connection] = None
-        last_old = self.counters.accepted - min(limits.NEWEST_CONNECTIONS, self._max_connections // 2)
-        idle = [connection for connection in sample if connection.number <= last_old and connection.can_be_shed]
-        for client, count in Counter(each.client for each in sample if each.lasting_request is None).most_common(1):
-            if 2 * count > len(sample):  # It must give way before any other loses a request, see ``displace``.
-                idle = [each for each in idle if each.client == client or each.lasting_request is None]
-        if not idle:
-            self._warn()
-            return True
-        crowds = Counter(connection.client for connection in idle)
-        idlest = min(idle, key=lambda connection: (-crowds[connection.client], connection.served > 0, connection.since))
-        self.counters.shed += 1
-        idlest.shed()
-        return idlest.is_reserved
-
-    def displace(self, reserved: Connection) -> bool:
-        """Give a reserved connection the place of one whose client has over twice as many, however busy. Return whether there was one."""
-        if len(self._displaced) >= limits.MAX_DISPLACED:
-            return False
-        rivals = list(self._rivals(reserved.network))
-        sample = [each for each in rivals[:: 1 + len(rivals) // limits.SHED_SAMPLE] if not each.is_reserved]
-        crowds = Counter(each.client for each in sample)
-        least = 2 * (crowds[reserved.client] + 1)
-        # Idle ones come last: their next request may be on its way.
-        for each in sorted(sample, key=lambda each: (-crowds[each.client], each.phase is limits.Phase.IDLE)):
-            if crowds[each.client] > least and each.give_way():
-                self._displaced.add(each)
-                self.counters.shed += 1
-                each.is_reserved, reserved.is_reserved = True, False
-                return True
-        return False
-
-    def _warn(self) -> None:
-        if self._warnings.admits():
-            self._log.warn(
-                "{count} connections are open, and no idle one was found to close; new ones may be refused",
-                count=len(self.connections),
-            )
-
-    def admit_member(self, connection: Connection) -> bool:
-        """Let a member use a reserved connection; return False if members already use MEMBER_CONNECTIONS of them."""
-        if len(self._of_members) < limits.MEMBER_CONNECTIONS:
-            self._of_members.add(connection)
-        return connection in self._of_members
-
-    def begin_handshake(self, connection: Connection) -> limits.Phase:
-        """Record a new TLS handshake, and abort the oldest if there are too many. Return ``Phase.HANDSHAKE``."""
-        self.handshakes[connection] = None
-        if len(self.handshakes) > limits.MAX_HANDSHAKES:
-            oldest = next(iter(self.handshakes))
-            del self.handshakes[oldest]
+    def count_unsent(self, added_bytes: int) -> None:
+        """Add to ``unsent_bytes``, or subtract. Above the limit, disconnect the client that has not read for the longest time."""
+        self.unsent_bytes += added_bytes
+        if added_bytes > 0 and self.unsent_bytes > self.max_unsent_bytes:
+            stalled = [connection for connection in self.connections if connection.output.waiting_bytes]
             self.counters.shed += 1
-            oldest.abort()
-        return limits.Phase.HANDSHAKE
-
-    def may_be_gone(self, connection: Connection) -> None:
-        """Record a client that may be gone. If there are too many, end the oldest, unless that would lose a write's outcome."""
-        self._maybe_gone[connection] = None
-        if len(self._maybe_gone) > limits.MAX_MAYBE_GONE:
-            oldest = next(iter(self._maybe_gone))
-            del self._maybe_gone[oldest]
-            if oldest.only_waits:
-                self.counters.shed += 1
-                oldest.shed()
-
-    def count_unsent(self, waiting_bytes: int) -> None:
-        """Add to ``unsent_bytes``. Above the limit, disconnect the client that has been stalled longest."""
-        self.unsent_bytes += waiting_bytes
-        if waiting_bytes > 0 and self.unsent_bytes > self.max_unsent_bytes:
-            stalled = min((one for one in self.connections if one.output.waiting_bytes), key=lambda one: one.since)
-            self.counters.shed += 1
-            stalled.abort()
+            min(stalled, key=attrgetter("since")).abort()
 
     def interrupt_requests(self, problem_of: Callable[[Any], Problem | None]) -> None:
-        """End each ``lasting_request`` that has a problem, and close its connection."""
+        """End each ``lasting_request`` for which ``problem_of`` returns a problem, such as a watch whose token was revoked."""
         for connection in list(self.connections):
-            if (request := connection.lasting_request) is not None and (problem := problem_of(request)) is not None:
+            request = connection.lasting_request
+            if request is not None and (problem := problem_of(request)) is not None:
                 connection.interrupt(problem)
 
     def forget(self, connection: Connection) -> None:
         """Forget a closed connection."""
-        self.handshakes.pop(connection, None)
-        self._maybe_gone.pop(connection, None)
-        if connection not in self.connections:
-            return
-        del self.connections[connection]
-        self._of_members.discard(connection)
-        self._displaced.discard(connection)
-        of_network = self._by_network[connection.network]
-        del of_network[connection]
-        if not of_network:
-            del self._by_network[connection.network]
+        self.capacity.forget(connection)
         if not self.connections and self._stop_waiters:
             self._finish_stop()
 
-    def _sweep(self) -> None:
-        """Check all deadlines and update the Date header. Repeats as long as there are connections."""
+    def _check_all(self) -> None:
+        """Check the deadlines of all connections, update the Date header, and report the finished requests.
+
+        This repeats every SWEEP_INTERVAL_S while there are connections.
+        """
         date = formatdate(self._wall_clock(), usegmt=True).encode("ascii")
         self.common_lines = b"Date: %b\r\nServer: minicloud\r\nX-Content-Type-Options: nosniff\r\n" % date
-        # Schedule the next sweep first, so that it runs even if the code below raises.
-        self._sweep_call = self._reactor.callLater(limits.SWEEP_INTERVAL_S, self._sweep_again)
+        # Schedule the next check first, so that it runs even if the code below raises.
+        self._check_call = self._reactor.callLater(limits.SWEEP_INTERVAL_S, self._check_again)
         self.report_requests()
         now = self.now()
-        for connection in [connection for connection in self.connections if connection.is_overdue(now)]:
+        overdue = [connection for connection in self.connections if connection.is_overdue(now)]
+        for connection in overdue:
             connection.expire()
-        for connection in [connection for connection in self.connections if connection.is_half_closed]:
+        half_closed = [connection for connection in self.connections if connection.is_half_closed]
+        for connection in half_closed:
             connection.probe(now)
 
-    def _sweep_again(self) -> None:
-        self._sweep_call = None
+    def _check_again(self) -> None:
+        self._check_call = None
         if self.connections:
-            self._sweep()
+            self._check_all()
         else:
             self.report_requests()
 
@@ -309,9 +228,10 @@ class Server(protocol.Factory):
 
     def check_room(self, request: Request, more_bytes: int) -> None:
         """Raise Problem if ``more_bytes`` would exceed the limit for this body, or for all bodies together."""
-        if request.body_bytes + more_bytes > request.max_body_bytes:
+        new_size = request.body_bytes + more_bytes
+        if new_size > request.max_body_bytes:
             raise request.too_large()
-        share = 1 if request.body_bytes + more_bytes <= limits.SMALL_BODY_BYTES else limits.LARGE_BODIES_SHARE
+        share = 1 if new_size <= limits.SMALL_BODY_BYTES else limits.LARGE_BODIES_SHARE
         if self.body_bytes + more_bytes > share * self.max_body_bytes:
             raise Code.OVERLOADED("Too many request bodies are in memory at the moment.")
 
@@ -358,9 +278,7 @@ class Server(protocol.Factory):
         self.application.start()
 
     def shut_down(self, grace_s: float) -> Deferred[None]:
-        """Give requests in flight ``grace_s`` seconds to finish, then abort them. Close idle connections after ``STOP_LINGER_S``.
-
-        Open-ended streams, such as watches, end at once.
+        """Stop in the steps that the module describes. Requests in flight get ``grace_s`` seconds to finish.
 
         The Deferred fires when no connection is left. The caller must close the listening port first.
         """
@@ -371,8 +289,10 @@ class Server(protocol.Factory):
             return succeed(None)
         stopped: Deferred[None] = Deferred()
         self._stop_waiters.append(stopped)
-        for seconds, act in ((limits.STOP_LINGER_S, _close_if_idle), (grace_s, Connection.abort)):
-            stopped.addBoth(_cancel, self._reactor.callLater(seconds, self._each, act))
+        closing_idle = self._reactor.callLater(limits.STOP_LINGER_S, self._each, _close_if_idle)
+        aborting = self._reactor.callLater(grace_s, self._each, Connection.abort)
+        stopped.addBoth(_cancel, closing_idle)
+        stopped.addBoth(_cancel, aborting)
         self._each(_end_endless_stream)
         return stopped
 
@@ -383,22 +303,14 @@ class Server(protocol.Factory):
     def _finish_stop(self) -> None:
         self.report_requests()
         self.turns.stop()
-        if self._sweep_call is not None:
-            self._sweep_call.cancel()
-            self._sweep_call = None
+        if self._check_call is not None:
+            self._check_call.cancel()
+            self._check_call = None
         self.application.close()
-        waiters, self._stop_waiters = self._stop_waiters, []
+        waiters = self._stop_waiters
+        self._stop_waiters = []
         for stopped in waiters:
             stopped.callback(None)
-
-
-def _network(host: str) -> str:
-    """Return the key for the per-address connection limit. For IPv6 it is the /64 prefix, because one client usually has a whole /64."""
-    if ":" not in host:
-        return host
-    address = IPv6Address(host.partition("%")[0])
-    # All machines of a link share the prefix of their link-local addresses.
-    return host if address.is_link_local else str(address.ipv4_mapped or address.exploded[:19])
 
 
 def _end_endless_stream(connection: Connection) -> None:

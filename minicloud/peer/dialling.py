@@ -113,7 +113,8 @@ class Dialler:
 
     def _connect(self, factory: IProtocolFactory, raft_addr: str, tried: set[str]) -> Deferred[IProtocol]:
         """Connect and do the handshake. If that fails, go on with an address that is not in ``tried``."""
-        link = self.link = self._make_link(raft_addr)
+        link = self._make_link(raft_addr)
+        self.link = link
         self._is_connecting = True
         tried.add(raft_addr)
 

@@ -182,7 +182,8 @@ class DiallerHandshake:
         )
         if problem := _certificate_problem(self._certificate_names(), hello.to_id):
             return _reject(Cause.WRONG_CERTIFICATE, problem)
-        proofs = self.proofs = LinkProofs(DIALLER, hello, challenge, challenge)
+        proofs = LinkProofs(DIALLER, hello, challenge, challenge)
+        self.proofs = proofs
         self.secrets = self._keyring.secrets
         shared = proofs.shared(self.secrets)
         if shared is None:
@@ -296,7 +297,8 @@ class AcceptorHandshake:
         return Reply(challenge)
 
     def _decide(self, line: Proof, hello: Hello, challenge: Challenge) -> Step:
-        proofs = self.proofs = LinkProofs(ACCEPTOR, hello, challenge, line)
+        proofs = LinkProofs(ACCEPTOR, hello, challenge, line)
+        self.proofs = proofs
         if proofs.shared(self._keyring.secrets) is None:
             return _reject(Cause.WRONG_SECRET, _secret_problem(line.proof, self.secrets[0]))
         remote = RemotePeer(

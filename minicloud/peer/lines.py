@@ -50,7 +50,8 @@ class LineProtocol(Protocol):
     While the transport's buffer is full, lines are queued. To keep that queue bounded, the caller must check ``has_room``.
 
     We bypass a TCP transport and write directly to its socket, unless the transport has buffered data. The transport would send only
-    in the reactor's next turn, so an fsync of the Raft log in the current turn would delay the data.
+    in the reactor's next turn, so an fsync of the Raft log in the current turn would delay the data. With TLS,
+    ``prompt_tls`` does the same.
     """
 
     def __init__(self, limit_bytes: int, on_line: Callable[[bytes], None], on_oversize: Callable[[int], None]) -> None:
@@ -137,7 +138,8 @@ class LineProtocol(Protocol):
         """Drop our queued lines and unregister as producer, so that the transport can send its own buffer and close."""
         self._drop_unsent()
         if self._is_producer:
-            self._is_producer = self._is_paused = False
+            self._is_producer = False
+            self._is_paused = False
             self._connection.unregisterProducer()
 
     @property
@@ -181,7 +183,8 @@ class LineProtocol(Protocol):
     def _send_waiting(self, window: Window) -> None:
         """Send lines in order, or pieces of them, while the window has room."""
         while self._unsent_in_order and window.has_room and not self._is_paused:
-            line, begin = self._unsent_in_order[0], self._sent_of_first
+            line = self._unsent_in_order[0]
+            begin = self._sent_of_first
             end = min(len(line), begin + window.piece_bytes)
             is_mark_due = window.sent(end - begin)
             self._unsent_bytes -= end - begin
@@ -238,7 +241,8 @@ class LineProtocol(Protocol):
     def _drop_unsent(self) -> None:
         self._unsent.clear()
         self._unsent_in_order.clear()
-        self._unsent_bytes = self._sent_of_first = 0
+        self._unsent_bytes = 0
+        self._sent_of_first = 0
 
 
 def _plain_socket(transport: object) -> socket.socket | None:

@@ -313,7 +313,8 @@ class Link(LineProtocol):
         _set_options(self.transport)
         self._set_deadline(HANDSHAKE_TIMEOUT_S, self._handshake_timed_out)
         self._owner.opened(self)
-        handshake = self._handshake = self._begin(self._certificate_names)
+        handshake = self._begin(self._certificate_names)
+        self._handshake = handshake
         if isinstance(handshake, DiallerHandshake):
             self._send_handshake_line(handshake.hello)
 
@@ -373,7 +374,8 @@ class Link(LineProtocol):
 
     def _take_last_piece(self, piece: bytes) -> None:
         self._take_piece(piece)
-        line, self._long_line = bytes(self._long_line), bytearray()
+        line = bytes(self._long_line)
+        self._long_line = bytearray()
         if not self._is_closing:
             self.deliver(self._sender, decode_message(line))
 
@@ -425,7 +427,8 @@ class Link(LineProtocol):
     def _establish(self, remote: RemotePeer) -> None:
         assert self._handshake is not None
         self._clear_deadline()
-        self._proofs, self._secrets = self._handshake.proofs, self._handshake.secrets
+        self._proofs = self._handshake.proofs
+        self._secrets = self._handshake.secrets
         self._handshake = None
         self.remote = remote
         self._sender = remote.node_id
@@ -447,7 +450,8 @@ class Link(LineProtocol):
         self.stop_sending()
 
     def _settle(self, error: LinkClosed | None = None) -> None:
-        waiting, self._waiting = self._waiting, None
+        waiting = self._waiting
+        self._waiting = None
         if waiting is not None and not waiting.called:
             if error is None:
                 waiting.callback(None)

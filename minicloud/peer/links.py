@@ -75,7 +75,8 @@ class PeerLinks:
         """
         self._reactor = reactor
         self._local = local
-        self._events, self._identity = events, identity
+        self._events = events
+        self._identity = identity
         self._log = log if log is not None else Logger()
         self._warnings = Throttle(reactor.seconds)
         self._admission = Admission(local, identity)
@@ -112,11 +113,13 @@ class PeerLinks:
         """Close everything without reporting lost links; the Deferred fires when all is closed."""
         if self._stopped is not None:
             return succeed(None)
-        everything_closed = self._stopped = Deferred()
+        everything_closed: Deferred[None] = Deferred()
+        self._stopped = everything_closed
         for call in (self._reconciling, *self._barred.values()):
             if call is not None and call.active():
                 call.cancel()
-        diallers, self._diallers = self._diallers, {}
+        diallers = self._diallers
+        self._diallers = {}
         self._accepted.clear()
         ending: list[Any] = [port.stopListening() for port in self._listening]
         ending += [dialler.stop() for dialler in diallers.values()]
@@ -238,9 +241,8 @@ class PeerLinks:
                 dialler.stop()
         for node_id, address in peers.items():
             if node_id not in self._diallers:
-                dialler = self._diallers[node_id] = self._factory.dialler(
-                    node_id, address, partial(self._elsewhere, node_id)
-                )
+                dialler = self._factory.dialler(node_id, address, partial(self._elsewhere, node_id))
+                self._diallers[node_id] = dialler
                 dialler.start()
             elif node_id in self._kept_waiting and self._dialled(node_id) is None:
                 self._kept_waiting.remove(node_id)
@@ -284,7 +286,8 @@ class PeerLinks:
         A lagging peer may not know that the leader is a member. It accepts the leader's link once we report a newer configuration
         that lists the leader. We send the configuration even after our own removal, because we may be the only node that the peer knows.
         """
-        admission, local = self._admission, self._local
+        admission = self._admission
+        local = self._local
         configuration_index = local.configuration_index()
         if not link.is_up or not configuration_index:
             return

@@ -113,14 +113,16 @@ class Credentials:
         self._looking.clock = clock
         self._sources = self._make_sources()
         for source in self._sources:
-            source.in_use = source.seen = source.look()
+            source.in_use = source.look()
+            source.seen = source.in_use
             try:
                 source.load()
             except ConfigError as error:
                 raise StartError(str(error)) from None
 
     def _make_sources(self) -> list[_Source]:
-        settings, tls = self._settings, self._settings.tls
+        settings = self._settings
+        tls = self._settings.tls
         possible = (
             ("auth_token_file", [settings.auth_token_file], self._load_tokens),
             ("cluster_secret_file", [settings.cluster_secret_file], self._load_secrets),
@@ -177,7 +179,8 @@ class Credentials:
 
     def _look(self) -> None:
         for source in self._sources:
-            before, source.seen = source.seen, source.look()
+            before = source.seen
+            source.seen = source.look()
             if source.seen != before:
                 source.retry_at_s = -inf
             elif source.seen == source.in_use:
@@ -198,7 +201,8 @@ class Credentials:
                 _log.warn("{problem}; this node keeps what it loaded before", problem=str(error))
             source.problem = str(error)
             return
-        source.in_use, source.problem = source.seen, ""
+        source.in_use = source.seen
+        source.problem = ""
         self._on_changed()
         _log.info("reloaded {files}", files=", ".join(map(str, source.paths)))
 
@@ -229,8 +233,10 @@ class Credentials:
         return found
 
     def _load_https(self) -> None:
-        tls, address = self._settings.tls, self._settings.advertise_addr
-        https, authority = server_tls(tls), authority_pem(tls)
+        tls = self._settings.tls
+        address = self._settings.advertise_addr
+        https = server_tls(tls)
+        authority = authority_pem(tls)
         if https is not None and tls.cert is not None:
             self._accept("", tls.cert, tls.ca, address.host, partial(names_host, address))
             self.https = self.https or https
@@ -238,7 +244,8 @@ class Credentials:
         self.authority = authority
 
     def _load_peer_tls(self) -> None:
-        tls, node_id = self._settings.tls, self._settings.node_id
+        tls = self._settings.tls
+        node_id = self._settings.node_id
         assert tls.peer_cert is not None, "it is a source"
         connections = PeerConnections(PeerTls(str(tls.peer_cert), str(tls.peer_key), str(tls.peer_ca)))
         self._accept("peer_", tls.peer_cert, tls.peer_ca, node_id, partial(names_node, node_id))
@@ -252,7 +259,8 @@ class Credentials:
 
         A flaw that both have may be none: clients may use another name, or trust another CA, than this node does.
         """
-        old, now = self._chains.get(prefix), self._wall_clock()
+        old = self._chains.get(prefix)
+        now = self._wall_clock()
         try:
             new = Chain.read(path, ca_path)
         except (OSError, ValueError, x509.InvalidVersion) as error:

@@ -36,7 +36,9 @@ def shorten_turns(reactor: Any) -> None:
     """
     if type(reactor).__name__ != "EPollReactor":
         return
-    poll, watched, dispatch = reactor._poller.poll, reactor._selectables, reactor._doReadOrWrite
+    poll = reactor._poller.poll
+    watched = reactor._selectables
+    dispatch = reactor._doReadOrWrite
     waiting: list[_Soon] = []
 
     def call_soon(function: Callable[[], object]) -> _Soon:
@@ -52,13 +54,16 @@ def shorten_turns(reactor: Any) -> None:
                     dispatch(watched[descriptor], descriptor, events)
                 except Exception:
                     _log.failure("a bug in minicloud")
-        due, waiting = waiting, []
+        due = waiting
+        waiting = []
         for call in due:
-            function, call.function = call.function, None
+            function = call.function
+            call.function = None
             try:
                 if function is not None:
                     function()
             except Exception:
                 _log.failure("a bug in minicloud")
 
-    reactor.callSoon, reactor.doIteration = call_soon, iterate
+    reactor.callSoon = call_soon
+    reactor.doIteration = iterate

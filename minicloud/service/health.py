@@ -53,7 +53,8 @@ def _status(url: str) -> int:
     if urlsplit(url).hostname in _OWN_HOSTS:
         # The certificate is for the name that clients use. The request has no secret, and does not leave the machine.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
         handlers.append(urllib.request.HTTPSHandler(context=context))
     with urllib.request.build_opener(*handlers).open(url, timeout=TIMEOUT_S) as response:
         status: int = response.status

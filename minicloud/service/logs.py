@@ -104,7 +104,7 @@ class LineObserver:
         parts = [timestamp(event), level.upper(), self.node_id, f"{module_of(event)}:", _message(event)]
         failure = event.get("log_failure")
         if isinstance(failure, Failure) and not _is_expected(failure):
-            parts.append(f"(at {' < '.join(places(failure))})")
+            parts.append(f"(at {' < '.join(frames(failure))})")
         return printable(" ".join(parts))
 
     def _as_json(self, event: LogEvent, level: str) -> str:
@@ -119,7 +119,7 @@ class LineObserver:
         if isinstance(failure, Failure):
             record["error"] = failure.type.__name__ if failure.type is not None else "unknown"
             if not _is_expected(failure):
-                record["traceback"] = places(failure)
+                record["traceback"] = frames(failure)
         return json.dumps(_plain_fields(event) | record)
 
 
@@ -159,7 +159,7 @@ def _is_expected(failure: Failure) -> bool:
     return isinstance(failure.value, EXPECTED_ERRORS)
 
 
-def places(failure: Failure) -> list[str]:
+def frames(failure: Failure) -> list[str]:
     """Return the frames of a traceback as ``file:line in function``, the innermost first."""
     innermost_first = reversed(failure.frames[-MAX_FRAMES:])
     return [f"{file}:{line} in {function}" for function, file, line, *_ in innermost_first]

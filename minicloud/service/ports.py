@@ -80,7 +80,8 @@ class LateFactory(Factory):
 
     def stopFactory(self) -> None:
         """Tell the real factory that the port is closed."""
-        factory, self._factory = self._factory, None
+        factory = self._factory
+        self._factory = None
         if factory is not None:
             factory.doStop()
 

@@ -123,7 +123,8 @@ def _cgroup_limits(root: Path) -> Iterator[int]:
         if kind not in groups:
             continue
         # A container often sees only its own group, mounted as if it were the top.
-        own, top = PurePosixPath(groups[kind]), _unescaped(mounted_group)
+        own = PurePosixPath(groups[kind])
+        top = _unescaped(mounted_group)
         below = own.relative_to(top) if own.is_relative_to(top) and ".." not in own.parts else PurePosixPath()
         for group in (below, *below.parents):
             yield from _limits_in(root / _unescaped(mount_point).lstrip("/") / group, kind)
@@ -192,7 +193,9 @@ if sys.platform == "win32":
 
     def _system_limits() -> Iterator[int]:
         """Yield the machine's memory, the address space, and the limits of the job object. Windows containers are job objects."""
-        kernel, status, job = ctypes.WinDLL("kernel32"), _MemoryStatus(ctypes.sizeof(_MemoryStatus)), _JobLimits()
+        kernel = ctypes.WinDLL("kernel32")
+        status = _MemoryStatus(ctypes.sizeof(_MemoryStatus))
+        job = _JobLimits()
         if kernel.GlobalMemoryStatusEx(ctypes.byref(status)):
             yield from (status.total_physical, status.total_virtual)
         if kernel.QueryInformationJobObject(
@@ -228,11 +231,15 @@ class ResourceMeter:
     def describe(self, status: RaftStatusDocument) -> None:
         """Fill in a recent measurement. What cannot be measured, for example for lack of file descriptors, is None."""
         if self._measured_s is None or self._now() >= self._measured_s + FRESH_S:
-            self._measured_s, self._last = self._now(), self._measure()
+            self._measured_s = self._now()
+            self._last = self._measure()
         status.memory_bytes, status.data_dir_bytes, status.disk_free_bytes, status.disk_total_bytes = self._last
 
     def _measure(self) -> tuple[int | None, int | None, int | None, int | None]:
-        memory = data = free = total = None
+        memory = None
+        data = None
+        free = None
+        total = None
         with suppress(OSError):
             memory = _resident_bytes()
         with suppress(OSError):

@@ -251,7 +251,7 @@ def test_connections_beyond_the_reserve_are_rejected_and_counted(small):
     handshake = begin_handshake(small.server)
     assert handshake.aborted
     handshake.protocol.connectionLost()
-    assert not small.server.handshakes
+    assert not small.server.capacity.handshakes
 
 
 def test_a_read_is_cancelled_when_its_client_disconnects_but_a_write_continues(stage):
@@ -287,6 +287,16 @@ def test_a_handshake_has_a_deadline_and_counts_as_a_connection(small):
     assert not transport.aborted
     small.pass_time(2)
     assert transport.aborted
+
+
+def test_a_client_that_was_rejected_during_its_handshake_gets_no_request_executed(stage):
+    stage.connect()  # The server waits for this one, so it has not stopped yet.
+    stage.server.shut_down(10)
+    connection = begin_handshake(stage.server).protocol
+    connection.handshakeCompleted()
+    connection.dataReceived(encode_request("PUT", "/"))
+    stage.server.report_requests()
+    assert [status for _, _, status, _ in stage.counted] == [503]
 
 
 def test_the_oldest_of_too_many_handshakes_is_aborted(stage):

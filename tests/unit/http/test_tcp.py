@@ -177,7 +177,7 @@ async def test_a_request_on_a_connection_that_is_closed_for_a_new_client_gets_a_
     """The request has arrived, but the server has not read it yet."""
     client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))
     try:
-        await until(lambda: port.server.connections and not port.server.handshakes, "the connection is open")
+        await until(lambda: port.server.connections and not port.server.capacity.handshakes, "the connection is open")
         (connection,) = port.server.connections
         client.sendall(encode_request("PUT", "/", body=b"x"))
         connection.shed()
