@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 
+import idna
 from attrs import frozen
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -26,8 +27,16 @@ BACKDATED = timedelta(hours=1)
 FOR_HTTPS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 FOR_PEERS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
 
-_SIGNS_HANDSHAKES = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
-_SIGNS_CERTIFICATES = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
+_OTHER_KEY_USAGES = {
+    "content_commitment": False,
+    "key_encipherment": False,
+    "data_encipherment": False,
+    "key_agreement": False,
+    "encipher_only": False,
+    "decipher_only": False,
+}
+_SIGNS_HANDSHAKES = x509.KeyUsage(digital_signature=True, key_cert_sign=False, crl_sign=False, **_OTHER_KEY_USAGES)
+_SIGNS_CERTIFICATES = x509.KeyUsage(digital_signature=False, key_cert_sign=True, crl_sign=True, **_OTHER_KEY_USAGES)
 
 
 @frozen
@@ -40,7 +49,8 @@ class Authority:
     @classmethod
     def create(cls, now: datetime) -> Authority:
         """Return a new CA. Its name is unique, so that one file can hold the CAs of several clusters."""
-        key, name = new_key(), f"minicloud CA {secrets.token_hex(4)}"
+        key = new_key()
+        name = f"minicloud CA {secrets.token_hex(4)}"
         builder = _builder(name, key.public_key(), now, now + CA_LIFETIME).issuer_name(_common_name(name))
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         return cls(builder.add_extension(_SIGNS_CERTIFICATES, critical=True).sign(key, hashes.SHA256()), key)
@@ -52,6 +62,10 @@ class Authority:
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
             raise ValueError("the key does not belong to the certificate")
         return cls(certificate, key)
+
+    def has_signed(self, certificate: x509.Certificate) -> bool:
+        """Return whether a certificate names this CA as its issuer."""
+        return certificate.issuer == self.certificate.subject
 
     def sign(
         self,
@@ -97,6 +111,14 @@ def host_name(host: str) -> x509.GeneralName:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
         return x509.DNSName(host)
+
+
+def fits_in_certificate(host: str) -> bool:
+    """Return whether clients accept this host name in a certificate. Twisted checks a name in this way when it connects."""
+    try:
+        return host.isascii() and not idna.encode(host).endswith(b".")
+    except idna.IDNAError:
+        return False
 
 
 def names_in(certificate: x509.Certificate) -> list[x509.GeneralName]:

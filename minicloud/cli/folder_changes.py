@@ -1,0 +1,167 @@
+"""Changes several files in the folder of ``cloudctl init``, so that an interrupted run leaves neither half a change nor stray keys.
+
+A run first writes all new content into a *staging* folder of its own, and writes the plan last::
+
+    prod/.init-3f9a01c2/new/node4/…               a new folder, which is renamed into place
+    prod/.init-3f9a01c2/changed/node1/node.yaml   the new content of a file
+    prod/.init-3f9a01c2/plan.json                 the request, the folders to set aside, and the lines to show
+
+Only then does it carry the plan out. Each step takes its part out of the staging folder, so what is still there remains to be done.
+The next run looks at the staging folders that it finds:
+
+================  ===================================================================================
+without a plan    nothing else was touched yet. The folder is deleted, with the keys in it
+with a plan       the plan is finished. It is never undone: some of its files may be in use by now
+================  ===================================================================================
+
+A run makes its staging folder before it reads anything, and takes those of others away from them. So of two runs at once, at least one
+fails, and neither overwrites what the other has written.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import click
+from attrs import Factory, define
+
+from minicloud.cli.display.output import write_message
+from minicloud.cli.formats.files import open_output
+
+STAGING_PREFIX = ".init-"
+
+_NEW = "new"
+_CHANGED = "changed"
+_PLAN = "plan.json"
+
+
+@define
+class Change:
+    """What one run of ``init`` changes. All paths are relative to the cluster's folder, with ``/``."""
+
+    new_folders: dict[str, dict[str, bytes]] = Factory(dict)
+    """The files of each folder, by their names."""
+    changed_files: dict[str, bytes] = Factory(dict)
+    set_aside: dict[str, str] = Factory(dict)
+    """The new path of each folder that is renamed."""
+    lines: list[str] = Factory(list)
+    """What the user is told."""
+
+
+def carry_out(folder: Path, request: str, plan: Callable[[], Change]) -> list[str]:
+    """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and click.ClickException.
+
+    ``request`` stands for the user's arguments. If an interrupted run had the same ones, it is finished instead.
+    """
+    staging = _new_staging_name(folder)
+    staging.mkdir(0o700)
+    try:
+        for leftover in _take_leftovers(folder, staging):
+            finished_request, finished_lines = _finish(folder, leftover)
+            if finished_request == request:
+                return finished_lines
+            if finished_request:
+                for line in ["An interrupted run is finished now. It said:", *finished_lines]:
+                    write_message(line)
+        change = plan()
+        _check_names_are_free(folder, change)
+        _stage(staging, request, change)
+        _finish_own(folder, staging)
+    finally:
+        if not (staging / _PLAN).exists():
+            _discard(staging)
+    return change.lines
+
+
+def _new_staging_name(folder: Path) -> Path:
+    return folder / f"{STAGING_PREFIX}{secrets.token_hex(4)}"
+
+
+def _take_leftovers(folder: Path, own: Path) -> list[Path]:
+    """Return the staging folders of other runs, under new names. A run that still goes on then fails at its next step."""
+    found = [each for each in folder.glob(f"{STAGING_PREFIX}*") if each != own and each.is_dir()]
+    return [each.rename(_new_staging_name(folder)) for each in found if not each.is_symlink()]
+
+
+def _check_names_are_free(folder: Path, change: Change) -> None:
+    for name in change.new_folders:
+        target = folder / name
+        is_empty_folder = target.is_dir() and not target.is_symlink() and not any(target.iterdir())
+        if (target.exists() or target.is_symlink()) and not is_empty_folder:
+            raise click.ClickException(f"{target} exists, and nothing was changed. Move it away, or use another name.")
+
+
+def _stage(staging: Path, request: str, change: Change) -> None:
+    staged = {f"{_CHANGED}/{path}": content for path, content in change.changed_files.items()}
+    for name, files in change.new_folders.items():
+        staged |= {f"{_NEW}/{name}/{file}": content for file, content in files.items()}
+    for path, content in staged.items():
+        target = staging / path
+        target.parent.parent.mkdir(
+            0o700, exist_ok=True
+        )  # Not with ``parents``: another run may have taken ``staging``.
+        target.parent.mkdir(0o700, exist_ok=True)
+        _write(target, content)
+    plan = {"request": request, "set_aside": change.set_aside, "lines": change.lines}
+    _write(staging / _PLAN, json.dumps(plan).encode())
+
+
+def _finish_own(folder: Path, staging: Path) -> None:
+    try:
+        finished_request, _ = _finish(folder, staging)
+    except OSError as error:
+        raise click.ClickException(
+            f"{error.filename or folder}: {error.strerror or error}. The change is not finished: "
+            "remove the cause, and run the same command again."
+        ) from None
+    if not finished_request:
+        raise click.ClickException(f"another 'cloudctl init' is changing {folder}; run this command again")
+
+
+def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
+    """Carry out what is left of a plan, and delete the staging folder. Return the plan's request and lines; empty without a plan."""
+    plan_file = staging / _PLAN
+    if not plan_file.exists():
+        _discard(staging)
+        return "", []
+    plan = json.loads(plan_file.read_bytes())
+    for old, new in plan["set_aside"].items():
+        if (folder / old).exists() and not (folder / new).exists():
+            (folder / new).parent.mkdir(0o700, exist_ok=True)
+            (folder / old).rename(folder / new)
+    for staged in sorted(staging.glob(f"{_NEW}/*")):
+        with suppress(FileNotFoundError):
+            (folder / staged.name).rmdir()  # This fails unless it is empty, so no data is ever replaced.
+        staged.rename(folder / staged.name)
+    for staged in sorted(staging.glob(f"{_CHANGED}/*/*")):
+        target = folder / staged.parent.name / staged.name
+        for unfinished in target.parent.glob(f"{target.name}.????????.part"):  # See ``open_output``.
+            unfinished.unlink()
+        _write(target, staged.read_bytes())
+        staged.unlink()
+    _discard(staging / _NEW)
+    _discard(staging / _CHANGED)
+    plan_file.unlink()
+    _discard(staging)
+    return plan["request"], plan["lines"]
+
+
+def _discard(folder: Path) -> None:
+    """Delete a staging folder, as far as possible. If somebody has started a node in it, that node's ``data`` stays."""
+    with suppress(OSError):
+        for each in folder.iterdir():
+            is_data = each.name == "data" and folder.name not in (_NEW, _CHANGED)  # There, it is the name of a node.
+            if each.is_symlink() or not each.is_dir():
+                each.unlink()
+            elif not is_data:
+                _discard(each)
+        folder.rmdir()
+
+
+def _write(path: Path, content: bytes) -> None:
+    with open_output(str(path)) as file:
+        file.write(content)

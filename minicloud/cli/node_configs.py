@@ -1,0 +1,153 @@
+"""The file ``node.yaml`` in a node's folder from ``cloudctl init``: how it is made, read and changed.
+
+Users add settings and comments to it. So a change replaces only the text of the settings that it is about.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+import yaml
+from attrs import frozen
+
+from minicloud.addresses import RAFT_PORT_OFFSET, Address, parse_address
+from minicloud.inputs import yaml_text
+from minicloud.inputs.text import BadInput, decode, to_utf8
+
+CONFIG_FILE = "node.yaml"
+
+_TEMPLATE = """\
+# Start this node with: twistd -n minicloud --config node.yaml
+node_id: {name}
+listen_addr: {listen}
+advertise_addr: {address}
+raft_listen_addr: {raft_listen}
+raft_addr: {raft}
+join_url: {others}
+bootstrap_expect: {node_count}
+allowed_hosts: {aliases}
+follower_writes: forward
+auth_reads: true
+
+relative_to: config   # the paths below are in the folder of this file
+data_dir: data
+auth_token_file: token
+cluster_secret_file: secret
+tls:
+  cert: https.pem
+  key: https-key.pem
+  ca: ca.pem
+  peer_cert: peer.pem
+  peer_key: peer-key.pem
+  peer_ca: ca.pem
+"""
+
+
+def raft_address(http: Address) -> Address:
+    """Return the address for the other nodes that ``init`` pairs with an HTTP address."""
+    return Address(http.host, http.port + RAFT_PORT_OFFSET)
+
+
+def url_of(address: Address) -> str:
+    """Return how ``join_url`` and the client's servers name a node."""
+    return f"https://{address}"
+
+
+def listen_address(advertised: Address) -> Address:
+    """Return where a node listens. With a name, that is everywhere: on its own machine, a name often leads to a loopback address."""
+    if advertised.is_ip or advertised.is_loopback:
+        return advertised
+    return Address("0.0.0.0", advertised.port)
+
+
+def host_names_among(aliases: Sequence[str]) -> list[str]:
+    """Return the aliases that ``allowed_hosts`` needs. A node accepts every IP address."""
+    return [each for each in dict.fromkeys(aliases) if not Address(each, 0).is_ip]
+
+
+def new_config(name: str, address: Address, others: Sequence[Address], aliases: Sequence[str]) -> bytes:
+    """Return the file of a new node. ``others`` are the addresses of the other nodes."""
+    listen = listen_address(address)
+    values = {
+        "name": name,
+        "listen": listen,
+        "address": address,
+        "raft_listen": raft_address(listen),
+        "raft": raft_address(address),
+        "others": [url_of(each) for each in others],
+        "node_count": len(others) + 1,
+        "aliases": host_names_among(aliases),
+    }
+    return _TEMPLATE.format_map({key: _as_yaml(value) for key, value in values.items()}).encode()
+
+
+@frozen
+class NodeConfig:
+    """The text of a config, and its settings as they are written. Variables such as ``${HOST}`` are not expanded."""
+
+    text: str
+    settings: Mapping[str, Any]
+
+    @classmethod
+    def parse(cls, content: bytes) -> NodeConfig:
+        """Read a file. Raises BadInput."""
+        text = decode(to_utf8(content))
+        settings, _ = yaml_text.parse(text)
+        if not isinstance(settings, dict) or not settings.get("node_id"):
+            raise BadInput("it has no node_id")
+        return cls(text, settings)
+
+    def address(self, name: str) -> Address | None:
+        """Return a setting that is an address. Return None if it is missing, invalid, or comes from a variable."""
+        with suppress(ValueError):
+            found = parse_address(str(self.settings.get(name)))
+            return Address(found.host.lower(), found.port)
+        return None
+
+    def items(self, name: str) -> list[str]:
+        """Return a setting that is a list. It may be written as one text with commas."""
+        value = self.settings.get(name) or []
+        written = value if isinstance(value, list) else str(value).split(",")
+        return [text for each in written if (text := str(each).strip())]
+
+    def number(self, name: str) -> int:
+        """Return a setting that is a whole number, or 0."""
+        with suppress(ValueError):
+            return int(str(self.settings.get(name)))
+        return 0
+
+    def changed(self, values: Mapping[str, object]) -> bytes:
+        """Return the file with these settings. Raises BadInput if its YAML is so unusual that other settings would change, too."""
+        text = self.text
+        for name, value in values.items():
+            text = _with_setting(text, name, value)
+        wanted, _ = yaml_text.parse(_as_yaml(values))
+        with suppress(BadInput):
+            if yaml_text.parse(text)[0] == {**self.settings, **wanted}:
+                return text.encode()
+        raise BadInput(f"write {', '.join(values)} as plain settings on lines of their own, without anchors")
+
+
+def _as_yaml(value: object) -> str:
+    """JSON is valid YAML, and its quotes keep a name such as ``no`` or ``007`` a text."""
+    return json.dumps(value, default=str, ensure_ascii=False)
+
+
+def _with_setting(text: str, name: str, value: object) -> str:
+    line = f"{name}: {_as_yaml(value)}"
+    _, root = yaml_text.parse(text)
+    assert root is not None, "it has settings"
+    for key, old_value in root.value:
+        if key.value == name:
+            return text[: key.start_mark.index] + line + text[max(_end_of(old_value), key.end_mark.index) :]
+    return f"{text.rstrip()}\n{line}\n"
+
+
+def _end_of(value: yaml.Node) -> int:
+    """Return where the text of a value ends. For a list with dashes, YAML's own mark is after the comments that follow it."""
+    if isinstance(value, yaml.SequenceNode) and not value.flow_style:
+        return _end_of(value.value[-1])
+    return int(value.end_mark.index)
