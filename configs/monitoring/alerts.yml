@@ -69,6 +69,17 @@ groups:
             keys, or raise max_store_bytes on every node. If it is auto, add memory or disk: the smallest voter
             decides, and memory_limit_bytes in /raft/status shows what each node has.
 
+      - alert: MinicloudHistoryCut
+        expr: max by (job) (increase(kv_history_cuts_total{job="minicloud"}[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The history was cut short within the last hour.
+          description: >-
+            Its oldest versions were dropped for lack of room, and cannot be restored. Free some space on the disks, or
+            raise the smallest max_store_bytes. The leader's log says which was short, and kv_max_history_bytes shows
+            how much history fits now.
+
       - alert: MinicloudPlacesNearlyTaken
         expr: max by (job, kind, owner) (kv_places_used_ratio{job="minicloud"}) >= 0.8
         for: 1m

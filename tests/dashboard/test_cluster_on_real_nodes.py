@@ -43,7 +43,7 @@ async def test_a_killed_follower_is_shown(browser: Browser, cluster: Cluster) ->
     leader = cluster.leader()
     victim = cluster.others(leader)[0]
     page = await open_dashboard(browser, cluster, leader)
-    gone = f"{card(victim, '.reach')}.startsWith('Down') && {BANNER} === 'Degraded · Survives no further failure'"
+    gone = f"{card(victim, '.reach')}.startsWith('Down') && {BANNER} === 'At risk · Survives no further failure'"
     await assert_shown_in_time(page, "a killed follower", gone, lambda: cluster.kill(victim))
     await page.until_text("changes", f"{victim} is not reachable")
     assert f"Down: {victim}." in await page.text("banner-text")
@@ -59,7 +59,7 @@ async def test_an_election_is_shown(browser: Browser, cluster: Cluster) -> None:
     page = await open_dashboard(browser, cluster, cluster.others(leader)[0])
     elected = (
         f"!['none', {json.dumps(leader)}].includes(document.getElementById('fact-leader').textContent)"
-        f" && document.querySelector('.badge[data-role=leader]') && {BANNER} === 'Degraded · Survives no further failure'"
+        f" && document.querySelector('.badge[data-role=leader]') && {BANNER} === 'At risk · Survives no further failure'"
     )
     await assert_shown_in_time(page, "an election", elected, lambda: cluster.kill(leader))
     chosen = await page.text("fact-leader")
@@ -111,7 +111,7 @@ async def test_a_lost_quorum_is_shown(browser: Browser, cluster: Cluster) -> Non
         assert f"{name} (HTTP 127.0.0.1:{member.http_port} · Raft 127.0.0.1:{member.raft_port})" in to_start
     await page.until_text("banner-text", "Without a leader since")
     cluster.start(first)
-    await page.until(f"{BANNER} === 'Degraded · Survives no further failure'")
+    await page.until(f"{BANNER} === 'At risk · Survives no further failure'")
 
 
 @pytest_twisted.ensureDeferred
@@ -157,7 +157,7 @@ async def test_a_removal_that_endangers_the_quorum_is_rejected(browser: Browser,
     down, needed = cluster.others(leader)
     page = await open_dashboard(browser, cluster, leader)
     cluster.kill(down)
-    await page.until(f"{BANNER} === 'Degraded · Survives no further failure'")
+    await page.until(f"{BANNER} === 'At risk · Survives no further failure'")
     await click_on_card(page, f"Remove {needed} from the cluster")
     await page.click("confirm-apply")
     await page.until("!document.getElementById('confirm-force').hidden")

@@ -69,7 +69,7 @@ async def test_the_leader_shows_the_state_of_each_node(browser: Browser, nodes: 
     assert (first["link"], second["link"]) == ("", nodes.url("node2"))
     facts = {name: await page.text(f"fact-{name}") for name in ("term", "commit", "keys", "bytes", "pending")}
     assert facts == {"term": "4", "commit": "18,432", "keys": "2", "bytes": "1.0 KiB", "pending": "5"}
-    assert await page.text("banner-title") == "Degraded · Survives no further failure"
+    assert await page.text("banner-title") == "At risk · Survives no further failure"
     assert "2 of 3 voters are up" in await page.text("banner-text")
     assert "Down: node3" in await page.text("banner-text")
     assert page.console == []

@@ -128,7 +128,7 @@ async def test_the_cluster_and_its_dialogs_are_readable(
     await open_details(page)
     await page.evaluate("document.getElementById('token-box').open = true")
     await assert_readable(
-        page, "Degraded · Survives no further failure", "node1", "1,200", "Make leader…", "Bearer token"
+        page, "At risk · Survives no further failure", "node1", "1,200", "Make leader…", "Bearer token"
     )
     degraded.down.add("node2")
     await page.until("document.getElementById('banner-title').textContent === 'Quorum lost'")

@@ -1,12 +1,13 @@
 """The verdict on a cluster, from made-up documents. tests/cluster/test_verdicts.py breaks real clusters."""
 
-import re
+import ast
 from typing import Any
 
 import pytest
 from attrs import evolve
 
-from minicloud.verdict import GUIDES, Observed, judge
+from minicloud.status import RaftStatusDocument
+from minicloud.verdict import GUIDES, Observed, ReportedStatus, judge
 from tests.support.processes import TOP
 
 GIB, DAY_S = 2**30, 86400
@@ -127,6 +128,10 @@ def test_causes_come_before_effects_and_outages_before_warnings() -> None:
         ({"problem": "Two.", "problem_code": "two_clusters"}, "two_clusters", "bad"),
         ({"problem": "No route.", "problem_code": "leader_unreachable"}, "cannot_forward", "warn"),
         ({"problem": "Something new.", "problem_code": "of_a_later_version"}, "suspended", "bad"),
+        ({"problem": "Denied.", "problem_code": "folder_unreachable"}, "folder_unreachable", "bad"),
+        ({"keeps_history": False}, "healthy", "ok"),
+        ({"history_cut_seconds_ago": 3599}, "history_cut", "warn"),
+        ({"history_cut_seconds_ago": 3600}, "healthy", "ok"),
         ({"state": "Removed"}, "not_a_member", "bad"),
     ],
 )
@@ -199,24 +204,51 @@ def test_an_election_that_does_not_end_is_a_lost_quorum() -> None:
 
 
 @pytest.mark.parametrize(
-    "value", [None, True, -1, 10**400, float("nan"), "x", [[]], {"n1": []}], ids=lambda value: type(value).__name__
+    "value",
+    [None, True, -1, 10**400, float("nan"), "x", "\ud800", [[]], {"n1": []}, {"leases": {"\ud800": 1}}],
+    ids=lambda value: type(value).__name__,
 )
 def test_a_field_of_any_type_gives_a_verdict(value: object) -> None:
-    source = (TOP / "minicloud" / "verdict.py").read_text(encoding="utf-8")
-    fields = set(re.findall(r'\.(?:text|number|entries|get)\("(\w+)"', source))
-    assert {"store_bytes", "failed_links"} < fields
+    fields = set(ReportedStatus.__struct_fields__)
+    assert fields < set(RaftStatusDocument.__struct_fields__)
     for changes in (dict.fromkeys(fields - {"node_id"}, value), *({name: value} for name in fields)):
         assert judge([node("n1", **changes), node("n2", **changes), node("n3")]).code in GUIDES
 
 
-def test_the_runbook_leads_from_each_verdict_to_its_section() -> None:
+def test_a_field_of_another_type_is_unknown_and_spoils_no_other() -> None:
+    status = node("n1", term="2", store_bytes=True, refused_ids=[1], disk_free_bytes=2**70, max_store_bytes=9).status
+    assert (status.term, status.store_bytes, status.refused_ids, status.disk_free_bytes) == (0, None, [], None)
+    assert (status.max_store_bytes, status.state) == (9, "Leader")
+
+
+def test_a_new_cluster_that_waits_for_a_node_is_called_waiting() -> None:
+    status = {"state": "Learner", "cluster_id": "", "problem": "It waits for 3 empty nodes.", "problem_code": "waiting"}
+    verdict = judge([Observed(name, "", status, responds=True) for name in ("n1", "n2")])
+    assert (verdict.title, verdict.code, verdict.level) == ("Waiting for other nodes", "suspended", "bad")
+    assert verdict.text == "n1 says: It waits for 3 empty nodes. Also affected: n2."
+
+
+def titles_and_codes() -> set[tuple[str, str]]:
+    """Return those of every finding in the source."""
+    found = set()
+    for path in (TOP / "minicloud" / "verdict").glob("*.py"):
+        for call in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+            if isinstance(call, ast.Call) and ast.unparse(call.func) == "Verdict":
+                code, _level, title = map(ast.literal_eval, call.args[:3])
+                found.add((title, code))
+    return found
+
+
+def test_the_runbook_leads_from_the_title_of_each_verdict_to_its_section() -> None:
     runbook = (TOP / "docs" / "operations.md").read_text(encoding="utf-8")
     table = runbook.partition("\n## Troubleshooting\n")[2].partition("\n## ")[0]
-    rows = [line.split("|")[1:3] for line in table.splitlines() if line.startswith("|")]
-    for code, guide in GUIDES.items():
-        (advice,) = [advice for codes, advice in rows if f"`{code}`" in codes]
-        link = guide.removeprefix("docs/").removeprefix("operations.md")
-        assert link in ("", "#troubleshooting") or f"({link})" in advice, code
+    rows = [line[2:-2].split(" | ") for line in table.splitlines() if line.count(" | ") == 2]
+    assert {code for _title, code in titles_and_codes()} == set(GUIDES)
+    for title, code in titles_and_codes():
+        (row,) = [row for row in rows if title in row[0].split("; ")]
+        link = GUIDES[code].removeprefix("docs/").removeprefix("operations.md")
+        assert row[1] == f"`{code}`", title
+        assert link in ("", "#troubleshooting") or f"({link})" in row[2], title
 
 
 def test_members_without_a_token_in_common_are_not_healthy() -> None:

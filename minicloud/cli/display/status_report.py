@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from attrs import asdict, evolve
+from attrs import asdict, evolve, frozen
 
 from minicloud import __version__
-from minicloud.cli import exits
 from minicloud.cli.display import output
-from minicloud.cli.invocation import Invocation
-from minicloud.cli.waiting import sleep, wait
 from minicloud.shipped import installed_guide
 from minicloud.text import printable, size
-from minicloud.verdict import NO_RESPONSE, STORE_WARNING_PERCENT, Observed, Verdict, different_clusters, judge
+from minicloud.verdict import (
+    NO_RESPONSE,
+    STORE_WARNING_PERCENT,
+    Observed,
+    ReportedStatus,
+    Verdict,
+    different_clusters,
+    judge,
+)
 
 if TYPE_CHECKING:
     from minicloud.client import NodeReport
@@ -25,8 +29,14 @@ _COLUMNS = ("node", "state", "term", "commit", "applied", "leader", "last contac
 _OPTIONAL_COLUMNS = ("applied", "uptime", "term", "last contact", "commit", "http")
 """Columns that a narrow terminal drops, in this order."""
 
-_Updates = Iterator[tuple[Sequence["NodeReport"], str]]
-"""The latest reports, each time with the error that has kept them from being updated, or an empty string."""
+
+@frozen
+class Update:
+    """The latest reports of a status that is being watched."""
+
+    reports: Sequence[NodeReport]
+    failure: str = ""
+    """The error that has kept them from being updated, if any."""
 
 
 def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
@@ -35,7 +45,7 @@ def write(chosen: str | None, reports: Sequence[NodeReport]) -> None:
         output.write_json(_document(reports))
     else:
         output.write_rows(chosen, _COLUMNS, *_rows(reports), _OPTIONAL_COLUMNS)
-        if line := _store_line(reports):
+        for line in filter(None, (_store_line(reports), _history_line(reports))):
             output.write_message(line)
 
 
@@ -81,8 +91,9 @@ def _sentences(verdict: Verdict) -> str:
 
 def _store_line(reports: Sequence[NodeReport]) -> str:
     """Return how full the store is, preferably as the leader sees it. Return an empty string if no member says."""
-    for node in sorted(map(_observed, reports), key=lambda node: node.text("state") != "Leader"):
-        used, limit = node.number("store_bytes"), node.number("max_store_bytes") or 0
+    for node in _leader_first(reports):
+        used = node.status.store_bytes
+        limit = node.status.max_store_bytes
         if used is None:
             continue
         if limit <= 0:
@@ -93,6 +104,30 @@ def _store_line(reports: Sequence[NodeReport]) -> str:
             f"Store: {size(used)} of {size(limit)} ({percent} %).{advice if percent >= STORE_WARNING_PERCENT else ''}"
         )
     return ""
+
+
+def _history_line(reports: Sequence[NodeReport]) -> str:
+    """Return a remark if the cluster keeps no history, or has had to cut it short. Otherwise, return an empty string."""
+    # A node that has not heard from a leader may lack the rules.
+    statuses = [node.status for node in _leader_first(reports) if node.status.leader_id and node.status.applied_index]
+    if statuses and _keeps_no_history(statuses[0]):
+        return "History: none is kept, so changes cannot be undone. To begin: cloudctl history-rule set"
+    cuts_s = [status.history_cut_seconds_ago for status in statuses if status.history_cut_seconds_ago is not None]
+    if not cuts_s:
+        return ""
+    used = size(statuses[0].history_bytes or 0)
+    limit = size(statuses[0].max_history_bytes or 0)
+    return f"History: {used} of {limit}. It was cut short {output.duration(min(cuts_s))} ago, for lack of room."
+
+
+def _keeps_no_history(status: ReportedStatus) -> bool:
+    if status.keeps_history is None:  # Such a node tells only the history's size, and a limit once it has had a rule.
+        return status.history_bytes == 0 and status.max_history_bytes is None
+    return not status.keeps_history
+
+
+def _leader_first(reports: Sequence[NodeReport]) -> list[Observed]:
+    return sorted(map(_observed, reports), key=lambda node: node.status.state != "Leader")
 
 
 def is_healthy(reports: Sequence[NodeReport]) -> bool:
@@ -106,52 +141,37 @@ def fork(reports: Sequence[NodeReport]) -> str:
     return printable(different_clusters([_observed(report) for report in reports]))
 
 
-def watch(ctl: Invocation, interval_s: float) -> int:
-    """Update the reports until the user stops the program. Return the exit status."""
-    with suppress(KeyboardInterrupt):
-        if output.list_format(ctl.options.output) == "table" and output.is_terminal():
-            _redraw(_updates(ctl, interval_s), interval_s)
-        else:
-            _append(_updates(ctl, interval_s), ctl.options.output)
-    return exits.INTERRUPTED
+def follow(chosen: str | None, updates: Iterator[Update], interval_s: float) -> None:
+    """Show each update as it comes."""
+    if output.list_format(chosen) == "table" and output.is_terminal():
+        _redraw(updates, interval_s)
+    else:
+        _append(updates, chosen)
 
 
-def _updates(ctl: Invocation, interval_s: float) -> _Updates:
-    """Poll the status. If the first request fails, raise its error. Later errors are only shown, because the cluster may recover."""
-    reports = wait(ctl.client.status())
-    from minicloud.cli.display.failures import explain  # after the client, which loads Twisted in the fastest way
-    from minicloud.client import ClientError
-
-    failure = ""
-    while True:
-        yield reports, failure
-        sleep(interval_s)
-        try:
-            reports, failure = wait(ctl.client.status()), ""
-        except ClientError as error:
-            failure = printable(explain(error).message)
-
-
-def _redraw(updates: _Updates, interval_s: float) -> None:
+def _redraw(updates: Iterator[Update], interval_s: float) -> None:
     """Replace the old reports on the terminal."""
     from minicloud.cli.display import screen
 
     with screen.live() as show:
-        for reports, failure in updates:
+        for update in updates:
+            reports = update.reports
             rows, styles = _rows(reports)
             table = screen.fitted(_COLUMNS, output.cells(rows), styles, _OPTIONAL_COLUMNS)
-            if failure:
-                show(table, f"Out of date: {failure}", output.BAD)
+            if update.failure:
+                show(table, f"Out of date: {update.failure}", output.BAD)
             else:
-                footer = f"{_store_line(reports)} Updated every {interval_s:g} s. Ctrl+C stops."
-                show(table, f"{footer.lstrip()}\n{verdict_lines(reports)}", output.NORMAL)
+                footer = f"{_store_line(reports)} Updated every {interval_s:g} s. Ctrl+C stops.".lstrip()
+                lines = filter(None, (footer, _history_line(reports), verdict_lines(reports)))
+                show(table, "\n".join(lines), output.NORMAL)
 
 
-def _append(updates: _Updates, chosen: str | None) -> None:
+def _append(updates: Iterator[Update], chosen: str | None) -> None:
     """Write the new reports below the old ones, for files and programs. In JSON, each update is one line."""
-    for number, (reports, failure) in enumerate(updates):
-        if failure:
-            output.write_message(f"cloudctl: {failure}")
+    for number, update in enumerate(updates):
+        reports = update.reports
+        if update.failure:
+            output.write_message(f"cloudctl: {update.failure}")
         elif chosen == "json":
             output.write_line(json.dumps(_document(reports)))
         else:
@@ -205,9 +225,9 @@ def _note(report: NodeReport) -> str:
 
 def _warning(node: Observed) -> str:
     """Return the node's warnings about other clusters, or about machines that use a member's id. They do not make it unhealthy."""
-    ids = ", ".join(node.texts("refused_ids"))
+    ids = ", ".join(node.status.refused_ids)
     refused = ids and f"Another machine runs as {ids}, and is refused: it is a copy, or its id was taken over. Stop it."
-    return " ".join(map(str, node.entries("other_clusters").values())) or refused
+    return " ".join(node.status.other_clusters.values()) or refused
 
 
 def _style(report: NodeReport) -> str:

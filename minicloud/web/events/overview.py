@@ -10,9 +10,9 @@ from attrs import asdict, evolve
 
 from minicloud.node.node import Node
 from minicloud.node.status import MemberStatus, failure_tolerance
-from minicloud.raft.configuration import Configuration
+from minicloud.raft.configuration import Configuration, Member
 from minicloud.status import RaftStatusDocument
-from minicloud.verdict import Observed, judge
+from minicloud.verdict import ClusterHealth, Observed, judge
 from minicloud.web.events.changes import Outages
 from minicloud.web.events.gathering import Gatherer
 from minicloud.web.events.polling import MemberPoller, PollResult
@@ -39,31 +39,28 @@ class Overview:
 
     def check(self) -> None:
         """Note which members are up. Call this often, even without clients."""
-        up = {
-            each.member.node_id: self._poller.certainly_responds(each.member) if each.healthy is None else each.healthy
-            for each in self._node.members()
-        }
+        members = self._node.members()
+        health = ClusterHealth(self._observed(members, self._node.status().document(), only_certain=True))
+        up = {each.member.node_id: health.is_up(each.member.node_id) for each in members}
         self._outages.update(up, has_leader=self._node.leader is not None)
 
     def document(self) -> dict[str, Any]:
         """Return the current overview."""
-        status, members = self._node.status(), self._node.members()
+        status = self._node.status()
+        members = self._node.members()
         own = self._own_status()
-        polled = {each.member.node_id: self._poller.result(each.member) for each in members}
-        polled[own.node_id] = PollResult(True, 0, msgspec.structs.asdict(own))
-        known = [evolve(each, healthy=_is_up(each, polled[each.member.node_id])) for each in members]
-        observed = [_observed(each, polled[each.member.node_id]) for each in members]
-        if status.configuration.get(own.node_id) is None:
-            observed.append(Observed(own.node_id, "", polled[own.node_id].status, responds=True))
+        observed = self._observed(members, own)
+        health = ClusterHealth(observed)
+        known = [evolve(each, healthy=health.is_up(each.member.node_id)) for each in members]
         return {
             "status": own,
             "members": [
-                _member(each, polled[each.member.node_id]) | self._outage(judged, own.leader_id)
+                _member(each, self._polled(each.member, own)) | self._outage(judged, own.leader_id)
                 for each, judged in zip(members, known, strict=True)
             ],
             "leader": own.leader_id,
             "failure_tolerance": failure_tolerance(known),
-            "quorum": _quorum(status.configuration, known),
+            "quorum": _quorum(status.configuration, health),
             "keys": len(self._node.store),
             "key_bytes": self._node.store.bytes_used,
             "pending_proposals": status.pending_proposals,
@@ -71,6 +68,28 @@ class Overview:
             "verdict": asdict(judge(observed)),
             "at": round(self._wall_clock(), 3),
         }
+
+    def _polled(self, member: Member, own: RaftStatusDocument) -> PollResult:
+        if member.node_id == own.node_id:
+            return PollResult(True, 0, msgspec.structs.asdict(own))
+        return self._poller.result(member)
+
+    def _observed(
+        self, members: list[MemberStatus], own: RaftStatusDocument, only_certain: bool = False
+    ) -> list[Observed]:
+        """Return what is known about each member and this node. With ``only_certain``, a single timeout counts as unknown."""
+        observed = []
+        for each in members:
+            member = each.member
+            polled = self._polled(member, own)
+            responds = None if only_certain and not polled.is_certain else polled.responds
+            document = polled.status if responds else None
+            observed.append(
+                Observed(member.node_id, member.suffrage.value, document, responds, each.healthy, each.lag_entries)
+            )
+        if all(node.node_id != own.node_id for node in observed):
+            observed.append(Observed(own.node_id, "", msgspec.structs.asdict(own), responds=True))
+        return observed
 
     def _outage(self, status: MemberStatus, leader_id: str | None) -> dict[str, Any]:
         """Return the fields that say since when a member is down. The leader may have known it for longer than this node."""
@@ -83,7 +102,7 @@ class Overview:
             outage = min(outage, reported)
         return {"down_since": outage.since, "down_since_is_exact": outage.is_exact}
 
-    def signature(self) -> Hashable:
+    def outline(self) -> Hashable:
         """Return a value for detecting important changes, such as a new leader. When it changes, clients get a new overview at once."""
         status = self._node.status()
         up = tuple((each.healthy, self._poller.result(each.member).responds) for each in self._node.members())
@@ -102,28 +121,6 @@ def _member(status: MemberStatus, polled: PollResult) -> dict[str, Any]:
     }
 
 
-def _observed(status: MemberStatus, polled: PollResult) -> Observed:
-    member = status.member
-    document = polled.status if polled.responds else None
-    return Observed(
-        member.node_id, member.suffrage.value, document, polled.responds, status.healthy, status.lag_entries
-    )
-
-
-def _is_up(status: MemberStatus, polled: PollResult) -> bool | None:
-    """Return whether a member is up; None if unknown.
-
-    "Up" means in contact with the leader, because only such members count towards a quorum.
-    If this node does not know whether the member is in contact, use the result of the HTTP poll.
-    """
-    return polled.responds if status.healthy is None else status.healthy
-
-
-def _quorum(configuration: Configuration, members: list[MemberStatus]) -> dict[str, int]:
+def _quorum(configuration: Configuration, health: ClusterHealth) -> dict[str, int]:
     """Return the number of voters, the size of a quorum, and how many voters are known to be up."""
-    voters = configuration.voters
-    return {
-        "voters": len(voters),
-        "needed": configuration.quorum,
-        "up": sum(each.healthy is True and each.member.node_id in voters for each in members),
-    }
+    return {"voters": len(configuration.voters), "needed": configuration.quorum, "up": health.count_voters(is_up=True)}

@@ -155,6 +155,18 @@ tests:
           - {labels: 'ALERTS{alertname="MinicloudStoreNearlyFull", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
       - {expr: 'ALERTS', eval_time: 11m, exp_samples: []}
 
+  - name: the history is cut short once
+    interval: 1m
+    input_series:
+      - {series: 'kv_history_cuts_total{job="minicloud", instance="node1:9001"}', values: '0x4 1x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudHistoryCut", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 70m, exp_samples: []}
+
   - name: an application leaks leases, and they are revoked
     interval: 1m
     input_series:

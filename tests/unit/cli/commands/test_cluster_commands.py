@@ -119,6 +119,32 @@ def test_status_ends_with_the_verdict_and_the_next_step(network: Network, cloudc
     assert (found["code"], found["also"][0]["code"], done.err) == ("suspended", "certificate_expires", "")
 
 
+NO_HISTORY = "History: none is kept, so changes cannot be undone. To begin: cloudctl history-rule set"
+
+
+@pytest.mark.parametrize(
+    ("fields", "remarks"),
+    [
+        ({"keeps_history": True, "history_bytes": 0}, []),
+        ({"keeps_history": False}, [NO_HISTORY]),
+        ({"history_bytes": 0, "max_history_bytes": None}, [NO_HISTORY]),
+        ({"history_bytes": 0, "max_history_bytes": 1024}, []),
+        (
+            {"history_bytes": 1024, "max_history_bytes": 2048, "history_cut_seconds_ago": 7260},
+            ["History: 1.0 KiB of 2.0 KiB. It was cut short 2h 1m ago, for lack of room."],
+        ),
+    ],
+)
+def test_status_tells_of_a_missing_or_shortened_history_without_calling_it_a_fault(
+    network: Network, cloudctl: Cloudctl, fields: dict[str, object], remarks: list[str]
+) -> None:
+    network.serve(SERVER, members(member("node1", SERVER)), document(STATUS | {"failed_links": {}} | fields))
+    done = cloudctl("status", "--check")
+    *lines, verdict = done.err.splitlines()
+    assert (done.status, lines) == (0, remarks)
+    assert verdict.startswith("Verdict: Healthy.")
+
+
 def test_status_gives_a_verdict_if_no_server_responds(cloudctl: Cloudctl) -> None:
     done = cloudctl("status")
     error, _hint, verdict, step = done.err.splitlines()

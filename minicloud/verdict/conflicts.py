@@ -1,0 +1,151 @@
+"""Findings about nodes that cannot work with the others: they have another cluster, secret, certificate or data folder."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from minicloud.verdict.findings import Verdict, names, names_by, quote
+from minicloud.verdict.health import ClusterHealth
+from minicloud.verdict.observed import Observed, with_problem
+
+_KNOWN_PROBLEMS = (
+    "data_lost",
+    "folder_unreachable",
+    "two_clusters",
+    "waiting",
+    "copy",
+    "displaced",
+    "wrong_token",
+    "cannot_join",
+    "disk_full",
+    "leader_unreachable",
+)
+"""The values of ``problem_code`` that have a finding of their own."""
+
+
+def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """Yield the findings of this module."""
+    yield from _clusters(cluster.nodes)
+    yield from _secrets(cluster)
+    yield from _tls(cluster.nodes)
+    yield from _lost_folders(cluster.nodes)
+    yield from _wrong_folders(cluster)
+    yield from _other_problems(cluster.nodes)
+    yield from _outsiders(cluster.nodes)
+
+
+def different_clusters(nodes: Sequence[Observed]) -> str:
+    """Return a message if the nodes are in different clusters, otherwise an empty string."""
+    clusters = names_by(nodes, lambda node: node.cluster_id or node.status.cluster_id)
+    listed = "; ".join(f"{members} in {cluster_id}" for cluster_id, members in clusters.items())
+    return f"The nodes are in different clusters: {listed}." if len(clusters) > 1 else ""
+
+
+def _clusters(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    step = "Decide which cluster to keep, and stop the nodes of the other one. Delete no data folder before that."
+    if suspended := with_problem(nodes, "two_clusters"):
+        yield Verdict("two_clusters", "bad", "Two clusters", quote(suspended), step)
+    elif text := different_clusters(nodes):
+        yield Verdict("two_clusters", "bad", "Two clusters", text, step)
+    elif warnings := {rival: text for node in nodes for rival, text in node.status.other_clusters.items()}:
+        yield Verdict("two_clusters", "warn", "Two clusters", " ".join(warnings.values()), step)
+
+
+def _secrets(cluster: ClusterHealth) -> Iterator[Verdict]:
+    nodes = cluster.nodes
+    leader_id = "" if cluster.leader is None else cluster.leader.node_id
+    links = {frozenset((node.node_id, peer)) for node in nodes for peer in node.status.other_token_ids}
+    if blamed := _blame(links, "auth_token", leader_id):
+        step = f"Give {', '.join(blamed)} the auth_token of the others."
+        text = " ".join([*blamed.values(), "A client's token works on only some nodes."])
+        yield Verdict("other_token", "warn", "Different tokens", text, step)
+    links = {frozenset((node.node_id, peer)) for node in nodes for peer in node.status.failed_peers("wrong_secret")}
+    if blamed := _blame(links, "secret", leader_id):
+        step = f"Give {', '.join(blamed)} the cluster_secret of the others, or their auth_token if they have no cluster_secret."
+        yield Verdict("wrong_secret", "bad", "Wrong secret", " ".join(blamed.values()), step)
+    if refused := with_problem(nodes, "wrong_token"):
+        step = f"Give {names(refused)} the auth_token of the cluster, and its cluster_secret if it has one."
+        yield Verdict("wrong_secret", "bad", "Wrong secret", quote(refused), step)
+
+
+def _blame(links: set[frozenset[str]], what: str, leader_id: str) -> dict[str, str]:
+    """Return the nodes to blame for these failed links, each with a sentence.
+
+    Both ends of a link report a wrong secret. So the node with the most such links is blamed, and rather not the leader.
+    """
+    blamed = {}
+    while links:
+        failures = Counter(end for link in links for end in link)
+        suspects = sorted(failures.keys() - {leader_id}) or [leader_id]
+        odd = max(suspects, key=failures.__getitem__)
+        others = sorted(end for link in links if odd in link for end in link - {odd})
+        blamed[odd] = f"{odd} has no {what} in common with {', '.join(others)}."
+        links = {link for link in links if odd not in link}
+    return blamed
+
+
+def _tls(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    links = {
+        tuple(sorted((node.node_id, peer)))
+        for node in nodes
+        for peer in node.status.failed_peers("tls", "wrong_certificate")
+    }
+    if links:
+        text = " ".join(f"TLS fails between {one} and {other}." for one, other in sorted(links))
+        step = "Their logs say why, after 'no link with'. Correct tls.peer_cert, peer_key or peer_ca."
+        yield Verdict("wrong_certificate", "bad", "Wrong certificate", text, step)
+
+
+def _lost_folders(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    if lost := with_problem(nodes, "data_lost"):
+        step = f"Stop no node before you have run cloudctl backup --stale FILE. Then restart {names(lost)}."
+        yield Verdict("data_lost", "bad", "Data lost", quote(lost), step)
+    if paused := with_problem(nodes, "folder_unreachable"):
+        step = (
+            "Check the owner and the mode of the data folder and of the folders above it, and that its disk responds."
+        )
+        yield Verdict("folder_unreachable", "bad", "Data folder unreachable", quote(paused), step)
+
+
+def _wrong_folders(cluster: ClusterHealth) -> Iterator[Verdict]:
+    nodes = cluster.nodes
+    # A node with an outdated configuration also complains of a member that was rebuilt. That member is up.
+    complaints = {peer for node in nodes for peer in node.status.failed_peers("wrong_instance")}
+    if wrong := sorted(peer for peer in complaints if not cluster.is_up(peer)):
+        text = f"The data folder of {', '.join(wrong)} is not the one that joined the cluster."
+        step = "Set data_dir to the original folder. If that is lost, start the node with an empty folder and with join_url."
+        yield Verdict("wrong_data_folder", "bad", "Wrong data folder", text, step)
+    elif copies := with_problem(nodes, "copy"):
+        step = "If the node also runs on another machine, stop the one that says this. An old copy rebuilds itself if it has a join_url."
+        yield Verdict("wrong_data_folder", "bad", "Wrong data folder", quote(copies), step)
+    elif displaced := with_problem(nodes, "displaced"):
+        step = "Stop the machine that says this. To use it again, give it another node_id and an empty data folder."
+        yield Verdict("wrong_data_folder", "bad", "Wrong data folder", quote(displaced), step)
+    elif ids := sorted({each for node in nodes for each in node.status.refused_ids}):
+        text = f"Another machine tries to use the id {', '.join(ids)}, and is refused."
+        step = "Stop it, or give it another node_id and an empty data folder."
+        yield Verdict("wrong_data_folder", "warn", "Wrong data folder", text, step)
+
+
+def _outsiders(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    """Yield findings about nodes that have not found their cluster yet, or cannot reach its leader."""
+    if waiting := with_problem(nodes, "waiting"):
+        step = "Start the nodes that the message asks for. The cluster then forms by itself."
+        yield Verdict("suspended", "bad", "Waiting for other nodes", quote(waiting), step)
+    if kept_out := with_problem(nodes, "cannot_join"):
+        yield Verdict("no_cluster", "bad", "Cannot join", quote(kept_out), "Correct that; the node keeps trying.")
+    if cut_off := with_problem(nodes, "leader_unreachable"):
+        step = "Set the leader's advertise_addr to an address that the other nodes can reach."
+        yield Verdict("cannot_forward", "warn", "Cannot forward writes", quote(cut_off), step)
+
+
+def _other_problems(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    """Yield the problems that no other finding covers, including those of older and newer versions."""
+    others = [node for node in nodes if node.status.problem_code not in _KNOWN_PROBLEMS]
+    if removed := [node for node in others if node.status.state == "Removed"]:
+        text = quote(removed) if removed[0].status.problem else f"The cluster has removed {names(removed)}."
+        yield Verdict("not_a_member", "bad", "Not a member", text, "Stop the node, or add it with cloudctl join.")
+    if refusing := [node for node in others if node.status.problem and node.status.state != "Removed"]:
+        step = f"Do what the message says. Until that is solved, {names(refusing)} can serve only reads with ?stale."
+        yield Verdict("suspended", "bad", "Suspended", quote(refusing), step)

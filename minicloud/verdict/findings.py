@@ -1,0 +1,102 @@
+"""A finding, the codes of all findings, and the phrases that their texts share.
+
+Every title is listed beside its code under "Troubleshooting" in docs/operations.md, so that a reader of ``status`` can look it up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Literal, TypeAlias, get_args
+
+from attrs import frozen
+
+from minicloud.verdict.observed import Observed
+
+Level: TypeAlias = Literal["bad", "warn", "unknown", "ok"]
+"""The worst comes first."""
+
+GUIDES = {
+    "no_response": "docs/operations.md#after-a-crash",
+    "data_lost": "docs/operations.md#when-a-data-folder-is-deleted",
+    "folder_unreachable": "docs/operations.md#when-a-data-folder-cannot-be-reached",
+    "two_clusters": "docs/operations.md#two-clusters",
+    "wrong_secret": "docs/operations.md#change-the-token-or-the-secret",
+    "wrong_certificate": "docs/security.md#tls",
+    "wrong_data_folder": "docs/operations.md#copied-machines",
+    "not_a_member": "docs/operations.md#add-a-node",
+    "disk_full": "docs/operations.md#when-a-disk-is-full",
+    "suspended": "docs/operations.md#troubleshooting",
+    "no_cluster": "docs/operations.md#troubleshooting",
+    "no_quorum": "docs/operations.md#lose-a-majority",
+    "no_leader": "docs/operations.md#try-a-fail-over",
+    "at_risk": "docs/operations.md#after-a-crash",
+    "degraded": "docs/operations.md#after-a-crash",
+    "broken_link": "docs/operations.md#when-a-link-is-broken",
+    "other_token": "docs/operations.md#change-the-token-or-the-secret",
+    "cannot_forward": "docs/operations.md#troubleshooting",
+    "crowded": "docs/operations.md#when-leases-or-waiters-pile-up",
+    "store_full": "docs/operations.md#when-the-store-is-full",
+    "history_cut": "docs/operations.md#when-the-history-is-cut-short",
+    "lagging": "docs/operations.md#when-a-node-lags",
+    "refused_file": "docs/security.md#secrets-in-files",
+    "certificate_expires": "docs/operations.md#change-the-ca",
+    "mixed_versions": "docs/upgrading.md#one-node-at-a-time",
+    "unknown": "docs/operations.md#verdicts",
+    "healthy": "",
+}
+"""The codes of all verdicts, each with its section of the guides. Within a level, this is their order: a cause before its effects."""
+
+
+@frozen
+class Verdict:
+    """One finding, and what to do about it. The texts quote the nodes, so they are not safe for a terminal or as HTML."""
+
+    code: str
+    level: Level
+    title: str
+    text: str
+    next_step: str
+    survives: str = ""
+    """How many failures the cluster survives, in words, if that is the point."""
+    guide: str = ""
+    down: tuple[str, ...] = ()
+    """The members that take no part in the cluster. Like ``also``, this is set only on the most urgent finding."""
+    also: tuple[Verdict, ...] = ()
+    """The other findings, the most urgent first."""
+
+
+NO_RESPONSE = Verdict(
+    "no_response",
+    "bad",
+    "No response",
+    "No server has sent its status, so the state of the cluster is unknown.",
+    "Name all nodes in --server, and check that they run. Start a stopped node with the same config and data folder.",
+    guide=GUIDES["no_response"],
+)
+"""The verdict if there is nothing to judge."""
+
+
+def urgency_of(finding: Verdict) -> tuple[int, int]:
+    """Return a key that sorts the most urgent finding first."""
+    return get_args(Level).index(finding.level), list(GUIDES).index(finding.code)
+
+
+def names(nodes: Iterable[Observed]) -> str:
+    """Return the ids of these nodes for a sentence; empty if there are none."""
+    return ", ".join(node.node_id for node in nodes)
+
+
+def quote(nodes: Sequence[Observed]) -> str:
+    """Return the problem of the first of these nodes, in its own words."""
+    first, *others = nodes
+    also = f" Also affected: {names(others)}." if others else ""
+    return f"{first.node_id} says: {first.status.problem.removesuffix('.')}.{also}"
+
+
+def names_by(nodes: Iterable[Observed], value_of: Callable[[Observed], str | None]) -> dict[str, str]:
+    """Return the names of the nodes that have each value. Nodes with an empty value are left out."""
+    groups: dict[str, list[Observed]] = {}
+    for node in nodes:
+        if value := value_of(node):
+            groups.setdefault(value, []).append(node)
+    return {value: names(group) for value, group in groups.items()}

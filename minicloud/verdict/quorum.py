@@ -1,0 +1,134 @@
+"""Findings about the quorum: can the cluster write, how many failures does it survive, and how sure is that?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import combinations
+
+from minicloud.verdict.findings import Verdict, names
+from minicloud.verdict.health import ClusterHealth, had_leader_lately, has_just_started
+from minicloud.verdict.observed import with_problem
+
+LAG_WARNING_ENTRIES = 5000
+"""A node lags if it is further behind than this. The alert MinicloudReplicaLagging uses the same number."""
+
+
+def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """Yield at least one finding. It is ``healthy`` if all is well with the quorum."""
+    yield _quorum(cluster)
+    yield from _broken_links(cluster)
+    yield from _lag(cluster)
+    yield from _unknown(cluster)
+
+
+def _quorum(cluster: ClusterHealth) -> Verdict:
+    if not cluster.voters:
+        step = (
+            "Start the nodes in its join_url. If they run, read its log and the leader's: they say why it is not added."
+        )
+        return Verdict("no_cluster", "unknown", "No cluster yet", "The node waits to be added to a cluster.", step)
+    if len(cluster.voters) - cluster.count_voters(is_up=False) < cluster.quorum:
+        return _without_majority(cluster)
+    if cluster.leader is None:
+        return _without_leader(cluster)
+    return _with_leader(cluster)
+
+
+def _without_majority(cluster: ClusterHealth) -> Verdict:
+    verb = "is" if cluster.quorum == 1 else "are"
+    text = f"{_voters_up(cluster)}, but {cluster.quorum} {verb} needed. Keys can only be read with ?stale."
+    if not with_problem(cluster.members, "data_lost"):
+        text += " No acknowledged write is lost."
+    step = (
+        f"{_bring_back(cluster)} If they run, check the network: they may have a quorum of their own. "
+        "Use cloudctl recover only if a majority is gone for good: it can lose writes."
+    )
+    return Verdict("no_quorum", "bad", "Quorum lost", text, step)
+
+
+def _without_leader(cluster: ClusterHealth) -> Verdict:
+    if cluster.count_voters(is_up=True) < cluster.quorum:
+        text = "Writes wait until a majority of the voters elects a leader."
+        return Verdict("no_leader", "bad", "No leader", text, "Check that the voters run.")
+    if any(had_leader_lately(node) or has_just_started(node) for node in cluster.voters):
+        text = f"{_voters_up(cluster)}, which is enough. Writes wait until they elect a leader."
+        return Verdict("no_leader", "warn", "Electing a leader", text, "Wait a few seconds.")
+    step = "Check that they reach each other at their raft_addr. Their logs say why a link fails."
+    return Verdict("no_quorum", "bad", "Quorum lost", f"{_voters_up(cluster)}, but they elect no leader.", step)
+
+
+def _with_leader(cluster: ClusterHealth) -> Verdict:
+    voters = len(cluster.voters)
+    lost = cluster.count_voters(is_up=False)
+    spare = voters - lost - cluster.quorum
+    if cluster.count_voters(is_up=None):
+        survives = ""
+        text = f"At least {_voters_up(cluster)}."
+    else:
+        survives = f"Survives {spare or 'no'} {'further ' if lost else ''}failure{'s' if spare > 1 else ''}"
+        text = "There is one voter." if voters == 1 else f"{_voters_up(cluster)}."
+    if cluster.down:
+        text += f" Down: {names(cluster.down)}."
+        if lost and not spare:
+            return Verdict("at_risk", "warn", "At risk", text, _bring_back(cluster), survives)
+        return Verdict("degraded", "warn", "Degraded", text, _bring_back(cluster), survives)
+    if voters == 2:
+        return Verdict("at_risk", "warn", "At risk", text, "Add a third voter: two voters need each other.", survives)
+    if voters == 1:
+        text += " Three voters survive one failure."
+    return Verdict("healthy", "ok", "Healthy", text, "", survives)
+
+
+def _voters_up(cluster: ClusterHealth) -> str:
+    count = cluster.count_voters(is_up=True)
+    return f"{count} of {len(cluster.voters)} voters {'is' if count == 1 else 'are'} up"
+
+
+def _bring_back(cluster: ClusterHealth) -> str:
+    steps = []
+    if silent := names(node for node in cluster.down if not node.responds):
+        steps.append(f"Start {silent} again, with the same config and data folder.")
+    if running := names(node for node in cluster.down if node.responds):
+        steps.append(f"Read the log of {running}: the process runs, but takes no part in the cluster.")
+    return " ".join(steps)
+
+
+def _broken_links(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """Followers need each other only for an election, so nothing else shows that their link is broken."""
+    settled = [node for node in cluster.voters if cluster.is_up(node.node_id) and not has_just_started(node)]
+    texts = [
+        f"{one.node_id} and {other.node_id} cannot reach each other."
+        for one, other in combinations(settled, 2)
+        if other.node_id in one.status.unlinked_ids and one.node_id in other.status.unlinked_ids
+    ]
+    if cluster.leader is not None and texts:
+        text = " ".join([*texts, "If the leader fails, the election may fail."])
+        step = "Let every node reach the raft_addr of every other: check the firewalls. The nodes' logs say why a link fails."
+        yield Verdict("broken_link", "warn", "Broken link", text, step)
+
+
+def _lag(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """The documents are from different moments, so indexes of different nodes are not compared."""
+    reported = {} if cluster.leader is None else cluster.leader.status.lag_entries
+    texts = []
+    for node in cluster.members:
+        behind = reported.get(node.node_id, node.lag_entries) or 0
+        if node.status.commit_index is not None and node.status.applied_index is not None:
+            behind += node.status.commit_index - node.status.applied_index
+        if cluster.is_up(node.node_id) and behind > LAG_WARNING_ENTRIES:
+            texts.append(f"{node.node_id} is {behind:,} entries behind.")
+    if texts:
+        step = "Wait, and restart no other node. If the number does not fall, check the node's disk and network."
+        yield Verdict("lagging", "warn", "A node lags", " ".join(texts), step)
+
+
+def _unknown(cluster: ClusterHealth) -> Iterator[Verdict]:
+    maybe_up = [node for node in cluster.members if cluster.is_up(node.node_id) is not False]
+    if silent := names(node for node in maybe_up if not node.status.state):
+        step = "Check that each advertise_addr can be reached, or name all nodes in cloudctl's --server."
+        if all(node.responds is None for node in maybe_up if not node.has_status):
+            step = ""  # A page that has just opened is still waiting for the first responses.
+        yield Verdict("unknown", "unknown", "Partly unknown", f"There is no status of {silent}.", step)
+    if old := names(node for node in cluster.members if node.status.state and node.status.failed_links is None):
+        text = f"The version of {old} does not report secrets, space and certificates."
+        yield Verdict("unknown", "unknown", "Partly unknown", text, "Upgrade, one node at a time.")

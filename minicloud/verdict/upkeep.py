@@ -1,0 +1,138 @@
+"""Findings about what runs out or grows old: disks, the store, the history, leases, certificates and versions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from minicloud.limits import CERTIFICATE_WARNING_S
+from minicloud.status import PlacesDocument
+from minicloud.text import size
+from minicloud.verdict.findings import Verdict, names_by, quote
+from minicloud.verdict.health import ClusterHealth
+from minicloud.verdict.observed import Observed, ReportedStatus, with_problem
+
+STORE_WARNING_PERCENT = 80
+"""From this share of ``max_store_bytes`` on, a store is nearly full. The alert MinicloudStoreNearlyFull uses the same number."""
+
+DISK_WARNING_PERCENT = 10
+DISK_ENOUGH_BYTES = 2 * 2**30
+"""A disk is nearly full below that share of free space, unless it has room for this much, and for its data folder twice over."""
+
+HISTORY_CUT_WARNING_S = 3600
+"""How long the verdict warns after the history was cut short. The alert MinicloudHistoryCut uses the same time."""
+
+_DAY_S = 24 * 60 * 60
+
+
+def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
+    """Yield the findings of this module."""
+    yield from _disks(cluster.members)
+    yield from _store(cluster)
+    yield from _history(cluster.members)
+    yield from _crowding(cluster)
+    yield from _files(cluster.members)
+    yield from _certificates(cluster.members)
+    yield from _versions(cluster.members)
+
+
+def _disks(members: Sequence[Observed]) -> Iterator[Verdict]:
+    step = "Free some space on that disk, or enlarge it. Do not delete the node's log or snapshots."
+    if full := with_problem(members, "disk_full"):
+        yield Verdict("disk_full", "bad", "Disk full", quote(full), step)
+    texts = [
+        f"The disk of {node.node_id} has {size(node.status.disk_free_bytes or 0)} of {size(node.status.disk_total_bytes or 0)} free."
+        for node in members
+        if node not in full and _is_disk_nearly_full(node.status)
+    ]
+    if texts:
+        yield Verdict("disk_full", "warn", "Disk nearly full", " ".join(texts), step)
+
+
+def _is_disk_nearly_full(status: ReportedStatus) -> bool:
+    free_bytes = status.disk_free_bytes
+    if free_bytes is None or status.disk_total_bytes is None:
+        return False
+    if free_bytes < 2 * (status.store_bytes or 0):
+        return True  # The next snapshot will soon not fit, and writes will be rejected.
+    is_enough = free_bytes >= max(DISK_ENOUGH_BYTES, 2 * status.data_dir_bytes)
+    return not is_enough and 100 * free_bytes < DISK_WARNING_PERCENT * status.disk_total_bytes
+
+
+def _store(cluster: ClusterHealth) -> Iterator[Verdict]:
+    leader = cluster.leader
+    for node in [leader] if leader is not None and leader.has_status else cluster.members:
+        used_bytes = node.status.store_bytes or 0
+        limit_bytes = node.status.max_store_bytes
+        if limit_bytes > 0 and 100 * used_bytes >= STORE_WARNING_PERCENT * limit_bytes:
+            text = f"The store uses {size(used_bytes)} of {size(limit_bytes)}. Writes that do not fit are rejected."
+            yield Verdict("store_full", "warn", "Store nearly full", text, "Delete keys, or raise max_store_bytes.")
+            return
+
+
+def _history(members: Sequence[Observed]) -> Iterator[Verdict]:
+    ages_s = [node.status.history_cut_seconds_ago for node in members]
+    if any(age_s is not None and age_s < HISTORY_CUT_WARNING_S for age_s in ages_s):
+        text = "Within the last hour, the oldest versions were dropped for lack of room. They cannot be restored."
+        step = "Free some space on the disks, or raise the smallest max_store_bytes. The leader's log says which was short."
+        yield Verdict("history_cut", "warn", "History cut short", text, step)
+
+
+def _crowding(cluster: ClusterHealth) -> Iterator[Verdict]:
+    leader_first = sorted(cluster.members, key=lambda node: node is not cluster.leader)
+    capacities = next((node.status.places for node in leader_first if node.status.places), {})
+    stop = "Stop the application if it leaks them."
+    if (leases := capacities.get("leases")) is not None and leases.owner_used:
+        revoke = f" Then end them: cloudctl lease revoke --owner {leases.owner}" if leases.owner else ""
+        yield Verdict("crowded", "warn", "Too many leases", _crowding_text(leases, "leases"), stop + revoke)
+    if (waiters := capacities.get("lock_waiters")) is not None and waiters.owner_used:
+        text = _crowding_text(waiters, "waiters for locks")
+        yield Verdict("crowded", "warn", "Too many waiters for locks", text, stop)
+
+
+def _crowding_text(capacity: PlacesDocument, what: str) -> str:
+    who_has = f"The token {capacity.owner} has" if capacity.owner else "Clients without an application's token have"
+    return f"There are {capacity.used:,} {what}, and there is room for {capacity.limit:,}. {who_has} {capacity.owner_used:,}."
+
+
+def _files(members: Sequence[Observed]) -> Iterator[Verdict]:
+    texts = [
+        f"{node.node_id} cannot use its new {', '.join(node.status.refused_files)}."
+        for node in members
+        if node.status.refused_files
+    ]
+    if texts:
+        step = (
+            "Correct the file before the node restarts. Its log says what is wrong; meanwhile it uses the old content."
+        )
+        yield Verdict("refused_file", "warn", "A file was refused", " ".join(texts), step)
+
+
+def _certificates(members: Sequence[Observed]) -> Iterator[Verdict]:
+    soon: dict[str, int] = {}
+    for node in members:
+        left_s = node.status.certificate_expires_in_seconds
+        is_due = (node.status.certificate_renew_in_seconds or 0) <= 0
+        if is_due and left_s is not None and left_s < CERTIFICATE_WARNING_S:
+            soon[node.node_id] = left_s
+    text = " ".join(f"A certificate of {name} {_expiry(left_s)}." for name, left_s in soon.items())
+    step = "Replace the certificate and its key. The node reloads them; its log names the file."
+    if any(left_s <= 0 for left_s in soon.values()):
+        yield Verdict("certificate_expires", "bad", "A certificate has expired", text, step)
+    elif soon:
+        yield Verdict("certificate_expires", "warn", "A certificate expires", text, step)
+
+
+def _expiry(left_s: int) -> str:
+    if left_s <= 0:
+        return "has expired"
+    days = left_s // _DAY_S
+    return f"expires in {days} days" if days > 1 else "expires within two days"
+
+
+def _versions(members: Sequence[Observed]) -> Iterator[Verdict]:
+    versions = names_by(members, lambda node: node.status.version)
+    if len(versions) > 1:
+        listed = "; ".join(f"{version} on {nodes}" for version, nodes in versions.items())
+        text = f"The members run {listed}. New features wait for the last one."
+        step = "Take a backup: the last node's upgrade cannot be undone. Then finish the upgrade, one node at a time."
+        yield Verdict("mixed_versions", "warn", "Mixed versions", text, step)
