@@ -18,6 +18,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Generic, TypeAlias, TypeVar
 
+from msgspec import Struct
+
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
 
@@ -34,6 +36,15 @@ def _untrack(block: dict[str, R]) -> None:
     """Hide a block from the garbage collector. That is safe, because strings and records are never part of a cycle."""
     if gc.is_tracked(block):
         ctypes.pythonapi.PyObject_GC_UnTrack(ctypes.py_object(block))
+
+
+class _Location(Struct, frozen=True, gc=False, order=True):
+    """Where a key is, or would be."""
+
+    block: int
+    """The position of its block."""
+    offset: int
+    """Its position among the sorted keys of that block."""
 
 
 class OrderedRecords(Generic[R]):
@@ -102,18 +113,30 @@ class OrderedRecords(Generic[R]):
 
     def items(self, keys: KeyRange) -> Iterator[tuple[str, R]]:
         """Iterate over a range in key order. No key may be added or removed before the iteration ends."""
-        position, offset = self._place(keys.first, after=not keys.includes_first)
-        last, end = self._end(keys)
-        while position <= last:
+        first = self._locate(keys.first, after=not keys.includes_first)
+        end = self._end(keys)
+        for position in range(first.block, end.block + 1):
             block = self._blocks[position]
-            for key in self._order(position)[offset : end if position == last else None]:
+            for key in self._keys_between(position, first, end):
                 yield key, block[key]
-            position, offset = position + 1, 0
+
+    def blocks(self, keys: KeyRange) -> Iterator[dict[str, R]]:
+        """Iterate over a range a block at a time, for reading only. The blocks are in order, but the keys within a block are not."""
+        first = self._locate(keys.first, after=not keys.includes_first)
+        end = self._end(keys)
+        for position in range(first.block, end.block + 1):
+            block = self._blocks[position]
+            if position in (first.block, end.block):
+                block = {key: block[key] for key in self._keys_between(position, first, end)}
+            yield block
 
     def count_in(self, keys: KeyRange) -> int:
         """Return the number of keys in a range. The cost is per block, not per key."""
-        first, end = self._place(keys.first, after=not keys.includes_first), self._end(keys)
-        return sum(map(len, self._blocks[first[0] : end[0]])) + end[1] - first[1] if first < end else 0
+        first = self._locate(keys.first, after=not keys.includes_first)
+        end = self._end(keys)
+        if first >= end:
+            return 0
+        return sum(map(len, self._blocks[first.block : end.block])) - first.offset + end.offset
 
     def freeze(self) -> list[dict[str, R]]:
         """Return all blocks in key order, for reading only. The returned blocks never change: a later write copies its block first."""
@@ -153,17 +176,29 @@ class OrderedRecords(Generic[R]):
             order = self._orders[position] = tuple(sorted(self._blocks[position]))
         return order
 
-    def _place(self, key: str, *, after: bool = False) -> tuple[int, int]:
-        """Return the position of a key's block, and the key's offset in it. With ``after``, the offset is just past the key."""
+    def _locate(self, key: str, *, after: bool = False) -> _Location:
+        """Return the location of a key. With ``after``, return the one just behind it."""
         position = bisect_right(self._first_keys, key) - 1
-        return position, (bisect_right if after else bisect_left)(self._order(position), key)
+        order = self._order(position)
+        return _Location(position, bisect_right(order, key) if after else bisect_left(order, key))
 
-    def _end(self, keys: KeyRange) -> tuple[int, int]:
-        return (len(self._blocks) - 1, len(self._blocks[-1])) if keys.end is None else self._place(keys.end)
+    def _end(self, keys: KeyRange) -> _Location:
+        """Return the location just behind a range."""
+        end = keys.end
+        if end is None:
+            return _Location(len(self._blocks) - 1, len(self._blocks[-1]))
+        return self._locate(end)
+
+    def _keys_between(self, position: int, first: _Location, end: _Location) -> tuple[str, ...]:
+        """Return the sorted keys of a block, as far as they are between two locations."""
+        start = first.offset if position == first.block else 0
+        stop = end.offset if position == end.block else None
+        return self._order(position)[start:stop]
 
     def _split(self, position: int) -> None:
         """Replace a block that is too large with half-full ones."""
-        block, order = self._blocks[position], self._order(position)
+        block = self._blocks[position]
+        order = self._order(position)
         half = (MAX_BLOCK_KEYS + 1) // 2
         parts = [order[start : start + half] for start in range(0, len(order), half)]
         self._replace(position, position + 1, [{key: block[key] for key in part} for part in parts])

@@ -9,6 +9,7 @@ from typing import Literal, TypeAlias
 
 from msgspec import Struct
 
+from minicloud.kv.commands import UndoProgress
 from minicloud.kv.records import NO_EXTRAS, ExtraRecord, Record, RecordExtras, with_extras
 
 
@@ -159,7 +160,7 @@ class RewriteDone(_Outcome, frozen=True, tag="rewrite"):
     """Number of keys that it has created."""
     changed: int
     deleted: int
-    memo: tuple[int, int, int] | None = None
+    memo: UndoProgress | None = None
     """See Rewrite."""
 
 

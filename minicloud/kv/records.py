@@ -17,7 +17,7 @@ class Author(Struct, gc=False, array_like=True, omit_defaults=True):
     name: str | None
     """See ``Attribution.by``."""
     keys: int = 1
-    """How many permanent keys the log entry has changed. Without it, nobody could tell whether the past still has all of them."""
+    """How many permanent keys the log entry has changed. Without it, nobody could tell whether the history still has all of them."""
 
     def __hash__(self) -> int:
         """Keep records hashable, although ``keys`` is known only after they are written."""
@@ -47,7 +47,7 @@ class Record(Struct, frozen=True, gc=False, omit_defaults=True, forbid_unknown_f
     time_ms: int = 0
     """The leader's Unix time at ``revision``; 0 if it is unknown."""
     author: Author | None = None
-    """None if it is unknown. A store that has never kept a past records neither this nor the time."""
+    """None if it is unknown. A store that has never kept a history records neither this nor the time."""
 
 
 Hold: TypeAlias = Literal["", "release", "delete"]
@@ -111,9 +111,17 @@ def fence_of(record: Record | None) -> int | None:
 
 def with_extras(record: Record, extras: RecordExtras) -> Record:
     """Return the record with these extras instead of its own."""
-    fields = record.value, record.revision, record.create_revision, record.version, record.ttl_ms, record.ttl_revision
-    stamp = record.time_ms, record.author
-    return Record(*fields, *stamp) if extras == NO_EXTRAS else ExtraRecord(*fields, *stamp, extras)
+    fields = (
+        record.value,
+        record.revision,
+        record.create_revision,
+        record.version,
+        record.ttl_ms,
+        record.ttl_revision,
+        record.time_ms,
+        record.author,
+    )
+    return Record(*fields) if extras == NO_EXTRAS else ExtraRecord(*fields, extras)
 
 
 ChangeKind: TypeAlias = Literal["put", "delete", "expire"]

@@ -1,54 +1,87 @@
-"""The conditions of a Rewrite."""
+"""The conditions of a Rewrite: each edited key is as its edit expects, and no permanent key under the guarded prefix has changed."""
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from itertools import islice
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from minicloud.kv.commands import MAX_DELETED_KEYS, Guard, Rewrite
+from minicloud.kv.commands import MAX_DELETED_KEYS, Edit, Guard, Rewrite
 from minicloud.kv.outcomes import Conflict, TooMany
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Record, extras_of, is_permanent
+from minicloud.kv.records import ExtraRecord, Record, extras_of, is_permanent
 
 if TYPE_CHECKING:
     from minicloud.kv.store import Store
 
 MAX_GUARDED_KEYS = 100_000
-"""Limit on the keys under the prefix of a Guard. Reading their revisions takes as long as deleting MAX_DELETED_KEYS."""
+"""Limit on the keys under the prefix of a Guard. Checking that many takes about 10 ms."""
+
+_revision_of = attrgetter("revision")
+_ttl_of = attrgetter("ttl_ms")
 
 
 def conflict_of(store: Store, command: Rewrite) -> Conflict | TooMany | None:
     """Return why a Rewrite must not be carried out, or None."""
     for edit in command.edits:
-        if (conflict := obstacle(store, edit.key, store.get(edit.key), edit.revision)) is not None:
+        if (conflict := _edit_conflict(store, edit)) is not None:
             return conflict
-    return None if command.guard is None else _breach(store, command.guard)
+    return None if command.guard is None else _guard_conflict(store, command.guard)
 
 
-def obstacle(store: Store, key: str, record: Record | None, revision: int) -> Conflict | None:
-    """Return why a key with this record must not be edited, or None. For ``revision``, see Edit."""
+def holder_conflict(store: Store, key: str, record: Record | None) -> Conflict | None:
+    """Return a Conflict if a key with this record expires, or is a lock that is held or waited for. No edit may touch such a key."""
     if record is None:
-        if store.leases.is_delayed(key) or store.queues.first(key) is not None:
-            return Conflict(key, "held", None)
-        return Conflict(key, "changed", None) if revision else None
-    if not is_permanent(record):
-        extras = extras_of(record)
-        return Conflict(key, "held" if extras.ticket or extras.hold else "expires", record.revision)
-    return None if record.revision == revision else Conflict(key, "changed", record.revision)
+        is_awaited = store.leases.is_delayed(key) or store.queues.first(key) is not None
+        return Conflict(key, "held", None) if is_awaited else None
+    if is_permanent(record):
+        return None
+    extras = extras_of(record)
+    return Conflict(key, "held" if extras.ticket or extras.hold else "expires", record.revision)
 
 
-def _breach(store: Store, guard: Guard) -> Conflict | TooMany | None:
-    """A key that was written has a newer revision. If none has, fewer keys mean that one was deleted. Neither needs the past."""
-    keys, count = KeyRange(guard.prefix), 0
+def _edit_conflict(store: Store, edit: Edit) -> Conflict | None:
+    record = store.get(edit.key)
+    if (conflict := holder_conflict(store, edit.key, record)) is not None:
+        return conflict
+    if record is None:
+        return Conflict(edit.key, "changed", None) if edit.revision else None
+    return None if record.revision == edit.revision else Conflict(edit.key, "changed", record.revision)
+
+
+def _guard_conflict(store: Store, guard: Guard) -> Conflict | TooMany | None:
+    """A key that was written has a newer revision. If none has, fewer keys mean that one was deleted. Neither needs the history.
+
+    The keys are checked a block at a time, unsorted and by built-in functions, because the node can do nothing else meanwhile.
+    """
+    keys = KeyRange(guard.prefix)
     if store.count(keys) > MAX_GUARDED_KEYS:
         return TooMany("keys under the prefix", MAX_GUARDED_KEYS)
-    for key, record in store.items(keys):
-        if is_permanent(record):
-            if record.revision > guard.revision:
-                return Conflict(key, "changed", record.revision)
-            count += 1
-    if count == guard.keys:
+    is_restored_since = store.restored_at > guard.revision  # Restored records have the revision 0 in their blocks.
+    permanent_count = 0
+    for block in store.blocks(keys):
+        permanent = _only_permanent(block.values())
+        permanent_count += len(permanent)
+        if is_restored_since or max(map(_revision_of, permanent), default=0) > guard.revision:
+            for key in sorted(block):
+                record = store.get(key)
+                if record is not None and is_permanent(record) and record.revision > guard.revision:
+                    return Conflict(key, "changed", record.revision)
+    if permanent_count == guard.keys:
         return None
-    trails = islice(store.history.trails.by_key.items(keys), MAX_DELETED_KEYS)
-    gone = next((key for key, trail in trails if trail.versions[-1].revision > guard.revision), guard.prefix)
-    return Conflict(gone, "changed", None)
+    return Conflict(_deleted_key(store, guard), "changed", None)
+
+
+def _only_permanent(records: Collection[Record]) -> Collection[Record]:
+    if any(map(_ttl_of, records)) or ExtraRecord in map(type, records):
+        return list(filter(is_permanent, records))
+    return records
+
+
+def _deleted_key(store: Store, guard: Guard) -> str:
+    """Return a key that was deleted after a guard's revision. Return its prefix if a short look at the history finds none."""
+    for key, history in islice(store.history.items(KeyRange(guard.prefix)), MAX_DELETED_KEYS):
+        if history.versions[-1].revision > guard.revision:
+            return key
+    return guard.prefix

@@ -19,7 +19,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from minicloud.kv.history.key_histories import TRAIL_OVERHEAD_BYTES
+from minicloud.kv.history.key_histories import KEY_HISTORY_OVERHEAD_BYTES
 from minicloud.kv.store import Store
 from minicloud.storage.storage import Storage
 from minicloud.wire.limits import base64_bytes
@@ -41,7 +41,7 @@ def snapshot_bytes_of(store: Store) -> int:
     """Return about how large a snapshot of the store would be."""
     count = len(store) + len(store.outcomes)
     size = store.bytes_used + store.outcomes.result_bytes
-    size += store.history.bytes_used - TRAIL_OVERHEAD_BYTES * store.history.trails.by_key.count
+    size += store.history.bytes_used - KEY_HISTORY_OVERHEAD_BYTES * store.history.key_count
     if store.staged is not None:
         count += store.staged.records.count
         size += store.staged.bytes_used

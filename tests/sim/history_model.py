@@ -1,19 +1,25 @@
-"""A second implementation of the past, and the comparison of a store with it.
+"""A second implementation of the history, and the comparison of a store with it.
 
 The model never drops a version. Next to all of them, it has those that the rules promise. A store works in steps, so it may have more
 than these for a while. Whatever it answers must be true, and it must answer whatever is promised.
+
+From format 7 on, a key that has had more versions than its rule keeps is promised none of its earlier repeats. In return, repeats do not
+count against the rule, so it is promised the same different values as if they had never been written.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import pairwise
+from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from attrs import frozen
 from msgspec.structs import replace
 
-from minicloud.kv.commands import Forget, HistoryCommand, RemoveRule, SetRule, Stamped
+from minicloud.kv.commands import REPEATS_FORMAT, Forget, HistoryCommand, RemoveRule, SetRule, Stamped
+from minicloud.kv.history import listing, undo
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.history.reads import NotKept
 from minicloud.kv.history.recording import MAX_HISTORY_BYTES
@@ -22,7 +28,9 @@ from minicloud.kv.outcomes import Conflict, HistoryDone, Outcome
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Author, Record, extras_of
 from minicloud.kv.store import Store
+from tests.sim.undo_model import check_some_undo
 from tests.sim.violation import Violation
+from tests.support.stores import finish
 
 if TYPE_CHECKING:
     from tests.sim.model import Model
@@ -34,13 +42,13 @@ Versions = dict[str, tuple[Version, ...]]
 
 
 def is_kept(record: Record | None) -> bool:
-    """Return whether the past covers a record."""
+    """Return whether the history covers a record."""
     return record is not None and record.ttl_ms == 0 == extras_of(record).lease
 
 
 @frozen
-class PastState:
-    """The past after one entry."""
+class HistoryState:
+    """The history after one entry."""
 
     rules: dict[str, RetentionRule]
     versions: Versions
@@ -51,6 +59,7 @@ class PastState:
     complete_since: int
     """From this revision on, nothing may be unknown."""
     forgettings: tuple[Forgetting, ...]
+    drops_repeats: bool = False
 
     def rule_of(self, key: str) -> RetentionRule:
         """Return the rule with the longest prefix."""
@@ -62,18 +71,29 @@ class PastState:
         return max([0, *(each.revision for each in self.forgettings if covers(each, key))])
 
 
+def repeats_in(versions: tuple[Version, ...]) -> set[int]:
+    """Return the revisions of the versions that have the same value and flags as the one before."""
+    return {
+        version.revision
+        for before, version in pairwise(versions)
+        if version.value is not None and (version.value, version.flags) == (before.value, before.flags)
+    }
+
+
 def covers(forget: Forget | Forgetting, key: str) -> bool:
     """Return whether a Forget concerns a key."""
     return key[: len(forget.name) if forget.is_prefix else None] == forget.name
 
 
-class PastModel:
-    """The past after each entry."""
+class HistoryModel:
+    """The history after each entry."""
 
     def __init__(self) -> None:
-        self.states = [PastState({}, {}, {}, 0, 0, ())]
+        self.states = [HistoryState({}, {}, {}, 0, 0, ())]
         self.is_on = False
-        self.time_ms, self.author = 0, None
+        self.format = 0
+        self.time_ms = 0
+        self.author: Author | None = None
         """For the records of the current entry."""
         self.rules: dict[str, RetentionRule] = {}
         self._stamp = Stamped(None, 0)
@@ -86,9 +106,9 @@ class PastModel:
         self._promised: Versions = {}
         self._begins = self._complete_since = 0
         self._forgettings: tuple[Forgetting, ...] = ()
-        self._is_tidied = False
+        self._is_compacted = False
 
-    def found(self) -> None:
+    def enable(self) -> None:
         """Begin as a new cluster."""
         self.is_on, self.rules = True, {"": RetentionRule("", 10, 30 * 86_400_000)}
 
@@ -96,7 +116,9 @@ class PastModel:
         """Call this before the entry's command is applied."""
         self._unread.append(revision)
         if stamped is not None:
-            self._stamp, self._limit_bytes = stamped, stamped.limit_bytes or self._limit_bytes
+            self._stamp = stamped
+            self._limit_bytes = stamped.limit_bytes or self._limit_bytes
+            self.format = max(self.format, stamped.format)
             if stamped.elapsed_ms and self.is_on:
                 self._clock_ms += stamped.elapsed_ms
                 self._written_ms |= dict.fromkeys(self._unread, self._clock_ms)
@@ -106,7 +128,7 @@ class PastModel:
 
     def apply(self, revision: int, command: HistoryCommand) -> bool:
         """Apply a command, and return ``HistoryDone.changed``."""
-        self._is_tidied, before = True, self.rules
+        self._is_compacted, before = True, self.rules
         match command:
             case SetRule(prefix, versions, age_ms):
                 self.is_on, self.rules = True, before | {prefix: RetentionRule(prefix, versions, age_ms)}
@@ -131,27 +153,59 @@ class PastModel:
         if was_on and changes:
             self.author.keys = len(changes)
         for key, _old, new in changes:
+            note = stamp.note if was_on else ""
+            if was_on and is_kept(new):
+                new.author.keys = len(changes)
+                note = note if new.author.name == stamp.by else ""
             kind = "delete" if new is None else "expiring"
             gone = Version(revision, self.time_ms, None, 0, 0, stamp.by, len(changes), stamp.note, 0, kind)
-            version = _version(new, stamp.note if was_on else "") if is_kept(new) else gone
+            version = _version(new, note) if is_kept(new) else gone
             self._versions[key] = (*self._versions.get(key, ()), version)
             self._promised[key] = (*self._promised.get(key, ()), version)
         if not was_on:
             self._complete_since = revision
-        state = PastState(self.rules, {}, {}, 0, 0, ())
+        state = HistoryState(self.rules, {}, {}, 0, 0, ())
         for key, versions in self._promised.items():
             rule = state.rule_of(key)
             if not rule.versions or not was_on or self._limit_bytes < AMPLE_BYTES:
                 self._promise(key, [replace(each, note="") for each in versions[-1:] if each.value is not None], True)
             else:
-                # The store may still have had versions that were no longer promised, and drop them now.
-                is_full = len(self._versions[key]) > len(versions) > rule.versions
-                self._promise(key, versions[-1 - rule.versions :], is_full)
-                if self._is_tidied:
+                self._limit_versions(key, rule)
+                if self._is_compacted:
                     self._age(key, rule)
-        self._is_tidied = False
-        found = dict(self._versions), dict(self._promised), self._begins, self._complete_since, self._forgettings
-        self.states.append(PastState(self.rules, *found))
+        self._is_compacted = False
+        self.states.append(
+            HistoryState(
+                self.rules,
+                dict(self._versions),
+                dict(self._promised),
+                self._begins,
+                self._complete_since,
+                self._forgettings,
+                drops_repeats=self.format >= REPEATS_FORMAT,
+            )
+        )
+
+    def author_of_released(self, held: Record) -> Author | None:
+        """Return the author of a key that outlasts its session."""
+        if self.author is None or self.format < REPEATS_FORMAT:
+            return self.author
+        return Author(held.author and held.author.name)
+
+    def _limit_versions(self, key: str, rule: RetentionRule) -> None:
+        true = self._versions[key]
+        versions = self._promised[key]
+        most = rule.versions + 1
+        if len(true) <= most or not versions:
+            return
+        if self.format >= REPEATS_FORMAT:
+            repeats = repeats_in(true)
+            versions = (*(each for each in versions[:-1] if each.revision not in repeats), versions[-1])
+            if versions[-1].revision in repeats:
+                most += 1
+        # The store may still have had versions that were no longer promised, and drop them now.
+        is_full = true[0].revision < versions[0].revision and len(versions) > rule.versions
+        self._promise(key, versions[-most:], is_full)
 
     def is_old(self, version: Version, rule: RetentionRule) -> bool:
         """Return whether the log says that a version has reached the age of a rule."""
@@ -160,15 +214,16 @@ class PastModel:
 
     def _age(self, key: str, rule: RetentionRule) -> None:
         versions = self._promised[key]
-        if old := [each for each in versions if self.is_old(each, rule)]:
-            rest = versions[len(old) - 1 :]
-            self._promise(key, rest[1:] if rest == versions[-1:] and rest[0].value is None else rest)
+        if versions and (old := [each for each in self._versions[key] if self.is_old(each, rule)]):
+            rest = [each for each in versions if each.revision >= old[-1].revision]
+            is_deleted_long_ago = rest[-1].revision == old[-1].revision and rest[-1].value is None
+            self._promise(key, () if is_deleted_long_ago else rest)
             self._complete_since = max(self._complete_since, old[-1].revision)
 
     def _promise(self, key: str, versions: Iterable[Version], is_lost: bool = False) -> None:
         before, versions = self._promised[key], tuple(versions)
         self._promised[key] = versions
-        if before and (is_lost or len(versions) < len(before)):
+        if before and (is_lost or not versions or versions[0].revision > before[0].revision):
             self._complete_since = max(self._complete_since, (versions or before[-1:])[0].revision)
 
 
@@ -192,15 +247,6 @@ def agrees(found: Outcome | None, expected: Outcome | None) -> bool:
     return found == expected
 
 
-def finish(search: history_reads.Search[Any]) -> Any:
-    """Run a search to its end, and return its result."""
-    while True:
-        try:
-            next(search)
-        except StopIteration as end:
-            return end.value
-
-
 def listing_at(
     store: Store, prefix: str, revision: int, limit: int = 3
 ) -> dict[str, tuple[Version | None, Record | None]]:
@@ -213,22 +259,24 @@ def listing_at(
             return found
 
 
-def check_past(store: Store, model: Model, random: Random) -> None:
-    """Raise Violation unless the past of a store agrees with the model. ``random`` draws the questions."""
+def check_history(store: Store, model: Model, random: Random) -> None:
+    """Raise Violation unless the history of a store agrees with the model. ``random`` draws the questions."""
     state = model.history.states[store.applied_index]
     _expect("rules", store.history.rules, [state.rules[prefix] for prefix in sorted(state.rules)])
     _expect("who forgot what", tuple(store.history.forgettings), state.forgettings)
-    keys = sorted({*state.versions, *(key for key, _trail in store.history.trails.by_key.items(KeyRange()))})
+    keys = sorted({*state.versions, *(key for key, _history in store.history.items(KeyRange()))})
     kept = {key: history_reads.versions_of(store, key)[::-1] for key in keys}
     for key, versions in kept.items():
-        _check_versions(key, versions, state, is_settled=not store.history.sweeps)
+        _check_versions(key, versions, state, is_settled=not store.history.purges)
     index = max(0, store.applied_index - int(random.expovariate(random.choice((0.3, 0.03)))))
     name = random.choice([*keys, "never written"])
     prefix = name[: random.randint(0, len(name))]
-    _check_state(store, model, index, name, prefix)
+    _check_state(store, model, kept, index, name, prefix)
     _check_changes(store, kept, prefix, model.revisions[index])
+    _check_gaps(store, state, kept, prefix, model.revisions[index])
     _check_revision(store, state, kept, model.revisions[index])
     _check_time(store, model, random.choice(((name, False), (prefix, True))), random)
+    check_some_undo(store, model, name, prefix, index)
 
 
 def _expect(what: str, found: object, expected: object, invariant: str = "the past is true") -> None:
@@ -236,16 +284,17 @@ def _expect(what: str, found: object, expected: object, invariant: str = "the pa
         raise Violation(invariant, f"{what}: {found}, not {expected}")
 
 
-def _check_versions(key: str, found: list[Version], state: PastState, is_settled: bool) -> None:
+def _check_versions(key: str, found: list[Version], state: HistoryState, is_settled: bool) -> None:
     true = state.versions.get(key, ())
-    true = true[len(true) - len(found) :]
-    _expect(
-        f"versions of {key}",
-        found,
-        [one if one.note == other.note else replace(one, note="") for one, other in zip(true, found, strict=False)],
-    )
+    revisions = {each.revision for each in found}
+    may_be_missing = repeats_in(true[:-1]) - revisions if state.drops_repeats else set()
+    first = min(revisions, default=inf)
+    expected = [each for each in true if each.revision >= first and each.revision not in may_be_missing]
+    with_note = {each.revision for each in found if each.note}
+    expected = [each if each.revision in with_note else replace(each, note="") for each in expected]
+    _expect(f"versions of {key}", found, expected)
     promised = state.promised.get(key, ())
-    if len(found) < len(promised) or any(each.note and each not in found for each in promised):
+    if any(each.revision not in revisions or (each.note and each.revision not in with_note) for each in promised):
         raise Violation("the past keeps its promise", f"{key} has {found}, not {promised}")
     if not is_settled:
         return
@@ -253,7 +302,10 @@ def _check_versions(key: str, found: list[Version], state: PastState, is_settled
     if len(forgotten) > 1 or any(each.note for each in forgotten):
         raise Violation("forgotten versions are gone", f"{key} has {forgotten}")
     rule = state.rule_of(key)
-    if len(found) > rule.versions + 1 or (not rule.versions and any(each.note or each.value is None for each in found)):
+    has_extra = state.drops_repeats and rule.versions > 0 and repeats_in(tuple(found)) == {max(revisions, default=0)}
+    if len(found) > rule.versions + 1 + has_extra or (
+        not rule.versions and any(each.note or each.value is None for each in found)
+    ):
         raise Violation("the past is bounded", f"{key} has {found} under {rule}")
 
 
@@ -268,11 +320,28 @@ def _value(found: Record | Version | None) -> object:
     )
 
 
-def _check_state(store: Store, model: Model, index: int, key: str, prefix: str) -> None:
+def _content(record: Record) -> object:
+    return record.value, extras_of(record).flags
+
+
+def _as_shown(record: Record | None, kept: list[Version]) -> object:
+    """Like :func:`_value`. But a repeat that was dropped is shown as the version that it repeated."""
+    if is_kept(record):
+        earlier = [each for each in kept if each.revision <= record.revision]
+        if earlier and earlier[-1].value is not None and _content(earlier[-1].record) == _content(record):
+            return _value(earlier[-1])
+    return _value(record)
+
+
+def _check_state(store: Store, model: Model, kept: dict[str, list[Version]], index: int, key: str, prefix: str) -> None:
     state, revision, then = model.history.states[store.applied_index], model.revisions[index], model.states[index]
     promised = state.promised.get(key)
     try:
-        _expect(f"{key} at {revision}", _value(history_reads.key_at(store, key, revision)), _value(then.get(key)))
+        _expect(
+            f"{key} at {revision}",
+            _value(history_reads.key_at(store, key, revision)),
+            _as_shown(then.get(key), kept.get(key, [])),
+        )
         _expect("a read before a restore", revision < state.begins, False)
     except NotKept:
         if revision >= state.complete_since or (promised and promised[0].revision <= revision):
@@ -283,7 +352,11 @@ def _check_state(store: Store, model: Model, index: int, key: str, prefix: str) 
     )
     try:
         found = [(name, _value(old), new) for name, (old, new) in listing_at(store, prefix, revision).items()]
-        _expect(f"{prefix!r} at {revision}", found, [(name, _value(then.get(name)), now.get(name)) for name in names])
+        _expect(
+            f"{prefix!r} at {revision}",
+            found,
+            [(name, _as_shown(then.get(name), kept.get(name, [])), now.get(name)) for name in names],
+        )
         _expect("a listing before a restore", revision < state.begins, False)
     except NotKept:
         if revision >= state.complete_since:
@@ -295,22 +368,33 @@ def _check_changes(store: Store, kept: dict[str, list[Version]], prefix: str, si
     found: list[tuple[str, Version]] = []
     while len(found) < 9:
         before = (found[-1][1].revision, found[-1][0]) if found else None
-        if not (page := finish(history_reads.changes(store, prefix, 3, since, before))):
+        if not (page := finish(listing.changes(store, prefix, 3, since, before))):
             break
         found += page
     _expect(f"changes of {prefix!r}", found, sorted(expected, key=lambda item: -item[1].revision)[: max(9, len(found))])
 
 
-def _check_revision(store: Store, state: PastState, kept: dict[str, list[Version]], revision: int) -> None:
+def _check_gaps(store: Store, state: HistoryState, kept: dict[str, list[Version]], prefix: str, since: int) -> None:
+    """Each key that has lost a version after a revision is named, unless the history says that it is incomplete there."""
+    named = {gap.key for gap in finish(listing.gaps(store, prefix, True, since, 0, len(kept))).first}
+    is_complete = history_reads.complete_since(store, prefix, is_prefix=True).revision <= since
+    for key in (key for key in kept if key.startswith(prefix)):
+        true = state.versions.get(key, ())
+        lost = {each.revision for each in true} - {each.revision for each in kept[key]}
+        if is_complete and max(lost, default=0) > since:
+            _expect(f"whether {key} has lost versions since {since}", key in named, True)
+        if not lost and since >= state.complete_since:
+            _expect(f"whether {key} has lost versions", key in named, False)
+
+
+def _check_revision(store: Store, state: HistoryState, kept: dict[str, list[Version]], revision: int) -> None:
     true = sorted(
         key for key, versions in state.versions.items() if any(each.revision == revision for each in versions)
     )
-    left = [(key, each) for key in kept for each in kept[key] if each.revision == revision and each.keys]
-    try:
-        found = finish(history_reads.changed_by(store, revision))
-    except NotKept:
-        found = []
-    _expect(f"changes of {revision}", found, left if len(left) == len(true) else [])
+    left = [key for key in kept for each in kept[key] if each.revision == revision and each.keys]
+    found = finish(undo.keys_of_revisions(store, [revision]))
+    _expect(f"keys of {revision}", found.keys, left)
+    _expect(f"whether {revision} is whole", not found.unknown_revisions, bool(true) and left == true)
 
 
 def _check_time(store: Store, model: Model, keys: tuple[str, bool], random: Random) -> None:
@@ -324,7 +408,7 @@ def _check_time(store: Store, model: Model, keys: tuple[str, bool], random: Rand
     time_ms = random.choice(times)[1]
     true = max(revision for revision, each in times if each <= time_ms)
     then, (name, is_prefix) = model.states[model.index_of(true)], keys
-    expected = {key: _value(record) for key, record in then.items() if covers(Forget(*keys), key) and is_kept(record)}
+    expected = {key: _content(record) for key, record in then.items() if covers(Forget(*keys), key) and is_kept(record)}
     try:
         revision = finish(history_reads.revision_at(store, name, is_prefix, time_ms))
         old = (
@@ -334,4 +418,4 @@ def _check_time(store: Store, model: Model, keys: tuple[str, bool], random: Rand
         )
     except NotKept:
         return
-    _expect(f"{keys} at {time_ms} ms", {key: _value(each) for key, each in old.items() if each}, expected)
+    _expect(f"{keys} at {time_ms} ms", {key: _content(each.record) for key, each in old.items() if each}, expected)

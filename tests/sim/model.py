@@ -75,7 +75,7 @@ from minicloud.kv.outcomes import (
 from minicloud.kv.records import NO_EXTRAS, Change, ChangeKind, Record, RecordExtras, extras_of, with_extras
 from minicloud.kv.store import Store
 from minicloud.kv.tokens import Token
-from tests.sim.history_model import PastModel, is_kept
+from tests.sim.history_model import HistoryModel, is_kept
 
 INT64 = range(-(2**63), 2**63)
 
@@ -107,7 +107,7 @@ class Model:
         self.tokens: dict[str, Token] = {}
         self.others: list[object] = [self._others()]
         """The leases, delays, waiters and tokens after each entry, by index, as :func:`others_of` returns them."""
-        self.history = PastModel()
+        self.history = HistoryModel()
         self._records: dict[str, Record] = {}
         self._written: dict[str, None] = {}
         """The keys that the current entry has written so far, in order."""
@@ -140,7 +140,7 @@ class Model:
         """Apply the next entry. ``command`` is None for an entry without a command."""
         self.revisions.append(self.revisions[-1] + 1)
         if is_founding:
-            self.history.found()
+            self.history.enable()
         stamped, command = (command, command.command) if isinstance(command, Stamped) else (None, command)
         self._knows_series |= stamped is not None
         self.history.begin_entry(self.revisions[-1], stamped)
@@ -162,10 +162,11 @@ class Model:
         kind: ChangeKind = "put" if new is not None else "expire" if expires else "delete"
         return Change(revision, number, key, kind, new, None if old is None else old.revision)
 
-    def _set(self, key: str, record: Record | None) -> None:
+    def _set(self, key: str, record: Record | None, is_released: bool = False) -> None:
         """Replace the record of a key. None removes the key."""
         if record is not None:
-            self._records[key] = replace(record, time_ms=self.history.time_ms, author=self.history.author)
+            author = self.history.author_of_released(record) if is_released else self.history.author
+            self._records[key] = replace(record, time_ms=self.history.time_ms, author=author)
         elif self._records.pop(key, None) is None:
             return
         self._written[key] = None
@@ -272,7 +273,8 @@ class Model:
                 self._set(edit.key, None)
             else:
                 self._put(revision, edit.key, edit.value, 0, RecordExtras(flags=edit.flags))
-        return RewriteDone(revision, *map(kinds.count, ((False, True), (True, True), (True, False))))
+        added, changed, deleted = map(kinds.count, ((False, True), (True, True), (True, False)))
+        return RewriteDone(revision, added, changed, deleted, command.memo)
 
     def _conflict(self, command: Rewrite) -> Conflict | None:
         """The guard is judged by the keys as they really were, not by the number that the command names."""
@@ -436,9 +438,11 @@ class Model:
         self._delayed = {key: ended for key, ended in self._delayed.items() if ended != lease_id}
         for key in keys:
             old = self._records[key]
-            released = replace(old, revision=revision, version=old.version + 1)
-            stays = lease.session is not None and lease.session.releases
-            self._set(key, with_extras(released, replace(extras_of(old), lease=0, hold="")) if stays else None)
+            if lease.session is not None and lease.session.releases:
+                released = replace(old, revision=revision, version=old.version + 1)
+                self._set(key, with_extras(released, replace(extras_of(old), lease=0, hold="")), is_released=True)
+            else:
+                self._set(key, None)
         if keys and lease.session is not None and lease.session.delay_ms:
             self.leases[lease_id] = replace(lease, ttl_ms=lease.session.delay_ms, ttl_revision=revision, has_ended=True)
             self._delayed |= dict.fromkeys(keys, lease_id)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from minicloud.kv.commands import Command, Stamped
+from minicloud.kv.history.reads import Search, T
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
 from minicloud.raft.entries import Entry
@@ -28,16 +29,26 @@ def state_of(store: Store) -> object:
         (*store.outcomes,),
         (*others,),
         keys_of_leases,
-        past_of(store),
+        history_of(store),
     )
 
 
-def past_of(store: Store) -> object:
-    """Return the whole past of a store, with the order in which it will be dropped."""
-    frozen, trails = store.history.freeze(), store.history.trails
-    groups = [(name, each.bytes_used, *each.queue.items(KeyRange())) for name, each in trails.groups.by_name.items()]
-    kept = [(key, replace(trail, group=trail.group.name)) for key, trail in trails.by_key.items(KeyRange())]
-    return frozen and frozen.head, trails.bytes_used, *groups, *kept
+def history_of(store: Store) -> object:
+    """Return the whole history of a store, with the order in which it will be dropped."""
+    history = store.history
+    frozen = history.freeze()
+    groups = [(name, each.bytes_used, *each.queue.items(KeyRange())) for name, each in history.groups.by_name.items()]
+    kept = [(key, replace(each, group=each.group.name)) for key, each in history.items(KeyRange())]
+    return frozen and frozen.head, history.bytes_used, *groups, *kept
+
+
+def finish(search: Search[T]) -> T:
+    """Run a search of the history to its end, and return its result."""
+    while True:
+        try:
+            next(search)
+        except StopIteration as end:
+            return end.value
 
 
 def command_of(entry: Entry) -> Command | None:

@@ -1,10 +1,16 @@
-"""The clock by which versions age. It is the sum of the monotonic time that the leaders have logged, so it never runs ahead."""
+"""The clock by which versions age. It is the sum of the monotonic time that the leaders have logged, so it never runs ahead.
+
+For example, the entries 7 and 12 each log that 1,000 ms have passed. The marks are then (0 ms, 0), (1,000 ms, 7) and (2,000 ms, 12).
+Revision 7 is certainly 1,000 ms old. Revision 8 may be almost as old, but the clock only knows that it was written before the last mark.
+"""
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable
-from operator import itemgetter
+from operator import attrgetter
+
+from minicloud.kv.history.versions import AgeMark
 
 MAX_MARKS = 8192
 """With this many marks, the clock thins them out. After a hundred years, that still leaves fewer."""
@@ -16,22 +22,28 @@ PRECISION = 128
 class AgeClock:
     """Tells which revisions have reached an age."""
 
-    def __init__(self, marks: Iterable[tuple[int, int]] = ()) -> None:
-        self.marks = list(marks) or [(0, 0)]
-        """Pairs ``(ms, revision)``: that revision was written no later than at ``ms``. The last one has the present time."""
+    def __init__(self, marks: Iterable[AgeMark] = ()) -> None:
+        self.marks = list(marks) or [AgeMark(clock_ms=0, revision=0)]
+        """The oldest first. The last one has the present time."""
 
     def advance(self, revision: int, elapsed_ms: int) -> None:
         """Let time pass up to the log entry with that revision."""
-        now_ms = self.marks[-1][0] + elapsed_ms
+        now_ms = self.marks[-1].clock_ms + elapsed_ms
         if len(self.marks) >= MAX_MARKS:
-            kept = self.marks[-1:]
-            for mark in reversed(self.marks[:-1]):
-                if (kept[-1][0] - mark[0]) * PRECISION >= now_ms - mark[0]:
-                    kept.append(mark)
-            self.marks = kept[::-1]
-        self.marks.append((now_ms, revision))
+            self._thin_out(now_ms)
+        self.marks.append(AgeMark(now_ms, revision))
+
+    def _thin_out(self, now_ms: int) -> None:
+        newest_first = [self.marks[-1]]
+        for mark in reversed(self.marks[:-1]):
+            distance_ms = newest_first[-1].clock_ms - mark.clock_ms
+            age_ms = now_ms - mark.clock_ms
+            if distance_ms * PRECISION >= age_ms:
+                newest_first.append(mark)
+        self.marks = newest_first[::-1]
 
     def aged(self, age_ms: int) -> int:
         """Return the newest revision that is certainly that old; 0 if there is none."""
-        position = bisect_right(self.marks, self.marks[-1][0] - age_ms, key=itemgetter(0))
-        return self.marks[position - 1][1] if position else 0
+        then_ms = self.marks[-1].clock_ms - age_ms
+        position = bisect_right(self.marks, then_ms, key=attrgetter("clock_ms"))
+        return self.marks[position - 1].revision if position else 0

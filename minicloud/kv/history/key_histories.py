@@ -1,14 +1,42 @@
-"""The versions of each key, with their size, and the order in which they are dropped."""
+"""The versions of each key, their size, and the order in which they are dropped.
+
+A *key history* is the newest versions of one key. For example, a rule keeps two earlier versions, and a key is changed like this::
+
+    revision  command     versions afterwards         is_whole  a read at revision 4 finds
+    3         put "a"     (no key history)                      "a", in the key's record
+    5         put "b"     3:"a"  5:"b"                True      "a"
+    6         delete      3:"a"  5:"b"  6:deleted     True      "a"
+    9         put "c"     5:"b"  6:deleted  9:"c"     False     nothing: it is not kept
+
+Up to revision 6, a read at revision 2 finds that the key was absent, because the history *is whole*. Afterwards, that is unknown.
+
+These invariants hold:
+
+1. The last version is the key's present state. If it has a value, the key's record has the same one.
+2. No value is missing between two versions. Only the oldest version is ever dropped, or a repeat (:mod:`minicloud.kv.history.repeats`).
+3. A key has a key history only if that tells more than its record does.
+4. If a key loses its history and then looks as if it had never existed before, its group's ``since`` moves up to that revision. So
+   "there was no such key" is never said wrongly.
+5. Each key history is once in the queue of its group, and its ``size_bytes`` is counted in that group and in the total.
+
+The *queue* orders the key histories of a group by their *due revision*: the one that replaced their oldest version. After revision 9 above,
+that is 6. When revision 6 reaches the rule's age, or when the group must shrink and no other key is due earlier, "b" is dropped.
+
+Most writes leave a key where it is in the queue, because moving it costs more than the write. So ``queued_at`` may be earlier than the
+due revision, but never later. A key that reaches the head of the queue too early loses nothing, and is put where it belongs.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
+from typing import NamedTuple
 
 from msgspec import Struct
 
 from minicloud.kv.history.groups import RetentionGroup, RetentionGroups
-from minicloud.kv.history.versions import RevisionTime, Version
+from minicloud.kv.history.repeats import Repeats, drop_repeats, repeats_of, with_a_kept_repeat
+from minicloud.kv.history.versions import DroppedRepeats, RevisionTime, Version
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
@@ -16,128 +44,259 @@ from minicloud.kv.records import Record
 VERSION_OVERHEAD_BYTES = 200
 """Memory that a version needs besides its value and its note, in bytes."""
 
-TRAIL_OVERHEAD_BYTES = 320
-"""Memory that a trail needs besides its versions and two copies of its key, in bytes."""
+KEY_HISTORY_OVERHEAD_BYTES = 320
+"""Memory that a key history needs besides its versions and two copies of its key, in bytes."""
 
-_PAIR_BYTES = TRAIL_OVERHEAD_BYTES + 2 * VERSION_OVERHEAD_BYTES
+_AGEING = "a"
+"""The part of a queue with the key histories that lose versions as time passes."""
 
-_AGEING, _RESTING = "a", "n"
-"""The two parts of ``Group.queue``. A trail rests if it has only the current value, for its note. That does not age."""
+_RESTING = "n"
+"""The part of a queue with the key histories that have only the current value, for the sake of its note. A note does not age."""
 
-_DIGITS = 16
+_REVISION_DIGITS = 16
+"""In a queue, revisions have this many hex digits, so that they sort as text."""
 
 _BATCH = 32
-"""How many trails are taken from a queue at once. Finding the head of a queue costs as much as dropping a version."""
+"""How many keys are taken from a queue at once. Finding the head of a queue costs as much as dropping a version."""
+
+_COPIES_PER_DROP = 32
+"""Copying this many versions counts as much against a budget as dropping one."""
 
 
 class KeyHistory(Struct, frozen=True, gc=False):
-    """The newest versions of a key, without a gap. A key has a trail only if that tells more than its record."""
+    """The newest versions of a key."""
 
     versions: tuple[Version, ...]
-    """The oldest first. The last one is the present state."""
+    """The oldest first."""
     group: RetentionGroup
     queued_at: int
-    """Its place in ``Group.queue``. Writes do not update it, so ``_due`` may be later."""
+    """The revision by which it is sorted in the queue of its group."""
     is_whole: bool
-    """Whether the key was absent before the first version, as far back as ``Group.since``. If not, that time is unknown."""
+    """Whether the key was absent before the first version, as far back as the group's ``since``. If not, that time is unknown."""
     size_bytes: int
+    """See :func:`size_of`."""
+    repeats: Repeats | None = None
+    """None if no version is a repeat, and none was dropped."""
+
+    @property
+    def dropped_repeats(self) -> tuple[DroppedRepeats, ...]:
+        """The repeats that were dropped between the versions, the oldest first."""
+        return () if self.repeats is None else self.repeats.dropped
+
+
+class Kept(NamedTuple):
+    """What a key history says, without its bookkeeping."""
+
+    versions: tuple[Version, ...]
+    is_whole: bool
+    dropped_repeats: tuple[DroppedRepeats, ...] = ()
+
+
+class _Queued(NamedTuple):
+    """An item of a queue. Items compare in the order of the queue."""
+
+    revision: int
+    key: str
 
 
 class KeyHistories:
-    """The trails of all keys."""
+    """The histories of all keys."""
 
-    def __init__(self, groups: RetentionGroups) -> None:
+    def __init__(self, groups: RetentionGroups, drops_repeats_first: bool = False) -> None:
         self.groups = groups
+        self.drops_repeats_first = drops_repeats_first
+        """True from format 7 on."""
         self.by_key: OrderedRecords[KeyHistory] = OrderedRecords()
         self.bytes_used = 0
 
-    def add(self, key: str, trail: KeyHistory | None, old: Record | None, version: Version) -> None:
-        """Add the next version of a key. ``old`` is the permanent record that it replaces."""
-        if trail is not None:
-            self.set(key, trail, (*trail.versions, version), trail.is_whole)
-        elif old is None:
-            self.set(key, None, (version,), True)
-        elif not (group := self.groups.of(key)).versions:
-            _lose(group, version, is_whole=False)
-        else:  # ``set`` and ``link`` are inlined for speed: one entry may delete MAX_DELETED_KEYS keys
-            size = _PAIR_BYTES + 2 * _text_bytes(key) + len(old.value) + _text_bytes(version.note)
-            revision, is_whole = version.revision, old.create_revision == old.revision
-            self.by_key.put(key, KeyHistory((Version.of(old), version), group, revision, is_whole, size))
-            group.queue.put(f"{_AGEING}{revision:016x}{key}", key)
-            group.bytes_used += size
-            self.bytes_used += size
+    # Adding versions
 
-    def set(self, key: str, old: KeyHistory | None, versions: tuple[Version, ...], is_whole: bool) -> None:
-        """Replace the trail of a key by as many of these versions as its rule keeps."""
+    def add(self, key: str, old: Record | None, version: Version) -> None:
+        """Add the next version of a key. ``old`` is the permanent record that it replaces."""
+        history = self.by_key.seek(key)
+        if history is not None:
+            self.set(key, history, Kept((*history.versions, version), history.is_whole, history.dropped_repeats))
+            return
+        if old is None:
+            self.set(key, None, Kept((version,), is_whole=True))
+            return
         group = self.groups.of(key)
-        if len(versions) > group.versions + 1:
-            versions, is_whole = versions[-group.versions - 1 :], False
-        last = versions[-1]
-        is_plain = len(versions) == 1 and last.value is not None and not last.note and is_whole == last.is_creation
-        if is_plain or not group.versions:
-            self._remove(key, old, last, is_whole)
+        if group.versions:
+            first = Version.of(old)
+            self.link(key, group, version.revision, (first, version), first.is_creation)
+        else:
+            _note_loss(group, version, is_whole=False)
+
+    def overwrite(self, key: str, version: Version) -> bool:
+        """Like :meth:`add`, but leave the key where it is in its queue. Return False, and do nothing, if it has no earlier version yet.
+
+        The version must be a value without a note and flags that replaces another value without flags. No purge may be pending, so
+        that the key is in the group of its rule.
+
+        Nearly all writes come here. The first three cases are shortcuts for the last one, and take a third of its time.
+        """
+        block = self.by_key.block_of(key)
+        history = block.get(key)
+        if history is None:
+            return False
+        versions = history.versions
+        count = len(versions)
+        if count < 2:
+            return False
+        group = history.group
+        repeats = history.repeats
+        is_whole = history.is_whole
+        previous = versions[-1]
+        is_repeat = version.value == previous.value
+        has_room = count <= group.versions
+
+        if not has_room and repeats is None and not is_repeat:
+            # The oldest version goes. The previous value now counts, because the store no longer has it.
+            oldest = versions[0]
+            growth = len(previous.value or b"") - len(oldest.value or b"")
+            if oldest.note:
+                growth -= _text_bytes(oldest.note)
+            versions = versions[1:] + (version,)  # noqa: RUF005 - faster than unpacking
+            is_whole = False
+        elif has_room and (repeats is None or not repeats.steady_from):
+            # Nothing goes.
+            growth = VERSION_OVERHEAD_BYTES + len(previous.value or b"")
+            versions += (version,)
+            if is_repeat:
+                repeats = with_a_kept_repeat(repeats)
+        elif not has_room and is_repeat and repeats is not None and repeats.steady_from and version.by == previous.by:
+            # One more repeat of the same author takes the place of the oldest.
+            growth = 0
+            position = repeats.steady_from
+            versions = versions[:position] + versions[position + 1 :] + (version,)
+        else:
+            kept = self._within_rule(group, Kept((*versions, version), is_whole, history.dropped_repeats))
+            versions = kept.versions
+            is_whole = kept.is_whole
+            repeats = repeats_of(versions, kept.dropped_repeats)
+            growth = size_of(key, versions) - history.size_bytes
+
+        block[key] = KeyHistory(versions, group, history.queued_at, is_whole, history.size_bytes + growth, repeats)
+        if growth:
+            group.bytes_used += growth
+            self.bytes_used += growth
+        return True
+
+    def set(self, key: str, old: KeyHistory | None, kept: Kept) -> None:
+        """Replace the history of a key by as many of these versions as its rule keeps."""
+        group = self.groups.of(key)
+        kept = self._within_rule(group, kept)
+        if not group.versions or _record_tells_all(kept):
+            self._remove(key, old, kept.versions[-1], kept.is_whole)
             return
         if old is not None:
             self._unlink(key, old)
-        self.link(key, group, versions, _due(versions), is_whole)
+        self.link(key, group, _due_revision(kept.versions), kept.versions, kept.is_whole, kept.dropped_repeats)
+
+    def _within_rule(self, group: RetentionGroup, kept: Kept) -> Kept:
+        """Drop the versions that are too many for a group's rule."""
+        versions, is_whole, dropped_repeats = kept
+        most = group.versions + 1  # the rule counts only the earlier ones
+        if len(versions) <= most:
+            return kept
+        if self.drops_repeats_first and group.versions:
+            versions, dropped_repeats = drop_repeats(versions, dropped_repeats, len(versions) - most)
+            if versions[-1].repeats(versions[-2]):
+                most += 1
+        if len(versions) > most:
+            versions = versions[-most:]
+            is_whole = False
+        return Kept(versions, is_whole, dropped_repeats)
+
+    # Bookkeeping
 
     def link(
-        self, key: str, group: RetentionGroup, versions: tuple[Version, ...], queued_at: int, is_whole: bool
+        self,
+        key: str,
+        group: RetentionGroup,
+        queued_at: int,
+        versions: tuple[Version, ...],
+        is_whole: bool,
+        dropped_repeats: tuple[DroppedRepeats, ...] = (),
     ) -> None:
-        """Add a trail as it is."""
-        size = TRAIL_OVERHEAD_BYTES + 2 * _text_bytes(key) - len(versions[-1].value or b"")  # the store counts that
-        for version in versions:
-            size += bytes_of(version)
-        trail = KeyHistory(versions, group, queued_at, is_whole, size)
-        self.by_key.put(key, trail)
-        group.queue.put(_place(key, trail), key)
-        group.bytes_used += size
-        self.bytes_used += size
+        """Store a key history as it is, put it into its queue, and count its size."""
+        size_bytes = size_of(key, versions)
+        history = KeyHistory(versions, group, queued_at, is_whole, size_bytes, repeats_of(versions, dropped_repeats))
+        self.by_key.put(key, history)
+        group.queue.put(_name_in_queue(key, history), key)
+        group.bytes_used += size_bytes
+        self.bytes_used += size_bytes
 
-    def _unlink(self, key: str, trail: KeyHistory) -> None:
-        trail.group.queue.remove(_place(key, trail))
-        trail.group.bytes_used -= trail.size_bytes
-        self.bytes_used -= trail.size_bytes
+    def _unlink(self, key: str, history: KeyHistory) -> None:
+        """Take a key history out of its queue and of the counts."""
+        history.group.queue.remove(_name_in_queue(key, history))
+        history.group.bytes_used -= history.size_bytes
+        self.bytes_used -= history.size_bytes
 
-    def _remove(self, key: str, trail: KeyHistory | None, last: Version, is_whole: bool) -> None:
-        if trail is not None:
-            self._unlink(key, trail)
+    def _remove(self, key: str, history: KeyHistory | None, last: Version, is_whole: bool) -> None:
+        """Leave a key without a history. ``last`` is its present state, and ``is_whole`` says that nothing was before that."""
+        if history is not None:
+            self._unlink(key, history)
             self.by_key.remove(key)
-        _lose(self.groups.of(key), last, is_whole)
+        _note_loss(self.groups.of(key), last, is_whole)
+
+    # Dropping versions by age and by size. Both methods drop at most ``budget`` versions, and return what is left of it.
 
     def age(self, group: RetentionGroup, through: int, budget: int) -> int:
-        """Drop the versions that were replaced up to that revision. Drop at most ``budget``, and return what is left of that."""
-        while budget > 0 and (heads := _heads(group, _AGEING)) and heads[0][0] <= through:
-            budget = self._drop_oldest(group, [head for head in heads if head[0] <= through], 0, budget)
+        """Drop the versions of a group that were replaced up to that revision."""
+        while budget > 0:
+            due = [item for item in _head_of_queue(group, _AGEING) if item.revision <= through]
+            if not due:
+                break
+            budget = self._drop_from_each(group, due, budget, size_bytes=0, repeats_first=False)
         return budget
 
     def shrink(self, group: RetentionGroup, size_bytes: int, budget: int) -> int:
-        """Like :meth:`age`, but drop the oldest versions and notes until the group has that size."""
+        """Drop versions and notes of the keys that are due first, until the group has at most that size."""
         while budget > 0 and group.bytes_used > size_bytes:
-            heads = sorted(_heads(group, _AGEING) + _heads(group, _RESTING))[:_BATCH]
-            budget = self._drop_oldest(group, heads, size_bytes, budget)
+            due = sorted(_head_of_queue(group, _AGEING) + _head_of_queue(group, _RESTING))[:_BATCH]
+            budget = self._drop_from_each(group, due, budget, size_bytes, self.drops_repeats_first)
         return budget
 
-    def _drop_oldest(self, group: RetentionGroup, heads: list[tuple[int, str]], size_bytes: int, budget: int) -> int:
-        """Drop a version from each of these trails. Stop early if one of them is due again before the next."""
-        again = heads[-1]
-        for head in heads:
-            if head > again or budget <= 0 or group.bytes_used <= size_bytes:
+    def _drop_from_each(
+        self, group: RetentionGroup, due: list[_Queued], budget: int, size_bytes: int, repeats_first: bool
+    ) -> int:
+        """Drop one version of each of these keys, while the group is larger than ``size_bytes``.
+
+        A key that has lost a version may be due again before the rest of the list. Then stop, so that the caller reads the queue anew.
+        """
+        valid_through = due[-1]
+        for item in due:
+            if item > valid_through or budget <= 0 or group.bytes_used <= size_bytes:
                 break
-            queued_at, key = head
-            trail = self.by_key.seek(key)
-            assert trail is not None, "each key in a queue has a trail"
-            versions, is_whole = trail.versions, trail.is_whole
-            budget -= 1 + len(versions) // _BATCH  # the others are copied
-            if len(versions) == 1 or (versions[-1].revision == queued_at and versions[-1].value is None):
-                self._remove(key, trail, versions[-1], is_whole and len(versions) == 1)
-                continue
-            if _due(versions) == queued_at:
-                versions, is_whole = versions[1:], False
-            self.set(key, trail, versions, is_whole)
-            if self.by_key.get(key) is not None:
-                again = min(again, (_due(versions), key))
+            history = self.by_key.seek(item.key)
+            assert history is not None, "each key in a queue has a history"
+            budget -= 1 + len(history.versions) // _COPIES_PER_DROP
+            self._drop_one(item.key, history, repeats_first)
+            rest = self.by_key.get(item.key)
+            if rest is not None:
+                valid_through = min(valid_through, _Queued(rest.queued_at, item.key))
         return budget
+
+    def _drop_one(self, key: str, history: KeyHistory, repeats_first: bool) -> None:
+        """Drop one version of a key that has reached the head of its queue."""
+        versions = history.versions
+        last = versions[-1]
+        if len(versions) == 1:
+            self._remove(key, history, last, history.is_whole)
+            return
+        if _due_revision(versions) != history.queued_at:
+            self.set(key, history, Kept(versions, history.is_whole, history.dropped_repeats))  # It came too early.
+            return
+        if repeats_first and history.repeats is not None:
+            fewer, dropped_repeats = drop_repeats(versions, history.dropped_repeats, count=1)
+            if len(fewer) < len(versions):
+                self.set(key, history, Kept(fewer, history.is_whole, dropped_repeats))
+                return
+        if len(versions) == 2 and last.value is None:
+            self._remove(key, history, last, is_whole=False)  # A delete goes together with the value that it deleted.
+        else:
+            self.set(key, history, Kept(versions[1:], is_whole=False, dropped_repeats=history.dropped_repeats))
 
     def free_in_steps(self) -> Iterator[None]:
         """Free the memory, a little at each step. Readers must be done with this object."""
@@ -146,9 +305,32 @@ class KeyHistories:
             yield from group.queue.free_in_steps()
 
 
-def _lose(group: RetentionGroup, last: Version, is_whole: bool) -> None:
-    """A key is left without a trail. If it then seems never to have existed before, its group is no longer complete."""
-    if last.revision > group.since.revision and (last.value is None or (last.is_creation and not is_whole)):
+def size_of(key: str, versions: tuple[Version, ...]) -> int:
+    """Return the memory that a key history needs, in bytes. The current value is not included, because the store counts it."""
+    size_bytes = KEY_HISTORY_OVERHEAD_BYTES + 2 * _text_bytes(key) + VERSION_OVERHEAD_BYTES * len(versions)
+    for version in versions:
+        size_bytes += len(version.value or b"")
+        if version.note:
+            size_bytes += _text_bytes(version.note)
+    return size_bytes - len(versions[-1].value or b"")
+
+
+def _text_bytes(text: str) -> int:
+    """Return the most memory that Python needs for the characters of a string."""
+    return len(text) if text.isascii() else 4 * len(text)
+
+
+def _record_tells_all(kept: Kept) -> bool:
+    """Return whether a reader learns the same from the key's record. A record that is no creation says that its past is unknown."""
+    last = kept.versions[-1]
+    return len(kept.versions) == 1 and last.value is not None and not last.note and kept.is_whole == last.is_creation
+
+
+def _note_loss(group: RetentionGroup, last: Version, is_whole: bool) -> None:
+    """Keep invariant 4 for a key that is left without a history."""
+    is_absent = last.value is None
+    hides_earlier_life = last.is_creation and not is_whole
+    if (is_absent or hides_earlier_life) and last.revision > group.since.revision:
         group.since = RevisionTime(last.revision, last.time_ms)
 
 
@@ -157,26 +339,22 @@ def is_ageing(group: RetentionGroup) -> bool:
     return bool(group.queue.count) and next(group.queue.items(KeyRange(_AGEING)), None) is not None
 
 
-def bytes_of(version: Version) -> int:
-    """Return the memory that an earlier version needs, in bytes."""
-    return VERSION_OVERHEAD_BYTES + len(version.value or b"") + _text_bytes(version.note)
-
-
-def _text_bytes(text: str) -> int:
-    return len(text) if text.isascii() else 4 * len(text)
-
-
-def _due(versions: tuple[Version, ...]) -> int:
+def _due_revision(versions: tuple[Version, ...]) -> int:
     """Return the revision from which the oldest version ages: the one that has replaced it, or its own if none has."""
-    return versions[len(versions) > 1].revision
+    if len(versions) == 1:
+        return versions[0].revision
+    return versions[1].revision
 
 
-def _place(key: str, trail: KeyHistory) -> str:
-    first = trail.versions[0]
-    rests = first.note and first.value is not None and len(trail.versions) == 1
-    return f"{_RESTING if rests else _AGEING}{trail.queued_at:016x}{key}"
+def _name_in_queue(key: str, history: KeyHistory) -> str:
+    """Return the text by which a queue sorts a key history: its part, ``queued_at`` and the key, as in ``a0000000000000006app/db``."""
+    first = history.versions[0]
+    is_resting = len(history.versions) == 1 and first.value is not None and bool(first.note)
+    part = _RESTING if is_resting else _AGEING
+    return f"{part}{history.queued_at:016x}{key}"
 
 
-def _heads(group: RetentionGroup, part: str) -> list[tuple[int, str]]:
-    """Return ``queued_at`` and the key of the first trails in one part of a queue."""
-    return [(int(place[1 : 1 + _DIGITS], 16), key) for place, key in islice(group.queue.items(KeyRange(part)), _BATCH)]
+def _head_of_queue(group: RetentionGroup, part: str) -> list[_Queued]:
+    """Return the first items in one part of a group's queue."""
+    first = islice(group.queue.items(KeyRange(part)), _BATCH)
+    return [_Queued(int(name[len(part) : len(part) + _REVISION_DIGITS], 16), key) for name, key in first]

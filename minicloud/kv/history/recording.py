@@ -1,12 +1,24 @@
-"""The past of the keys: their earlier values, and who wrote them when and why.
+"""Records each change of a permanent key, and carries out the commands that decide what is kept.
 
-The past covers only permanent values. A key that expires or is held counts as absent. Like the rest of the store, it follows from the
-log alone: the leader logs the time, the author, the limit and the passing of time, see ``commands.Stamped``.
+The history covers only permanent values. A key that expires or is held counts as absent. Like the rest of the store, the history follows
+from the log alone: the leader logs the time, the author, the limit and the passing of time, see ``commands.Stamped``.
 
-What is dropped is never guessed. Each key keeps its newest versions without a gap (:mod:`minicloud.kv.history.key_histories`).
-When the last trace of a deleted key goes, its group records that it is complete only from there on
-(:mod:`minicloud.kv.history.groups`).
-:mod:`minicloud.kv.history.reads` answers questions from these two facts.
+A version is dropped for one of four reasons:
+
+=========================== ================================ ==============================================================
+reason                      when                             which versions
+=========================== ================================ ==============================================================
+its key has too many        at the write                     that key's repeats, then its oldest
+the history is too large    at the write, and in compaction  in the largest group, of the key that is due first
+it has reached its age      in compaction                    those that were replaced at least that long ago
+a Forget, or a changed rule in a purge                       all earlier ones, or those that the new rule does not keep
+=========================== ================================ ==============================================================
+
+A *purge* visits all keys with a prefix. *Compaction* is what a CompactHistory command does: it goes on with the purges, and then drops by
+age and by size. Each log entry does a bounded amount of this work, and the leader proposes CompactHistory until none is left.
+
+What is dropped is never guessed. A key history says from when on it knows its key (:mod:`minicloud.kv.history.key_histories`), and a group
+says from when on it knows all its keys (:mod:`minicloud.kv.history.groups`). Readers answer from these two facts.
 """
 
 from __future__ import annotations
@@ -16,12 +28,23 @@ from itertools import islice
 from operator import attrgetter
 
 from attrs import frozen
+from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from minicloud.kv.commands import MAX_DELETED_KEYS, CompactHistory, Forget, HistoryCommand, RemoveRule, SetRule, Stamped
+from minicloud.kv.commands import (
+    MAX_DELETED_KEYS,
+    REPEATS_FORMAT,
+    CompactHistory,
+    Forget,
+    HistoryCommand,
+    RemoveRule,
+    SetRule,
+    Stamped,
+)
 from minicloud.kv.history.age_clock import AgeClock
 from minicloud.kv.history.groups import MAX_RULES, RetentionGroups
-from minicloud.kv.history.key_histories import VERSION_OVERHEAD_BYTES, KeyHistories, KeyHistory, bytes_of, is_ageing
+from minicloud.kv.history.key_histories import Kept, KeyHistories, KeyHistory, is_ageing
+from minicloud.kv.history.read_ahead import ReadAheads
 from minicloud.kv.history.versions import (
     DEFAULT_RULE,
     Forgetting,
@@ -38,10 +61,12 @@ from minicloud.kv.records import Author, Record, author_of, is_permanent
 from minicloud.kv.views import FrozenHistory
 
 MAX_HISTORY_BYTES = 256 * 1024 * 1024
-"""Highest limit on the size of the past. Each snapshot contains the past, and a restart loads it."""
+"""Highest limit on the size of the history. Each snapshot contains the history, and a restart loads it."""
 
-SLACK_SHARE = 4096
-"""The largest group loses 1/SLACK_SHARE of the limit at a time, so that not each write has to look for that group."""
+SLACK_SHARE = 1 / 4096
+"""The largest group loses this share of the limit at a time, so that not each write has to look for that group.
+
+It is a power of two, so the product with a limit is exact, and the same on every member."""
 
 MAX_STEP_VERSIONS = 2500
 """Limit on the versions that one CompactHistory handles. That takes about 20 ms."""
@@ -49,7 +74,7 @@ MAX_STEP_VERSIONS = 2500
 MIN_STEP_VERSIONS = 200
 """A write may drop this many versions to make room, plus one for each key that it changes. A CompactHistory does the rest."""
 
-MAX_SWEEPS = 100
+MAX_PURGES = 100
 """Limit on the changes of rules and the Forgets that are unfinished."""
 
 MAX_FORGETTINGS = 1000
@@ -60,36 +85,52 @@ _bytes_used = attrgetter("bytes_used")
 
 @frozen
 class Usage:
-    """What a group of keys has of the past."""
+    """What a group of keys has of the history."""
 
     prefix: str | None
-    """See ``Group.prefix``."""
+    """See ``RetentionGroup.prefix``."""
     keys: int
     bytes_used: int
     complete_since: RevisionTime
 
 
+class KeyChange(Struct, gc=False):
+    """What a log entry has made of one key. None stands for no record."""
+
+    key: str
+    old: Record | None
+    new: Record | None
+
+
 class StoreHistory:
-    """The past of a store."""
+    """The history of a store."""
 
     def __init__(self) -> None:
         self.author: Author | None = None
-        """For the records that are written now. None until the past is switched on: until then, records have no author."""
+        """For the records that are written now. None until the history is switched on: until then, records have no author."""
         self.time_ms = 0
-        """Like ``author``."""
-        self._stamp: tuple[int, str | None, str] = (0, None, "")
-        """The time, the author and the note of the newest Stamped."""
+        """For the records that are written now. 0 until the history is switched on."""
         self._note = ""
+        """For the versions that are written now."""
+        self._stamp_time_ms = 0
+        self._stamp_by: str | None = None
+        self._stamp_note = ""
+        """What the newest Stamped said. The three attributes above follow it while the history is on."""
+        self.format = 0
+        """The newest ``Stamped.format`` so far. It decides how entries are applied, and never decreases."""
         self.limit_bytes = MAX_HISTORY_BYTES
-        self.trails = KeyHistories(RetentionGroups(RevisionTime(0, 0)))
+        self.key_histories = KeyHistories(RetentionGroups(RevisionTime(0, 0)))
         self._clock = AgeClock()
-        self.sweeps: list[PendingPurge] = []
+        self.purges: list[PendingPurge] = []
+        """The oldest first."""
         self.forgettings: list[Forgetting] = []
         """The oldest first."""
         self.forgotten_index = 0
         """Index of the entry that completed the newest Forget. Snapshots before it, and the log up to it, have what was forgotten."""
-        self._is_ageing = False
+        self._has_aged_versions = False
         """Whether the last CompactHistory has left old versions. Only a hint for the leader: snapshots do not have it."""
+        self.read_aheads = ReadAheads()
+        """A cache for this node's readers. No command looks at it, and snapshots do not have it."""
 
     @property
     def is_on(self) -> bool:
@@ -99,242 +140,324 @@ class StoreHistory:
     @property
     def is_stamped(self) -> bool:
         """Whether the store has ever applied a Stamped. If so, all members understand format 6."""
-        return self._stamp[0] > 0
+        return self._stamp_time_ms > 0
 
     @property
     def bytes_used(self) -> int:
-        """The memory that the past needs, in bytes."""
-        return self.trails.bytes_used
+        """The memory that the history needs, in bytes."""
+        return self.key_histories.bytes_used
+
+    @property
+    def key_count(self) -> int:
+        """The number of keys that have a key history."""
+        return self.key_histories.by_key.count
+
+    @property
+    def groups(self) -> RetentionGroups:
+        """The rules and the groups."""
+        return self.key_histories.groups
 
     @property
     def rules(self) -> list[RetentionRule]:
         """The rules, in the order of their prefixes."""
-        return sorted(self.trails.groups.rules.values(), key=attrgetter("prefix"))
+        return sorted(self.groups.rules.values(), key=attrgetter("prefix"))
+
+    def of(self, key: str) -> KeyHistory | None:
+        """Return the history of a key, if it has one."""
+        return self.key_histories.by_key.get(key)
+
+    def items(self, keys: KeyRange) -> Iterator[tuple[str, KeyHistory]]:
+        """Iterate over the key histories of a range in key order. The store must not change before the iteration ends."""
+        return self.key_histories.by_key.items(keys)
 
     def usage(self) -> list[Usage]:
         """Return the groups that have versions, the largest first."""
-        groups = sorted(filter(_bytes_used, self.trails.groups.by_name.values()), key=_bytes_used, reverse=True)
+        groups = [group for group in self.groups.by_name.values() if group.bytes_used]
+        groups.sort(key=_bytes_used, reverse=True)
         return [Usage(group.prefix, group.queue.count, group.bytes_used, group.since) for group in groups]
 
     @property
     def has_work(self) -> bool:
         """Whether a CompactHistory is needed now."""
-        return bool(self.sweeps) or self._is_ageing or self.trails.bytes_used > self.limit_bytes
+        return bool(self.purges) or self._has_aged_versions or self.bytes_used > self.limit_bytes
 
     @property
     def shortest_age_ms(self) -> int | None:
-        """The shortest ``Rule.age_ms`` that applies to any version; None if no version ages."""
-        return min((group.age_ms for group in self.trails.groups.by_name.values() if is_ageing(group)), default=None)
+        """The shortest ``RetentionRule.age_ms`` that applies to any version; None if no version ages."""
+        return min((group.age_ms for group in self.groups.by_name.values() if is_ageing(group)), default=None)
 
-    # Called by the store
+    # Beginning
 
-    def found(self) -> None:
-        """Keep the past of a new cluster."""
+    def enable(self) -> None:
+        """Keep the history of a new cluster, with the default rule."""
         self._begin(RevisionTime(0, 0), [DEFAULT_RULE])
 
     def begin_anew(self, index: int, revision: int) -> Iterator[None]:
         """Keep only the rules, because all keys were replaced at that revision. Return the steps that free the old versions."""
-        old = self.trails
-        if any(sweep.forgets_at for sweep in self.sweeps):
+        old = self.key_histories
+        if any(purge.forgets_at for purge in self.purges):
             self.forgotten_index = index
-        self.sweeps = []
-        self._begin(RevisionTime(revision, self._stamp[0]), self.rules)
+        self.purges = []
+        self._begin(RevisionTime(revision, self._stamp_time_ms), self.rules)
         return old.free_in_steps()
 
     def recover(self, revision: int, time_ms: int) -> None:
         """Like :meth:`begin_anew`, for ``cloudctl recover``. It replaces all files, so there is nothing to clear."""
-        self._stamp = time_ms, None, ""
+        self._stamp_time_ms = time_ms
+        self._stamp_by = None
+        self._stamp_note = ""
         if self.is_on:
             self.begin_anew(0, revision)
         self.forgotten_index = 0
 
     def _begin(self, base: RevisionTime, rules: list[RetentionRule]) -> None:
-        self.trails = KeyHistories(RetentionGroups(base))
+        self.key_histories = KeyHistories(RetentionGroups(base), self.format >= REPEATS_FORMAT)
         for rule in rules:
-            self.trails.groups.set_rule(rule)
-        self._sign()
+            self.groups.set_rule(rule)
+        self._follow_stamp()
+
+    # Stamps
 
     def stamp(self, revision: int, stamped: Stamped) -> None:
         """Take the time, the author and the note for this entry and the next ones."""
-        self._stamp = stamped.time_ms, stamped.by, stamped.note
-        self.limit_bytes = stamped.limit_bytes or self.limit_bytes
+        self._stamp_time_ms = stamped.time_ms
+        self._stamp_by = stamped.by
+        self._stamp_note = stamped.note
+        if stamped.limit_bytes:
+            self.limit_bytes = stamped.limit_bytes
+        if stamped.format > self.format:
+            self.format = stamped.format
+            self.key_histories.drops_repeats_first = self.format >= REPEATS_FORMAT
         if self.author is not None:
-            self._sign()
+            self._follow_stamp()
             if stamped.elapsed_ms:
                 self._clock.advance(revision, stamped.elapsed_ms)
 
-    def _sign(self) -> None:
-        self.time_ms, by, self._note = self._stamp
-        self.author = author_of(by)
+    def _follow_stamp(self) -> None:
+        self.time_ms = self._stamp_time_ms
+        self.author = author_of(self._stamp_by)
+        self._note = self._stamp_note
+
+    # Writes. The store calls these methods only while the history is on.
 
     def change(self, revision: int, key: str, old: Record | None, new: Record | None) -> None:
-        """Record the only change of a log entry. The past must be on."""
-        self._change(revision, key, self.trails.by_key.seek(key), old, new)
+        """Record the only change of a log entry."""
+        self._record(revision, key, old, new)
         self._shrink(MIN_STEP_VERSIONS)
 
     def put(self, revision: int, key: str, old: Record | None, new: Record) -> None:
         """Like :meth:`change`, but faster. Neither record may have a ttl or extras."""
-        trails = self.trails
+        histories = self.key_histories
         if old is None:
-            if self._note or trails.by_key.get(key) is not None:  # otherwise the record tells it all
+            if self._note or histories.by_key.get(key) is not None:  # Otherwise, the record tells it all.
                 self.change(revision, key, old, new)
             return
-        block = trails.by_key.block_of(key)
-        if (trail := block.get(key)) is None or self._note or self.sweeps or (count := len(trail.versions)) < 2:
-            self._change(revision, key, trail, old, new)
-        else:  # The common case, for speed: a plain value follows others. The trail keeps its group and its place.
-            versions, group, growth = trail.versions, trail.group, len(old.value)
-            if count <= group.versions:
-                growth, is_whole = growth + VERSION_OVERHEAD_BYTES, trail.is_whole
-            else:
-                oldest, versions, is_whole = versions[0], versions[1:], False
-                growth -= bytes_of(oldest) - VERSION_OVERHEAD_BYTES if oldest.note else len(oldest.value or b"")
-            versions += (Version(revision, new.time_ms, new.value, new.create_revision, new.version, self._stamp[1]),)
-            block[key] = KeyHistory(versions, group, trail.queued_at, is_whole, trail.size_bytes + growth)
-            if not growth:
-                return
-            group.bytes_used += growth
-            trails.bytes_used += growth
-        if trails.bytes_used > self.limit_bytes:
+        version = Version(revision, new.time_ms, new.value, new.create_revision, new.version, self._stamp_by)
+        if self._note or self.purges or not histories.overwrite(key, version):
+            self._record(revision, key, old, new)
+        if histories.bytes_used > self.limit_bytes:
             self._shrink(MIN_STEP_VERSIONS)
 
-    def change_together(self, revision: int, changes: list[tuple[str, Record | None, Record | None]]) -> None:
-        """Record all changes of a log entry: keys with their old and new records. The entry must have an ``author`` of its own."""
-        assert self.author is not None, "the past is on"
-        changes = [each for each in changes if (is_permanent(each[1]) or is_permanent(each[2])) and each[1] != each[2]]
-        self.author.keys = len(changes) or 1
-        deleted, seek = self._gone(revision, "delete"), self.trails.by_key.seek
-        for key, old, new in changes:
-            if new is None:  # All deleted keys share one version.
-                self.trails.add(key, seek(key), old, deleted)
-            else:
-                self._change(revision, key, seek(key), old, new)
-        self._sign()
+    def begin_together(self) -> None:
+        """Call this before an entry that may change several keys. Its records get an Author of their own, which will count them."""
+        self.author = Author(self._stamp_by)
+
+    def change_together(self, revision: int, changes: list[KeyChange]) -> None:
+        """Record all changes of the log entry for which :meth:`begin_together` was called."""
+        assert self.author is not None, "the history is on"
+        changes = [each for each in changes if _concerns_history(each)]
+        key_count = len(changes) or 1
+        self.author.keys = key_count
+        deleted = self._absence(revision, "delete")  # All deleted keys share one version.
+        histories = self.key_histories
+        # Before format 7, each key moves in its queue. That takes part in deciding which versions a later entry drops.
+        may_overwrite = self.format >= REPEATS_FORMAT and not self._note and not self.purges
+        for change in changes:
+            key = change.key
+            old = change.old
+            new = change.new
+            if new is None:
+                histories.add(key, old, deleted)
+                continue
+            if new.author is not None:
+                new.author.keys = key_count  # A released key has another author than the entry.
+            is_plain = type(old) is Record and type(new) is Record and not old.ttl_ms and not new.ttl_ms
+            if not (may_overwrite and is_plain and histories.overwrite(key, Version.of(new))):
+                self._record(revision, key, old, new)
+        self._follow_stamp()
         self._shrink(min(MIN_STEP_VERSIONS + len(changes), MAX_DELETED_KEYS))
 
-    def _change(
-        self, revision: int, key: str, trail: KeyHistory | None, old: Record | None, new: Record | None
-    ) -> None:
-        if old is not None and not is_permanent(old):
-            old = None
-        if new is not None and is_permanent(new):
-            if trail is None and new.create_revision != revision and not self.trails.groups.of(key).versions:
-                return  # the record tells that the time before it is unknown
-            if trail is None and new.create_revision == revision and old is None and not self._note:
-                return  # the record tells it all
-            self.trails.add(key, trail, old, Version.of(new, self._note))
-        elif old is not None:
-            self.trails.add(key, trail, old, self._gone(revision, "delete" if new is None else "expiring"))
+    def author_of_released(self, held: Record) -> Author | None:
+        """Return the author for a key that stays when its session ends. From format 7 on, that is whoever wrote its value."""
+        if self.author is None or self.format < REPEATS_FORMAT:
+            return self.author
+        return Author(None if held.author is None else held.author.name)
 
-    def _gone(self, revision: int, kind: VersionKind) -> Version:
-        assert self.author is not None, "the past is on"
-        return Version(revision, self.time_ms, None, 0, 0, self.author.name, self.author.keys, self._note, 0, kind)
+    def _record(self, revision: int, key: str, old: Record | None, new: Record | None) -> None:
+        """Add the version for any change of a key, if it needs one."""
+        if not is_permanent(old):
+            old = None
+        if new is None or not is_permanent(new):
+            if old is not None:
+                self.key_histories.add(key, old, self._absence(revision, "delete" if new is None else "expiring"))
+            return
+        is_by_caller = new.author is None or new.author.name == self._stamp_by
+        note = self._note if is_by_caller else ""
+        if self.key_histories.by_key.seek(key) is None:
+            is_creation = new.create_revision == revision
+            if not is_creation and not self.groups.of(key).versions:
+                return  # The record tells that the time before it is unknown.
+            if is_creation and old is None and not note:
+                return  # The record tells it all.
+        self.key_histories.add(key, old, Version.of(new, note))
+
+    def _absence(self, revision: int, kind: VersionKind) -> Version:
+        """Return the version of a key that has no permanent value any longer."""
+        assert self.author is not None, "the history is on"
+        return Version(
+            revision,
+            self.time_ms,
+            value=None,
+            create_revision=0,
+            version=0,
+            by=self.author.name,
+            keys=self.author.keys,
+            note=self._note,
+            kind=kind,
+        )
 
     def _shrink(self, budget: int) -> None:
-        """While the past is too large, the largest group loses its oldest versions."""
-        trails = self.trails
-        while budget > 0 and trails.bytes_used > self.limit_bytes:
-            largest = max(trails.groups.by_name.values(), key=_bytes_used)
-            budget = trails.shrink(largest, max(0, largest.bytes_used - 1 - self.limit_bytes // SLACK_SHARE), budget)
+        """While the history is too large, the largest group loses versions. Drop at most ``budget`` of them."""
+        histories = self.key_histories
+        while budget > 0 and histories.bytes_used > self.limit_bytes:
+            largest = max(histories.groups.by_name.values(), key=_bytes_used)
+            loss_bytes = 1 + int(self.limit_bytes * SLACK_SHARE)
+            budget = histories.shrink(largest, max(0, largest.bytes_used - loss_bytes), budget)
 
     # Commands
 
     def apply(self, index: int, revision: int, command: HistoryCommand) -> HistoryDone | TooMany:
         """Apply a command, and do the first step of its work."""
-        rules, changed = self.trails.groups.rules, True
-        if len(self.sweeps) >= MAX_SWEEPS and not isinstance(command, CompactHistory):
-            return TooMany("unfinished changes of the history", MAX_SWEEPS)
+        if len(self.purges) >= MAX_PURGES and not isinstance(command, CompactHistory):
+            return TooMany("unfinished changes of the history", MAX_PURGES)
+        changed = True
         if isinstance(command, SetRule):
-            if len(rules) >= MAX_RULES and command.prefix not in rules:
+            if len(self.groups.rules) >= MAX_RULES and command.prefix not in self.groups.rules:
                 return TooMany("history rules", MAX_RULES)
             changed = self._set_rule(revision, RetentionRule(command.prefix, command.versions, command.age_ms))
         elif isinstance(command, RemoveRule):
-            if changed := command.prefix in rules:
-                self.trails.groups.remove_rule(command.prefix)
-                self.sweeps.append(PendingPurge(command.prefix))
+            changed = self._remove_rule(command.prefix)
         elif isinstance(command, Forget):
             self._forget(index, revision, command)
-        self._tidy(index)
-        return HistoryDone(revision, changed, more=bool(self.sweeps))
+        self._compact(index)
+        return HistoryDone(revision, changed, more=bool(self.purges))
 
     def _set_rule(self, revision: int, rule: RetentionRule) -> bool:
         if not self.is_on:
-            self._begin(RevisionTime(revision, self._stamp[0]), [])
-        if self.trails.groups.rules.get(rule.prefix) == rule:
+            self._begin(RevisionTime(revision, self._stamp_time_ms), [])
+        if self.groups.rules.get(rule.prefix) == rule:
             return False
-        self.trails.groups.set_rule(rule)
-        self.sweeps.append(PendingPurge(rule.prefix))
+        self.groups.set_rule(rule, spares_neighbours=self.format >= REPEATS_FORMAT)
+        self.purges.append(PendingPurge(rule.prefix))
+        return True
+
+    def _remove_rule(self, prefix: str) -> bool:
+        if prefix not in self.groups.rules:
+            return False
+        self.groups.remove_rule(prefix, spares_neighbours=self.format >= REPEATS_FORMAT)
+        self.purges.append(PendingPurge(prefix))
         return True
 
     def _forget(self, index: int, revision: int, command: Forget) -> None:
-        self.forgettings.append(Forgetting(command.name, command.is_prefix, revision, *self._stamp[:2]))
+        forgetting = Forgetting(command.name, command.is_prefix, revision, self._stamp_time_ms, self._stamp_by)
+        self.forgettings.append(forgetting)
         del self.forgettings[:-MAX_FORGETTINGS]
         if command.is_prefix:
-            self.sweeps.append(PendingPurge(command.name, revision))
+            self.purges.append(PendingPurge(command.name, forgets_at=revision))
             return
-        if (trail := self.trails.by_key.get(command.name)) is not None:
-            self._sweep_key(command.name, trail, revision)
+        if (history := self.of(command.name)) is not None:
+            self._purge_key(command.name, history, revision)
         self.forgotten_index = index
 
-    def _tidy(self, index: int) -> None:
+    def _compact(self, index: int) -> None:
         budget = MAX_STEP_VERSIONS
-        while self.sweeps and budget > 0:
-            budget = self._sweep(index, budget)
-        if self.sweeps:
-            return  # some keys may still be in the group of another rule
-        self.trails.groups.retire()
-        for group in list(self.trails.groups.by_name.values()):
+        while self.purges and budget > 0:
+            budget = self._purge(index, budget)
+        if self.purges:
+            return  # Some keys may still be in the group of another rule.
+        self.groups.retire()
+        for group in list(self.groups.by_name.values()):
             if group.bytes_used:
-                budget = self.trails.age(group, self._clock.aged(group.age_ms), budget)
-        self._is_ageing = budget <= 0
+                budget = self.key_histories.age(group, self._clock.aged(group.age_ms), budget)
+        self._has_aged_versions = budget <= 0
         self._shrink(budget)
 
-    def _sweep(self, index: int, budget: int) -> int:
-        """Go on with the oldest sweep, and return what is left of the budget."""
-        sweep = self.sweeps[0]
-        for key, trail in list(islice(self.trails.by_key.items(KeyRange(sweep.prefix, after=sweep.after)), budget)):
-            self._sweep_key(key, trail, sweep.forgets_at)
-            budget -= len(trail.versions)
+    def _purge(self, index: int, budget: int) -> int:
+        """Go on with the oldest purge, and return what is left of the budget."""
+        purge = self.purges[0]
+        next_keys = list(islice(self.items(KeyRange(purge.prefix, after=purge.after)), budget))
+        for key, history in next_keys:
+            self._purge_key(key, history, purge.forgets_at)
+            budget -= len(history.versions)
             if budget <= 0:
-                self.sweeps[0] = replace(sweep, after=key)
+                self.purges[0] = replace(purge, after=key)
                 return 0
-        del self.sweeps[0]
-        if sweep.forgets_at:
+        del self.purges[0]
+        if purge.forgets_at:
             self.forgotten_index = index
         return budget
 
-    def _sweep_key(self, key: str, trail: KeyHistory, forgets_at: int) -> None:
+    def _purge_key(self, key: str, history: KeyHistory, forgets_at: int) -> None:
         """Apply a key's rule. Of the versions up to ``forgets_at``, keep only the last, without its note."""
-        versions, is_whole = trail.versions, trail.is_whole
-        if count := sum(version.revision <= forgets_at for version in versions):
-            versions, is_whole = (replace(versions[count - 1], note=""), *versions[count:]), is_whole and count == 1
-        self.trails.set(key, trail, versions, is_whole)
+        versions = history.versions
+        is_whole = history.is_whole
+        forgotten = [version for version in versions if version.revision <= forgets_at]
+        if forgotten:
+            versions = (replace(forgotten[-1], note=""), *versions[len(forgotten) :])
+            is_whole = is_whole and len(forgotten) == 1
+        self.key_histories.set(key, history, Kept(versions, is_whole, history.dropped_repeats))
 
     # Snapshots
 
     def freeze(self) -> FrozenHistory | None:
-        """Return the past as it is now. Return None if there is nothing to say: older formats cannot hold even an empty past."""
-        if not (self.is_on or self._stamp[0] or self.forgettings):
+        """Return the history as it is now. Return None if there is nothing to say: older formats cannot hold even an empty one."""
+        if not (self.is_on or self.is_stamped or self.forgettings):
             return None
-        groups = self.trails.groups
+        groups = self.groups
         head = HistoryHead(
-            *self._stamp,
-            self.limit_bytes,
-            tuple(self.rules),
-            groups.base if self.is_on else None,
-            tuple((group.name, group.since) for group in groups.by_name.values()),
-            tuple(self._clock.marks),
-            tuple(self.sweeps),
-            tuple(self.forgettings),
-            self.forgotten_index,
+            time_ms=self._stamp_time_ms,
+            by=self._stamp_by,
+            note=self._stamp_note,
+            limit_bytes=self.limit_bytes,
+            rules=tuple(self.rules),
+            base=groups.base if self.is_on else None,
+            groups=tuple((group.name, group.since) for group in groups.by_name.values()),
+            marks=tuple(self._clock.marks),
+            purges=tuple(self.purges),
+            forgettings=tuple(self.forgettings),
+            forgotten_index=self.forgotten_index,
+            format=self.format or UNSET,
+            removed_rules=tuple(groups.removed_rules.items()) or UNSET,
         )
-        return FrozenHistory(head, self.trails.by_key.count, self.trails.by_key.freeze()[::-1])
+        return FrozenHistory(head, self.key_count, self.key_histories.by_key.freeze()[::-1])
 
     def load(self, head: HistoryHead) -> None:
         """Take the head of a snapshot."""
-        self._stamp, self.limit_bytes = (head.time_ms, head.by, head.note), head.limit_bytes
-        self._clock, self.sweeps = AgeClock(head.marks), list(head.sweeps)
-        self.forgettings, self.forgotten_index = list(head.forgettings), head.forgotten_index
+        self._stamp_time_ms = head.time_ms
+        self._stamp_by = head.by
+        self._stamp_note = head.note
+        self.format = head.format or 0
+        self.limit_bytes = head.limit_bytes
+        self._clock = AgeClock(head.marks)
+        self.purges = list(head.purges)
+        self.forgettings = list(head.forgettings)
+        self.forgotten_index = head.forgotten_index
         if head.base is not None:
-            self.trails = KeyHistories(RetentionGroups(head.base, head.rules, head.groups))
-            self._sign()
+            groups = RetentionGroups(head.base, head.rules, head.groups, head.removed_rules or ())
+            self.key_histories = KeyHistories(groups, self.format >= REPEATS_FORMAT)
+            self._follow_stamp()
+
+
+def _concerns_history(change: KeyChange) -> bool:
+    """Return whether a key has or had a permanent value, and is not as before. A transaction that failed leaves it as before."""
+    return (is_permanent(change.new) or is_permanent(change.old)) and change.old != change.new

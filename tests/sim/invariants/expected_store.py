@@ -10,7 +10,7 @@ from minicloud.kv.ranges import KeyRange
 from minicloud.raft.entries import Entry
 from minicloud.raft.role import Role
 from minicloud.wire.handshake import CHECKPOINT_FORMAT, HISTORY_FORMAT
-from tests.sim.history_model import check_past
+from tests.sim.history_model import check_history
 from tests.sim.model import Model, others_of
 from tests.sim.violation import Violation
 from tests.support.stores import command_of
@@ -78,7 +78,7 @@ class ExpectedStore:
             raise Violation("stores match the model", detail)
         # This is costly. Runs with programs leave it to the first node: the others must have the same state anyway.
         if store.applied_index > known_index or not self._world.settings.has_programs:
-            check_past(store, model, self._questions)
+            check_history(store, model, self._questions)
 
     @property
     def _now(self) -> tuple[float, float]:

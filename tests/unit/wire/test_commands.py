@@ -130,7 +130,7 @@ def test_the_largest_command_fits_into_an_entry():
         + b'{"type":"get","key":"k"}]}',
         b'{"type":"keyed","id":"","fingerprint":"","command":{"type":"delete","key":"k"}}',
         b'{"type":"keyed","id":"x","fingerprint":"","command":{"type":"delete","key":""}}',
-        b'{"type":"keyed","id":"x","fingerprint":"","command":{"type":"put_many","puts":[]}}',
+        b'{"type":"keyed","id":"x","fingerprint":"","command":{"type":"renew_lease","lease":1}}',
         b'{"type":"expire","keys":[["k",-1]]}',
         b"[" * 100_000,
     ],

@@ -3,9 +3,11 @@
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from minicloud.kv import ordered, views
 from minicloud.kv.commands import (
+    REPEATS_FORMAT,
     Add,
     CompactHistory,
     ConsulSteps,
@@ -19,6 +21,7 @@ from minicloud.kv.commands import (
     RemoveRule,
     Restore,
     RevokeLease,
+    Rewrite,
     Session,
     SetRule,
     Stage,
@@ -26,19 +29,19 @@ from minicloud.kv.commands import (
     Step,
     Transaction,
 )
-from minicloud.kv.history import groups, key_histories, recording
+from minicloud.kv.history import groups, key_histories, listing, recording, undo
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import RestoredStore, payloads_of
 from minicloud.raft.entries import Entry
 from minicloud.wire.entries import decode_entries, encode_entries
-from tests.sim.historians import plan_undo
-from tests.sim.history_model import agrees, check_past
+from tests.sim.history_model import agrees, check_history
 from tests.sim.model import Model
-from tests.support.stores import state_of
+from tests.support.stores import finish, state_of
 
 KEYS = ("a", "ab", "a/1", "a/2", "a/b/1", "ab/1", "b/1", "c/1", "/d/1")
+OFTEN_REPEATED = "a/2"
 PREFIXES = ("", "", "a", "a/", "a/b", "a/b/", "b/", "c/1", "/")
 
 
@@ -49,13 +52,20 @@ def small_limits(monkeypatch):
     monkeypatch.setattr(recording, "MIN_STEP_VERSIONS", 2)
     monkeypatch.setattr(history_reads, "MAX_SEARCHED", 4)
     monkeypatch.setattr(groups, "MAX_SEGMENTS", 3)
+    monkeypatch.setattr(groups, "MAX_REMOVED_RULES", 2)
+    monkeypatch.setattr(listing, "READ_AHEAD_FACTOR", 2)
     monkeypatch.setattr(groups, "SHARED_GROUPS", 2)
     monkeypatch.setattr(key_histories, "_BATCH", 3)
     monkeypatch.setattr(views, "MAX_SLICE_BYTES", 1500)
 
 
 def write(random):
-    key, value = random.choice(KEYS), b"%d" % random.randrange(10 ** random.randint(1, 9))
+    key = random.choice((*KEYS, *[OFTEN_REPEATED] * 4))
+    value = b"%d" % random.randrange(10 ** random.randint(1, 9))
+    if key == OFTEN_REPEATED and random.random() < 0.9:
+        return Put(key, b"1")
+    if random.random() < 0.5:
+        value = b"7"
     return random.choice((*[Put(key, value)] * 4, Put(key, value, ttl_ms=1), Delete(key), Delete(key), Add(key, 1)))
 
 
@@ -83,11 +93,10 @@ def commands(random, store):
         if draw < 0.004:
             yield from (Stage("r", 0, (("a", b"1", 0), ("a/1", b"2", 5), ("c/1", b"3", 0))), Restore("r", 3, 1000))
         elif draw < 0.1:
-            try:
-                undo = plan_undo(store, prefix, max(0, store.revision - random.randint(1, 9)))
-            except history_reads.NotKept:
-                continue
-            yield from (write(random), undo)[random.randrange(2) :]
+            plan = finish(undo.undo_prefix(store, prefix, max(0, store.revision - random.randint(1, 9))))
+            if random.random() < 0.5:
+                yield write(random)
+            yield Rewrite(tuple(plan.edits), plan.guard)
         else:
             yield random.choice(rare) if draw < 0.4 else write(random)
 
@@ -102,19 +111,22 @@ def reloaded(store):
 @pytest.mark.parametrize(
     "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(6, 60))]
 )
-def test_the_past_agrees_with_the_model_and_outlasts_snapshots(seed):
+def test_the_history_agrees_with_the_model_and_outlasts_snapshots(seed):
     random, model, store = Random(seed), Model(), Store(changes=[] if seed % 2 else None)
     store.skip(1)
     model.apply(None, is_founding=seed % 3 != 0)
     if seed % 3:
-        store.history.found()
+        store.history.enable()
     twin, limit_bytes, time_ms = reloaded(store), 6000 if seed % 4 == 1 else 10**7, 1000
+    upgraded_at = random.choice((2, 2, 2, 100, 250))
     for index, command in zip(range(2, 250), commands(random, store), strict=False):
         logged = command
-        if index == 2 or random.random() < 0.7:
+        if index in (2, upgraded_at) or random.random() < 0.7:
             time_ms += random.choice((0, 1, 50))
-            signature = random.choice(("a", "b", None)), random.choice(("", "", "", f"größe {index}"))
-            logged = Stamped(command, time_ms, *signature, random.choice((0, 0, 1000)), limit_bytes)
+            attribution = random.choice(("a", "a", "a", "b", None)), random.choice(("", "", "", f"größe {index}"))
+            logged = Stamped(command, time_ms, *attribution, random.choice((0, 0, 1000)), limit_bytes)
+            if index == upgraded_at:
+                logged = replace(logged, format=REPEATS_FORMAT)
         model.apply(logged)
         outcome = store.apply(index, logged)
         assert isinstance(command, Expire) or agrees(outcome, model.outcomes[-1])
@@ -124,7 +136,7 @@ def test_the_past_agrees_with_the_model_and_outlasts_snapshots(seed):
             twin = reloaded(twin)
             assert state_of(twin) == state_of(store), "also the sizes, which a snapshot does not have"
         assert dict(store.items(KeyRange())) == model.states[-1]
-        check_past(store, model, random)
+        check_history(store, model, random)
         if isinstance(command, CompactHistory) and not store.history.has_work:
             assert store.history.bytes_used <= limit_bytes
             for key in KEYS:

@@ -1,4 +1,4 @@
-"""The bounds of the past: who loses what, and how much one entry does. ``test_history_model`` checks that the answers are true."""
+"""The bounds of the history: who loses what, and how much one entry does. ``test_model`` checks that the answers are true."""
 
 import pytest
 
@@ -25,7 +25,8 @@ from minicloud.kv.commands import (
 from minicloud.kv.history import age_clock, groups, recording
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.history.age_clock import AgeClock
-from minicloud.kv.history.reads import NotKept, changed_by, key_at, revision_at, versions_of
+from minicloud.kv.history.reads import NotKept, key_at, revision_at, versions_of
+from minicloud.kv.history.undo import keys_of_revisions
 from minicloud.kv.outcomes import Conflict, RewriteDone, TooMany
 from minicloud.kv.store import Store
 from minicloud.node.snapshots import RestoredStore, payloads_of
@@ -33,15 +34,15 @@ from minicloud.wire.commands import check_command, check_size, format_of
 from minicloud.wire.errors import WireError
 from minicloud.wire.handshake import HISTORY_FORMAT
 from minicloud.wire.limits import MAX_LINE_BYTES
-from tests.sim.history_model import finish, listing_at
-from tests.support.stores import state_of
+from tests.sim.history_model import listing_at
+from tests.support.stores import finish, state_of
 
 DAY_MS = 86_400_000
 
 
 def new_store(limit_bytes=0):
     store = Store(applied_index=1)
-    store.history.found()
+    store.history.enable()
     run(store, CompactHistory(), limit_bytes=limit_bytes)
     return store
 
@@ -92,7 +93,7 @@ def test_the_groups_are_bounded_and_still_fair_beyond_that(monkeypatch):
     monkeypatch.setattr(groups, "SHARED_GROUPS", 16)
     store = new_store(limit_bytes=100_000)
     churn(store, "{}/key")
-    assert len(store.history.trails.groups.by_name) == 21
+    assert len(store.history.groups.by_name) == 21
     run(store, Put("config/db", b"1"))
     run(store, Put("config/db", b"2"))
     churn(store, "jobs/{}")
@@ -148,14 +149,15 @@ def test_a_time_does_not_resolve_to_a_state_that_a_lost_change_has_replaced():
     assert list(listing_at(store, "a/", finish(revision_at(store, "a/", True, 30)))) == ["a/kept"]
 
 
-def test_a_revision_of_which_one_change_is_lost_is_not_reported_in_part():
+def test_a_revision_of_which_one_change_is_lost_is_not_reported_as_whole():
     store = new_store()
     revision = run(store, PutMany((("a", b"1", 0), ("b", b"1", 0), ("lock", b"", 5)))).revision
-    assert [key for key, _ in finish(changed_by(store, revision))] == ["a", "b"]
-    for _ in range(11):
-        run(store, Put("a", b"2"))
-    with pytest.raises(NotKept):
-        finish(changed_by(store, revision))
+    found = finish(keys_of_revisions(store, [revision]))
+    assert (found.keys, found.unknown_revisions) == (["a", "b"], [])
+    for number in range(11):
+        run(store, Put("a", b"%d" % number))
+    found = finish(keys_of_revisions(store, [revision]))
+    assert (found.keys, found.doubtful, found.unknown_revisions) == (["b"], ["a"], [revision])
 
 
 @pytest.mark.parametrize("command", [Forget("k/", is_prefix=True), SetRule("k/", 0, 0), RemoveRule("")])
@@ -177,11 +179,11 @@ def test_a_search_goes_on_while_keys_change(monkeypatch):
     monkeypatch.setattr(history_reads, "MAX_SEARCHED", 2)
     store, keys = new_store(), list("abcdefghij")
     revision = run(store, PutMany(tuple((key, b"1", 0) for key in keys))).revision
-    search = changed_by(store, revision)
+    search = keys_of_revisions(store, [revision])
     for key in reversed(keys[2::2]):
         next(search)
         run(store, Delete(key))
-    assert [key for key, _ in finish(search)] == keys
+    assert finish(search).keys == keys
 
 
 def test_the_rules_are_bounded(monkeypatch):
@@ -205,9 +207,9 @@ def test_versions_that_exceed_a_line_together_fit_into_a_snapshot():
 # Rewrite
 
 
-@pytest.fixture(params=["with a past", "without"])
+@pytest.fixture(params=["with a history", "without"])
 def store(request):
-    store = new_store() if request.param == "with a past" else Store()
+    store = new_store() if request.param == "with a history" else Store()
     run(store, PutMany((("app/a", b"1", 0), ("app/b", b"1", 0), ("app/brief", b"1", 5))))
     return store
 

@@ -60,17 +60,6 @@ def test_the_changes_of_a_prefix_come_in_pages_newest_first(world, monkeypatch):
     assert versions(world, "/history?since=2s", "key") == [("b",)]
 
 
-def test_a_page_within_one_revision_reads_only_its_own_keys(world, monkeypatch):
-    monkeypatch.setattr(history_reads, "MAX_SEARCHED", 2)
-    world.fill([f"a/{number:02}" for number in range(40)])
-    world.ask("DELETE", "/kv?prefix=a/")
-    search = history_reads.changes(world.node().store, "a/", 2, before=(world.revision(), "a/20"))
-    with pytest.raises(StopIteration) as end:
-        for _ in range(3):
-            next(search)
-    assert [key for key, _version in end.value.value] == ["a/21", "a/22"]
-
-
 def test_a_key_is_read_as_it_was(world, node):
     before, first = world.revision(), world.put("k", b"old")
     world.pass_time(2.0)

@@ -1,0 +1,199 @@
+"""Lists versions, the newest first, and tells which are missing. The functions are searches, see :mod:`minicloud.kv.history.reads`."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from heapq import heappop, heappush, heappushpop
+from operator import attrgetter
+from typing import Literal, NamedTuple
+
+from minicloud.kv.history import reads
+from minicloud.kv.history.read_ahead import Position, ReadAhead, Selection
+from minicloud.kv.history.reads import KnownKey, Search, key_slices, known_key, slices_of
+from minicloud.kv.history.versions import Version
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.store import Store
+
+READ_AHEAD_FACTOR = 16
+"""The search for a second page finds this many pages. Each further search of that listing finds this many times as much as the last."""
+
+MAX_READ_AHEAD = 250_000
+"""Limit on the positions that one search finds. While it runs, it needs 100 bytes for each."""
+
+_revision_of = attrgetter("revision")
+
+
+def changes(
+    store: Store,
+    prefix: str,
+    limit: int,
+    since: int = 0,
+    before: tuple[int, str] | None = None,
+    since_ms: int = 0,
+    is_prefix: bool = True,
+    by: str | None = None,
+) -> Search[list[tuple[str, Version]]]:
+    """Return the newest versions of the keys with a prefix, current values included. Those of one revision are in key order.
+
+    Args:
+        store: the store.
+        prefix: empty for all keys.
+        limit: how many to return.
+        since: only versions after this revision.
+        before: the revision and the key of the last version of the previous page. With an empty key, the page begins with that revision.
+        since_ms: only versions from this Unix time on.
+        is_prefix: False if ``prefix`` is one key.
+        by: only versions of this author.
+    """
+    selection = Selection(prefix, by, since, since_ms)
+    cursor = Position(store.revision, "")
+    if before is not None and Position(*before).revision <= store.revision:
+        cursor = Position(*before)
+    if not is_prefix:
+        versions = _selected(known_key(store, prefix), selection, cursor)
+        return [(prefix, version) for version in reversed(versions)][:limit]
+
+    page: list[tuple[str, Version]] = []
+    while True:
+        ahead = yield from _read_ahead(store, selection, cursor, limit)
+        for count, position in enumerate(ahead.positions_after(cursor), start=1):
+            if position.revision <= since:
+                return page
+            cursor = position
+            version = _version_at(store, position)
+            if version is not None and version.time_ms >= since_ms:
+                page.append((position.key, version))
+                if len(page) == limit:
+                    return page
+            if count % reads.MAX_SEARCHED == 0:
+                yield
+        if ahead.reaches_end:
+            return page
+
+
+def _selected(known: KnownKey, selection: Selection, cursor: Position) -> list[Version]:
+    """Return the versions of a key that a listing has after a position, the oldest first."""
+    newest = cursor.revision if known.key > cursor.key else cursor.revision - 1
+    return [
+        version
+        for version in known.versions
+        if selection.since < version.revision <= newest
+        and version.time_ms >= selection.since_ms
+        and (selection.by is None or version.by == selection.by)
+    ]
+
+
+def _version_at(store: Store, position: Position) -> Version | None:
+    """Return the version at a position, or None if it is no longer kept."""
+    versions = known_key(store, position.key).versions
+    number = bisect_left(versions, position.revision, key=_revision_of)
+    if number < len(versions) and versions[number].revision == position.revision:
+        return versions[number]
+    return None
+
+
+def _read_ahead(store: Store, selection: Selection, cursor: Position, limit: int) -> Search[ReadAhead]:
+    """Return the positions after a cursor: those that the node remembers, or else those that a new search finds."""
+    is_first_page = not cursor.key
+    if is_first_page:  # Most readers want no other.
+        return (yield from _search(store, selection, cursor, limit))
+    remembered = store.history.read_aheads
+    ahead = remembered.find(selection, cursor)
+    if ahead is None:
+        count = min(READ_AHEAD_FACTOR * max(limit, remembered.longest(selection)), MAX_READ_AHEAD)
+        ahead = yield from _search(store, selection, cursor, count)
+        remembered.add(ahead)
+    return ahead
+
+
+def _search(store: Store, selection: Selection, cursor: Position, count: int) -> Search[ReadAhead]:
+    """Search all keys of a selection for the first ``count`` positions after a cursor."""
+    # A heap of (revision, minus the number of the key, key). Its smallest item is the one that comes last in the listing.
+    # These are plain tuples, because the heap compares them for each version, and that is most of the work.
+    best: list[tuple[int, int, str]] = []
+    key_number = 0
+    for found in key_slices(store, KeyRange(selection.prefix)):
+        for known in found:
+            key_number += 1
+            for version in _selected(known, selection, cursor):
+                item = (version.revision, -key_number, known.key)
+                if len(best) < count:
+                    heappush(best, item)
+                else:
+                    heappushpop(best, item)
+        yield
+    reaches_end = len(best) < count
+
+    revisions: list[int] = []
+    keys: list[str] = []
+    while best:
+        revision, _, key = heappop(best)
+        revisions.append(revision)
+        keys.append(key)
+        if len(keys) % reads.MAX_SEARCHED == 0:
+            yield
+    revisions.reverse()
+    keys.reverse()
+    return ReadAhead(selection, cursor, revisions, keys, reaches_end)
+
+
+# What a listing lacks
+
+
+class Gap(NamedTuple):
+    """Versions of a key that are no longer kept."""
+
+    key: str
+    kind: Literal["older", "repeats"]
+    """``older``: all versions before ``revision`` are gone. ``repeats``: only repeats of the version at ``revision`` are gone."""
+    revision: int
+    time_ms: int
+    """The time of that revision."""
+
+
+class Gaps(NamedTuple):
+    """The keys of a listing that have lost versions."""
+
+    first: list[Gap]
+    """In key order, one for each key."""
+    total: int
+    """How many such keys there are."""
+
+
+def gaps(store: Store, name: str, is_prefix: bool, since: int, since_ms: int, limit: int) -> Search[Gaps]:
+    """Return the keys that may have lost versions after a revision and from a Unix time on. Name at most ``limit`` of them.
+
+    Keys that are gone without a trace are not among them, see ``reads.complete_since``.
+    """
+    first: list[Gap] = []
+    total = 0
+    for found in slices_of(store, name, is_prefix):
+        for known in found:
+            gap = _gap_of(known, since, since_ms)
+            if gap is not None:
+                total += 1
+                if len(first) < limit:
+                    first.append(gap)
+        yield
+    return Gaps(first, total)
+
+
+def _gap_of(known: KnownKey, since: int, since_ms: int) -> Gap | None:
+    def may_follow_a_loss(version: Version) -> bool:
+        """Return whether a write just before this version would be in the span."""
+        return version.revision - 1 > since and version.time_ms >= since_ms
+
+    oldest = known.first_after_loss
+    if oldest is not None and may_follow_a_loss(oldest):
+        return Gap(known.key, "older", oldest.revision, oldest.time_ms)
+    for dropped in known.dropped_repeats:
+        number = bisect_left(known.versions, dropped.after, key=_revision_of)
+        original = known.versions[number]
+        following = known.versions[number + 1]
+        if following.repeats(original) and following.by == dropped.by:  # See ``DroppedRepeats.revision``.
+            is_in_span = may_follow_a_loss(following)
+        else:
+            is_in_span = dropped.revision > since and dropped.time_ms >= since_ms
+        if is_in_span:
+            return Gap(known.key, "repeats", original.revision, original.time_ms)
+    return None

@@ -1,0 +1,100 @@
+"""Repeats: versions that have the same value and flags as the one before. From format 7 on, they are dropped first.
+
+A job that writes the same value every minute would otherwise push every other value out of its key's history. For example, a rule keeps
+two earlier versions, and a key is written six times::
+
+    revision   1      2      3      4      5      6
+    value      good   bad    bad    bad    bad    bad
+    by         ann    cron   cron   bob    cron   cron
+    kept       yes    yes    no     no     no     yes
+
+The oldest repeat goes first, so the dropped ones always come directly after the first version with their value. That version stands for
+them: a read at revision 4 finds revision 2, which has the right value.
+
+Their authors still matter. Taking back what cron did would also take back bob's write. So one DroppedRepeats is kept for them:
+``after=2, revision=5, by="cron", others_through=4``. It says that cron wrote at revision 5, and that revision 4 was somebody else's.
+Who wrote before that, between the revisions 2 and 4, is no longer known.
+
+The current version is never dropped. If it is the only repeat, it does not count against the rule, so the key has one version more.
+A key therefore keeps the same different values as if the repeats had never been written.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from minicloud.kv.history.versions import DroppedRepeats, Version
+
+
+class Repeats(Struct, frozen=True, gc=False):
+    """What a key history has to do with repeats."""
+
+    dropped: tuple[DroppedRepeats, ...]
+    """The oldest first."""
+    steady_from: int = 0
+    """The position of the first kept repeat, if dropping it needs no change of ``dropped``; otherwise 0.
+
+    That is so if all versions from there on are repeats without a note, by the author of the newest dropped one. It follows from the
+    versions, and only saves ``KeyHistories.overwrite`` from looking at them.
+    """
+
+
+def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...]) -> Repeats | None:
+    """Return the Repeats for a key's versions. Return None if none of them is a repeat, and none was dropped between them."""
+    if dropped and dropped[0].after < versions[0].revision:
+        dropped = tuple(each for each in dropped if each.after >= versions[0].revision)
+    first = first_repeat(versions)
+    if not dropped:
+        return _ONLY_KEPT_REPEATS if first else None
+    if not first or dropped[-1].after != versions[first - 1].revision:
+        return Repeats(dropped)
+    original = versions[first - 1]
+    author = dropped[-1].by
+    is_steady = all(each.by == author and not each.note and each.repeats(original) for each in versions[first:])
+    return Repeats(dropped, steady_from=first if is_steady else 0)
+
+
+_ONLY_KEPT_REPEATS = Repeats(dropped=())
+
+
+def with_a_kept_repeat(repeats: Repeats | None) -> Repeats:
+    """Return what :func:`repeats_of` would, after a repeat was added to versions that are not steady."""
+    return repeats or _ONLY_KEPT_REPEATS
+
+
+def first_repeat(versions: tuple[Version, ...]) -> int:
+    """Return the position of the oldest repeat. The first version cannot be one, so 0 means that there is none."""
+    for position in range(1, len(versions)):
+        if versions[position].repeats(versions[position - 1]):
+            return position
+    return 0
+
+
+def drop_repeats(
+    versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...], count: int
+) -> tuple[tuple[Version, ...], tuple[DroppedRepeats, ...]]:
+    """Drop up to ``count`` repeats, the oldest first, but never the current version. Return both arguments as they are then."""
+    kept = [versions[0]]
+    by_original = {each.after: each for each in dropped}
+    position = 1
+    while count > 0 and position < len(versions) - 1:
+        version = versions[position]
+        original = kept[-1]
+        if version.repeats(original):
+            by_original[original.revision] = _remember(by_original.get(original.revision), original, version)
+            count -= 1
+        else:
+            kept.append(version)
+        position += 1
+    return (*kept, *versions[position:]), tuple(by_original.values())
+
+
+def _remember(earlier: DroppedRepeats | None, original: Version, repeat: Version) -> DroppedRepeats:
+    """Return what is remembered of the repeats of ``original`` after one more of them was dropped."""
+    if earlier is None:
+        others_through = 0
+    elif earlier.by == repeat.by:
+        others_through = earlier.others_through
+    else:
+        others_through = earlier.revision
+    return DroppedRepeats(original.revision, repeat.revision, repeat.time_ms, repeat.by, others_through)

@@ -1,0 +1,334 @@
+"""Works out what each kind of undo would change, and which keys are in its way. Nothing here changes the store.
+
+=================== ================================================= =============================================
+function            each key returns to                               a key is left out if
+=================== ================================================= =============================================
+``undo_key``        its last different value, or that at a revision   it now expires or is held
+``undo_prefix``     its value at a revision                           (a key that expires or is held is *skipped*)
+``undo_revisions``  its value before the first of these revisions     another revision has changed it since
+``undo_by``         its value before the author's first change        somebody else has changed it since
+=================== ================================================= =============================================
+
+Each also leaves out the keys of which the history no longer tells enough. The caller decides what follows from ``EditPlan.left_out``: an
+error, or a partial undo. Every write counts as a change here, also one that repeats the value.
+
+For example, ``undo_by("cron", since=4)`` finds these keys::
+
+    key  versions                           result
+    a    2:"x" ann   5:"y" cron             back to "x"
+    b    5:"x" ann   6:"y" cron  7:"z" cron back to "x": ann's change came before cron's first
+    c    5:"y" cron  8:"z" bob              left out as changed
+    d    3:"x" cron  9:"y" bob              stays: cron has not changed it after revision 4
+    e    (lost)      6:"7" bob   9:"8" bob  left out as unknown: cron may have written revision 5
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Callable, Iterable
+from heapq import merge
+from itertools import dropwhile
+from operator import attrgetter
+from typing import NamedTuple
+
+from attrs import define, field
+
+from minicloud.kv.commands import MAX_DELETED_KEYS, Guard
+from minicloud.kv.history import plans
+from minicloud.kv.history.plans import EditPlan, LeftOut
+from minicloud.kv.history.reads import KnownKey, NotKept, Search, complete_since, key_slices, known_key
+from minicloud.kv.history.versions import Version
+from minicloud.kv.ranges import KeyRange
+from minicloud.kv.records import is_permanent
+from minicloud.kv.rewrites import holder_conflict
+from minicloud.kv.store import Store
+
+# One key, or a prefix
+
+
+def undo_key(store: Store, key: str, at: int | None) -> EditPlan | None:
+    """Return a key to a revision, or else to its last different value. Return None if the store knows that it never had a value."""
+    known = known_key(store, key)
+    in_use = _in_use(store, known)
+    if at is None and known.versions:
+        at = _first_with_current_value(known.versions).revision - 1
+    plan = EditPlan(store.revision, at or 0)
+    if in_use is not None:
+        plan.left_out.append(in_use)
+        return plan
+    try:
+        then = known.at(store, plan.at)
+    except NotKept:
+        plan.left_out.append(LeftOut(key, "unknown"))
+        return plan
+    if at is None:
+        return None
+    _go_back(plan, known, then)
+    return plan
+
+
+def _first_with_current_value(versions: tuple[Version, ...]) -> Version:
+    """Return the newest version that is no repeat."""
+    position = len(versions) - 1
+    while position > 0 and versions[position].repeats(versions[position - 1]):
+        position -= 1
+    return versions[position]
+
+
+def undo_prefix(store: Store, prefix: str, at: int) -> Search[EditPlan]:
+    """Return all keys with a prefix to a revision, except those that now expire or are held."""
+    plan = EditPlan(store.revision, at)
+    permanent_count = 0
+    for found in key_slices(store, KeyRange(prefix), plans.STEP_KEYS):
+        for known in found:
+            if is_permanent(known.record):
+                permanent_count += 1
+            try:
+                then = known.at(store, at)
+            except NotKept:
+                plan.left_out.append(LeftOut(known.key, "unknown"))
+                continue
+            if _in_use(store, known) is None:
+                _go_back(plan, known, then)
+            elif then is not None:
+                plan.skipped.append(known.key)
+        yield
+    # This is asked last, because a deleted key may lose its history while the search is on its way to it.
+    plan.incomplete = at < complete_since(store, prefix, is_prefix=True).revision
+    # Without a guard, only the edited keys are checked. A key that is left out may go on changing, and must not stop the undo.
+    if plan.is_complete and plan.is_one_step and store.count(KeyRange(prefix)) <= MAX_DELETED_KEYS:
+        plan.guard = Guard(prefix, plan.revision, permanent_count)
+    return plan
+
+
+def _in_use(store: Store, known: KnownKey) -> LeftOut | None:
+    """Return why no undo may touch a key: it expires, or it is a lock that is held or waited for."""
+    conflict = holder_conflict(store, known.key, known.record)
+    if conflict is None:
+        return None
+    author = None if known.record is None else known.record.author
+    return LeftOut(known.key, conflict.reason, conflict.current_revision, None if author is None else author.name)
+
+
+def _go_back(plan: EditPlan, known: KnownKey, then: Version | None) -> None:
+    """Add the edit that gives a key an earlier state, unless it has that state."""
+    if then is None:
+        is_edited = plan.want(known.key, known.record, value=None, flags=0)
+    else:
+        is_edited = plan.want(known.key, known.record, then.value, then.flags)
+    if is_edited:
+        plan.depend_on(known.key, _last_change(known))
+
+
+def _last_change(known: KnownKey) -> int:
+    if known.history is not None:
+        return known.history.versions[-1].revision
+    return 0 if known.record is None else known.record.revision
+
+
+# Some writes among others: those of some revisions, or those of an author
+
+
+class _Write(NamedTuple):
+    """A write of a key, whether its version is kept or not."""
+
+    revision: int
+    by: str | None
+    is_author_known: bool
+    is_kept: bool = True
+
+
+def _writes_after(known: KnownKey, since: int) -> list[_Write]:
+    """Return the writes of a key after a revision, in order. Of dropped repeats, it has the ones that stand for the rest."""
+    writes = [
+        _Write(version.revision, version.by, is_author_known=version.keys > 0)
+        for version in known.versions
+        if version.revision > since
+    ]
+    for dropped in known.dropped_repeats:
+        if dropped.others_through > since:
+            writes.append(_Write(dropped.others_through, None, is_author_known=False, is_kept=False))
+        if dropped.revision > since:
+            writes.append(_Write(dropped.revision, dropped.by, is_author_known=True, is_kept=False))
+    writes.sort(key=attrgetter("revision"))
+    return writes
+
+
+@define
+class _SelectiveUndo:
+    """Plans to take back the selected writes of one key after another."""
+
+    store: Store
+    plan: EditPlan
+    is_selected: Callable[[_Write], bool]
+    _key_count: int = 0
+    _size_bytes: int = 0
+    """The number and the size of the edits if no key were in the way."""
+    _back_already: list[LeftOut] = field(factory=list)
+    """The keys that others have changed since, but that have their old value again."""
+
+    def take_back(self, known: KnownKey, writes: list[_Write]) -> None:
+        """Return a key to its state before the first of ``writes``, which is a selected one."""
+        self._key_count += 1
+        if (in_use := _in_use(self.store, known)) is not None:
+            self.plan.left_out.append(in_use)
+            return
+        try:
+            then = known.at(self.store, writes[0].revision - 1)
+        except NotKept:
+            self.plan.left_out.append(LeftOut(known.key, "unknown"))
+            return
+        self._size_bytes += plans.edit_bytes(known.key, None if then is None else then.value)
+        others = [write for write in writes if not self.is_selected(write)]
+        if not others:
+            _go_back(self.plan, known, then)
+            return
+        changed = LeftOut(known.key, "changed", others[-1].revision, others[-1].by)
+        now = known.versions[-1]
+        is_back = now.value is None if then is None else now.repeats(then)
+        if is_back:
+            self._back_already.append(changed)
+        else:
+            self.plan.left_out.append(changed)
+
+    def finish(self) -> EditPlan:
+        """Return the plan.
+
+        An undo of several steps may stop half way, and is then repeated. Its own earlier steps must not be in its way. So there, a key
+        that has its old value again counts as done.
+        """
+        if self._back_already and plans.fits_one_step(self._key_count, self._size_bytes):
+            self.plan.left_out += self._back_already
+            self.plan.left_out.sort(key=attrgetter("key"))
+        return self.plan
+
+
+def undo_by(store: Store, author: str, prefix: str, since: int) -> Search[EditPlan]:
+    """Take back what an author has done to the keys with a prefix after a revision."""
+    plan = EditPlan(store.revision, at=since)
+    undo = _SelectiveUndo(store, plan, lambda write: write.by == author)
+    for found in key_slices(store, KeyRange(prefix), plans.STEP_KEYS):
+        for known in found:
+            writes = _writes_after(known, since)
+            if not writes:
+                continue
+            # The author's first change is one of these, or it is among the versions that are lost.
+            candidates = [write for write in writes if write.by == author or not write.is_author_known]
+            if since < known.known_since(store).revision or (candidates and not candidates[0].is_author_known):
+                plan.left_out.append(LeftOut(known.key, "unknown"))
+            elif candidates:
+                undo.take_back(known, writes[writes.index(candidates[0]) :])
+        yield
+    plan.incomplete = since < complete_since(store, prefix, is_prefix=True).revision
+    return undo.finish()
+
+
+@define
+class RevisionKeys:
+    """The keys that some revisions have changed."""
+
+    revisions: frozenset[int]
+    keys: list[str]
+    """In order."""
+    unknown_revisions: list[int]
+    """Those of which changes are missing, or that have changed no permanent key. The two cannot be told apart."""
+    doubtful: list[str]
+    """In order: the keys that the missing changes are likely to be of. Their history does not tell."""
+
+
+def keys_of_revisions(store: Store, revisions: Iterable[int]) -> Search[RevisionKeys]:
+    """Find the keys that some revisions have changed. Each version says how many keys its revision had, so a missing one is noticed."""
+    wanted = frozenset(revisions)
+    keys: list[str] = []
+    expected_counts: dict[int, int] = {}
+    found_counts = Counter[int]()
+    for found in key_slices(store, KeyRange()):
+        for known in found:
+            versions = [version for version in known.versions if version.revision in wanted]
+            for version in versions:
+                expected_counts[version.revision] = version.keys
+                found_counts[version.revision] += 1
+            if any(version.keys for version in versions):  # Without a count, it may be a restore of millions of keys.
+                keys.append(known.key)
+        if len(expected_counts) == len(wanted) and all(found_counts[each] >= expected_counts[each] for each in wanted):
+            break
+        yield
+    unknown = sorted(each for each in wanted if found_counts[each] != expected_counts.get(each))
+    missing_counts = {each: expected_counts[each] - found_counts[each] for each in unknown if expected_counts.get(each)}
+    doubtful = (yield from _doubtful_keys(store, keys, missing_counts)) if missing_counts else []
+    return RevisionKeys(wanted, keys, unknown, doubtful)
+
+
+def _doubtful_keys(store: Store, keys: list[str], missing_counts: dict[int, int]) -> Search[list[str]]:
+    """Return keys whose history does not tell whether one of these revisions has changed them.
+
+    A busy cluster has many such keys. So if the folder that ``keys`` have in common has enough of them, only those are returned.
+    """
+    folder = _common_folder(keys[0], keys[-1])
+    revisions = sorted(missing_counts)
+    doubtful: list[str] = []
+    for prefix in dict.fromkeys((folder, "")):
+        doubtful = []
+        for found in key_slices(store, KeyRange(prefix)):
+            doubtful += [known.key for known in found if _may_have_lost(known, revisions)]
+            yield
+        if len(doubtful) >= max(missing_counts.values()):
+            break
+    return doubtful
+
+
+def _common_folder(first: str, last: str) -> str:
+    """Return the longest prefix of two keys that is empty or ends with a slash."""
+    end = first.rfind("/") + 1
+    while not last.startswith(first[:end]):
+        end = first.rfind("/", 0, end - 1) + 1
+    return first[:end]
+
+
+def _may_have_lost(known: KnownKey, revisions: list[int]) -> bool:
+    """Return whether a key may have had a version at one of these revisions, which are in order, that is no longer kept."""
+    oldest = known.first_after_loss
+    if oldest is not None and revisions[0] < oldest.revision:
+        return True
+    for dropped in known.dropped_repeats:
+        following = next(version for version in known.versions if version.revision > dropped.after)
+        first_later = bisect_right(revisions, dropped.after)
+        if first_later < len(revisions) and revisions[first_later] < following.revision:
+            return True
+    return False
+
+
+def undo_revisions(store: Store, found: RevisionKeys) -> Search[EditPlan]:
+    """Take back what some revisions did. ``found`` is the result of :func:`keys_of_revisions`."""
+    plan = EditPlan(store.revision, at=min(found.revisions) - 1, unknown_revisions=found.unknown_revisions)
+    # A dropped repeat also stands for those before it, which may be of other revisions.
+    undo = _SelectiveUndo(store, plan, lambda write: write.is_kept and write.revision in found.revisions)
+    # A key that is in both lists comes twice, first as a doubtful one.
+    in_order = merge(((key, False) for key in found.doubtful), ((key, True) for key in found.keys))
+    previous_key = None
+    for count, (key, is_certain) in enumerate(in_order, start=1):
+        if key == previous_key:
+            continue
+        previous_key = key
+        known = known_key(store, key)
+        writes = list(dropwhile(lambda write: not undo.is_selected(write), _writes_after(known, plan.at)))
+        # Without writes, its version was dropped after it had been found.
+        if is_certain and writes and not _may_be_in(store, known, found.unknown_revisions):
+            undo.take_back(known, writes)
+        else:
+            plan.left_out.append(LeftOut(key, "unknown"))
+        if count % plans.STEP_KEYS == 0:
+            yield
+    return undo.finish()
+
+
+def _may_be_in(store: Store, known: KnownKey, unknown_revisions: list[int]) -> bool:
+    """Return whether a key may have had a change in one of these revisions, or even an earlier life, that is no longer kept."""
+    if not unknown_revisions:
+        return False
+    first = unknown_revisions[0]
+    is_before_all_versions = first < known.versions[0].revision
+    return (is_before_all_versions and first <= known.known_since(store).revision) or _may_have_lost(
+        known, unknown_revisions
+    )

@@ -1,0 +1,197 @@
+"""What an undo should do, worked out from all versions that there ever were, and the comparison of a plan with that.
+
+A store has fewer versions than the model. So it may say that it does not know, wherever the rules do not promise the answer. But it must
+never write a wrong value, take back a write that was not asked for, or leave a key out without saying so.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from random import Random
+from typing import TYPE_CHECKING, NamedTuple
+
+from attrs import define, field
+
+from minicloud.kv.history import undo
+from minicloud.kv.history.plans import EditPlan
+from minicloud.kv.history.versions import Version
+from minicloud.kv.store import Store
+from tests.sim.violation import Violation
+from tests.support.stores import finish
+
+if TYPE_CHECKING:
+    from tests.sim.model import Model
+
+TRUE_UNDO = "an undo restores the keys"
+
+
+class Content(NamedTuple):
+    """The permanent state of a key."""
+
+    value: bytes | None
+    """None if it has no permanent value."""
+    flags: int = 0
+
+
+@define
+class TrueUndo:
+    """What an undo should do to the store after one entry."""
+
+    wanted: dict[str, Content] = field(factory=dict)
+    """The keys that must change."""
+    conflicts: set[str] = field(factory=set)
+    """The keys that must be left out, because others have changed them since, or because they expire or are held."""
+    skipped: set[str] = field(factory=set)
+    """The keys that the undo of a prefix spares, because they expire or are held."""
+    uncertain: set[str] = field(factory=set)
+    """The keys of which a store need not know enough."""
+    may_be_incomplete: bool = False
+    """Whether a store need not know which keys there were."""
+
+
+def true_undo(
+    model: Model,
+    index: int,
+    *,
+    key: str | None = None,
+    prefix: str = "",
+    at: int | None = None,
+    revisions: Collection[int] = (),
+    by: str | None = None,
+    since: int = 0,
+) -> TrueUndo:
+    """Return what an undo should do after the entry ``index``. The other arguments are those of ``Client.undo``, with revisions only."""
+    state = model.history.states[index]
+    if key is not None:
+        keys = [key]
+        if at is None:
+            at = _before_current_value(state.versions.get(key, ()))
+    else:
+        keys = sorted(name for name in {*state.versions, *model.states[index]} if name.startswith(prefix))
+    if at is not None or revisions:
+        since = min(revisions) - 1 if at is None else at
+
+    true = TrueUndo(may_be_incomplete=since < state.complete_since)
+    for name in keys:
+        versions = state.versions.get(name, ())
+        promised = {each.revision for each in state.promised.get(name, ())}
+        later = [each for each in versions if each.revision > since]
+        if true.may_be_incomplete or (at is None and any(each.revision not in promised for each in later)):
+            true.uncertain.add(name)
+        is_in_use = _is_in_use(model, index, name)
+        if at is None:
+            selected = [each for each in later if (each.revision in revisions if revisions else each.by == by)]
+            _take_back(true, name, versions, selected, is_in_use)
+        elif not is_in_use:
+            _want(true, name, versions, at)
+        elif key is not None:
+            true.conflicts.add(name)
+        elif _content_at(versions, at).value is not None:
+            true.skipped.add(name)
+    return true
+
+
+def _content_at(versions: tuple[Version, ...], revision: int) -> Content:
+    earlier = [each for each in versions if each.revision <= revision]
+    return Content(earlier[-1].value, earlier[-1].flags) if earlier else Content(None)
+
+
+def _before_current_value(versions: tuple[Version, ...]) -> int:
+    """Return the last revision at which a key was different from now."""
+    for version in reversed(versions):
+        if _content_at(versions, version.revision - 1) != Content(version.value, version.flags):
+            return version.revision - 1
+    return 0
+
+
+def _is_in_use(model: Model, index: int, key: str) -> bool:
+    if (record := model.states[index].get(key)) is not None:
+        versions = model.history.states[index].versions.get(key, ())
+        return not versions or versions[-1].revision != record.revision or versions[-1].value is None
+    _leases, delayed, waiters, _tokens = model.others[index]
+    return key in delayed or key in dict(waiters)
+
+
+def _want(true: TrueUndo, key: str, versions: tuple[Version, ...], revision: int) -> None:
+    then = _content_at(versions, revision)
+    if versions and then != Content(versions[-1].value, versions[-1].flags):
+        true.wanted[key] = then
+
+
+def _take_back(
+    true: TrueUndo, key: str, versions: tuple[Version, ...], selected: list[Version], is_in_use: bool
+) -> None:
+    if not selected:
+        return
+    since_first = [each for each in versions if each.revision >= selected[0].revision]
+    if is_in_use or since_first != selected:
+        true.conflicts.add(key)
+    else:
+        _want(true, key, versions, selected[0].revision - 1)
+
+
+def disagreement(
+    true: TrueUndo, edits: Mapping[str, bytes | None], left_out: Mapping[str, str], admits_unnamed: bool
+) -> str | None:
+    """Return how an undo differs from the truth, or None if it is right.
+
+    Args:
+        true: the truth.
+        edits: the new value of each key that the undo changes; None for a delete.
+        left_out: the reason for each key that it leaves out.
+        admits_unnamed: whether it says that it is incomplete, or that a revision is unknown.
+    """
+    for key, value in edits.items():
+        if key not in true.wanted or true.wanted[key].value != value:
+            return f"it makes {key} {value}, but {true} is right"
+    for key, reason in left_out.items():
+        is_true_conflict = key in true.conflicts and reason != "unknown"
+        if not is_true_conflict and key not in true.uncertain:
+            return f"it leaves out {key} as {reason}, but {true} is right"
+    for key in {*true.wanted, *true.conflicts} - {*edits, *left_out}:
+        if not (admits_unnamed and key in true.uncertain):
+            return f"it says nothing of {key}, but {true} is right"
+    return None
+
+
+def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_index: int) -> None:
+    """Plan one kind of undo that goes back to an earlier entry, and raise Violation if the plan is wrong."""
+    index = store.applied_index
+    state = model.history.states[index]
+    revision = model.revisions[earlier_index]
+    if revision < state.begins or not store.history.is_on:
+        return  # The model has no versions from before a restore, and no authors from before the first rule.
+    random = Random(index)
+    author = random.choice([each.by for each in state.versions.get(key, ())[-3:]] or [None])
+    kind = random.choice(("key", "prefix", "revisions", "by", "by"))
+    plan: EditPlan | None
+    if kind == "by" and author is not None:
+        asked = {"by": author, "prefix": prefix, "since": revision}
+        plan = finish(undo.undo_by(store, author, prefix, revision))
+    elif kind == "revisions":
+        asked = {"revisions": {revision + 1, revision + random.randint(1, 3)}}
+        plan = finish(undo.undo_revisions(store, finish(undo.keys_of_revisions(store, asked["revisions"]))))
+    elif kind == "key":
+        asked = {"key": key}
+        plan = undo.undo_key(store, key, None)
+    else:
+        asked = {"prefix": prefix, "at": revision}
+        plan = finish(undo.undo_prefix(store, prefix, revision))
+    if plan is not None:
+        _check_plan(plan, true_undo(model, index, **asked), asked)
+
+
+def _check_plan(plan: EditPlan, true: TrueUndo, asked: object) -> None:
+    edits = {edit.key: edit.value for edit in plan.edits}
+    left_out = {each.key: each.reason for each in plan.left_out}
+    if plan.unknown_revisions:  # Keys that have lost a version near these revisions may be named as doubtful.
+        true.uncertain |= {key for key, reason in left_out.items() if reason == "unknown"}
+    problem = disagreement(true, edits, left_out, plan.incomplete or bool(plan.unknown_revisions))
+    if problem is None and any(true.wanted[edit.key].flags != edit.flags for edit in plan.edits):
+        problem = f"it writes {plan.edits}, but {true} is right"
+    if problem is None and set(plan.skipped) - true.uncertain != true.skipped - true.uncertain:
+        problem = f"it skips {plan.skipped}, but {true} is right"
+    if problem is None and plan.incomplete and not true.may_be_incomplete:
+        problem = "it calls itself incomplete"
+    if problem is not None:
+        raise Violation(TRUE_UNDO, f"the undo of {asked}: {problem}")
