@@ -102,9 +102,8 @@ class DiffRenderer:
 
     def _one_line(self, value: bytes) -> str:
         """Return a value that is compared with nothing."""
-        whole = output.value_cell(value)
-        if self.full or len(whole) <= MAX_VALUE_CHARACTERS:
-            return whole
+        if self.full or not output.is_longer(value, MAX_VALUE_CHARACTERS):
+            return output.value_cell(value)
         self.has_shortened = True
         return output.shortened(value, MAX_VALUE_CHARACTERS)
 

@@ -72,12 +72,15 @@ def _total(widths: Collection[int]) -> int:
     return sum(widths) + GAP * (len(widths) - 1)
 
 
+def room_for_last(widths: Sequence[int]) -> int:
+    """Return how wide the last column may be, if the others have these widths."""
+    return max(_room() - _total(widths) + widths[-1], MIN_WRAPPED_WIDTH)
+
+
 def _narrowed(columns: Sequence[str], needed: Sequence[int], room: int) -> list[int]:
     """Return widths that fit into ``room``, if the headings do. The last column gives way first, and then the widest."""
     widths = list(needed)
-    if _total(widths) > room:
-        room_for_last = room - _total(widths) + widths[-1]
-        widths[-1] = min(widths[-1], max(room_for_last, MIN_WRAPPED_WIDTH))
+    widths[-1] = min(widths[-1], room_for_last(widths))
     for _ in range(_total(widths) - room):
         shrinkable = [position for position, column in enumerate(columns) if widths[position] > len(column)]
         if not shrinkable:

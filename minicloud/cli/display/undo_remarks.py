@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from attrs import asdict
@@ -12,7 +12,7 @@ from minicloud.revision_lists import MAX_REVISIONS, format_revisions
 from minicloud.text import printable
 
 if TYPE_CHECKING:
-    from minicloud.client import LeftOutKey, RewriteResult
+    from minicloud.client import ClientError, LeftOutKey, ProblemDetails, RewriteResult
 
 _REASONS = {
     "changed": "it has changed since",
@@ -75,6 +75,12 @@ def write_revisions(revisions: Sequence[int]) -> None:
     if len(revisions) > 1:
         write_message(f"This took {len(revisions)} revisions. To take all of them back:")
         _write_undo_commands(revisions)
+
+
+def partial_result(error: ClientError) -> Mapping[str, Any]:
+    """Return the body of a node's error, which tells what was done before it. Empty if no node has responded."""
+    problem: ProblemDetails | None = getattr(error, "problem", None)
+    return {} if problem is None else problem.document
 
 
 def write_revisions_before_error(revisions: Sequence[int]) -> None:

@@ -53,18 +53,14 @@ def write_table(chosen: str | None, versions: Sequence[KeyVersion], *, hide_valu
         _write_log(versions, lambda version: _key_with_value(version.key, value_of(version)))
     else:
         output.write_rows(chosen, _COLUMNS, rows)
-    if limit is not None and not hide_values and any(_is_longer(each.value, limit) for each in versions):
-        output.write_message("Long values are shortened. --full shows them whole, and --diff shows what changed.")
+    if limit is not None and not hide_values and any(output.is_longer(each.value or b"", limit) for each in versions):
+        output.write_message("Long values are shortened. --full shows them whole, --diff what has changed.")
 
 
 def _fits(rows: Sequence[Sequence[object]]) -> bool:
     from minicloud.cli.display import screen
 
     return screen.fits(_COLUMNS, output.cells(rows))
-
-
-def _is_longer(value: bytes | None, limit: int) -> bool:
-    return len(output.shortened(value or b"", limit + 1)) > limit
 
 
 def _key_with_value(key: str, value: str) -> list[str]:

@@ -69,7 +69,8 @@ def test_a_listing_fits_80_columns_without_breaking_a_key(
     monkeypatch.setenv("COLUMNS", "80")
     keys = ["short", "a key with spaces/" * 3 + "end", "k" * 78]
     network.serve(SERVER, page(*(item(key) | {"value": "v" * 100} for key in keys)))
-    cloudctl("list", *options, on=terminal)
+    done = cloudctl("list", *options, on=terminal)
+    assert ("-o plain shows them whole" in done.err) == bool(options)
     shown = lines(terminal)
     assert max(map(len, shown)) <= 80
     assert [key for key in keys if any(line.startswith(key) for line in shown)] == keys
