@@ -14,11 +14,13 @@ import traceback
 from pathlib import Path
 
 from minicloud import __version__
-from tests.bench import clients, distance, failover, growth, locks, rates, retries, streams
+from tests.bench import clients, distance, failover, growth, locks, production, rates, retries, streams
 from tests.bench.load import Missing
 from tests.bench.run import Run
 
 PARTS = {
+    "production": production.measure_production,
+    "costs": production.measure_costs,
     "requests": rates.measure_requests,
     "other-requests": rates.measure_other_requests,
     "consul-routes": rates.measure_consul_routes,
@@ -33,6 +35,7 @@ PARTS = {
     "failover": failover.measure_failover,
     "store": growth.measure_store,
     "history": growth.measure_history,
+    "full-history": growth.measure_full_history,
     "recovery": growth.measure_recovery,
 }
 

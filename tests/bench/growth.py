@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import compileall
 import time
-from collections.abc import Callable
 from functools import partial
 from statistics import median_low
 
 from tests.bench import timed_node
-from tests.bench.load import Load, wrk
+from tests.bench.load import PREFIX, VALUE, Load, wrk
 from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
 from tests.support.cluster import Cluster, Node, wait_for
 from tests.support.processes import TOP
 
 CLIENTS = 64
+FILLING_CLIENTS = 256
 
 MEMORY = "process_resident_memory_bytes"
 
@@ -23,6 +23,18 @@ TURN_S = 5
 
 EMPTY_KEYS = 1000
 """The keys of the store that a full one is compared with."""
+
+FULL_HISTORY_KEYS = 300_000
+
+DEFAULT_VERSIONS = 10
+"""How many earlier versions of a key a new cluster keeps. A few keys have a full history with these, far below its limit in bytes."""
+
+NEARLY_FULL = 0.95
+
+RESTARTS = 3
+"""The most restarts for one figure. Each takes many seconds, and they hardly differ."""
+
+_MIB = 1024 * 1024
 
 READY_TIMEOUT_S = 300
 """How long a full node may take to restart or to catch up."""
@@ -48,45 +60,73 @@ def measure_store(run: Run) -> None:
 
 
 def measure_history(run: Run) -> None:
-    """processor time of all nodes for each overwrite, with the past of the keys and with it switched off"""
-    print_head("overwritten keys", "with the past", "switched off", "ratio")
+    """processor time of all nodes for each overwrite, with the history and with it switched off"""
+    print_head("overwritten keys", "with the history", "switched off", "ratio")
     for keys in sorted({EMPTY_KEYS, min(run.keys, 100 * EMPTY_KEYS)}):
         with run.minicloud() as kept, run.minicloud("switched off") as off:
-            off.cluster.members[off.cluster.leader()].succeed("PUT", "/history-rules?prefix=&versions=0")
+            off.leading_node.succeed("PUT", "/history-rules?prefix=&versions=0")
+            measures = {}
             for system in (kept, off):
-                _fill(system, keys)
-            rounds = run.alternate({each.name: _cost_us(each, run.seconds, keys) for each in (kept, off)})
-        kept_us, off_us = map(median_low, rounds.values())
+                system.import_keys(_names(keys))
+                measures[system.name] = partial(system.cost_us, partial(_write, system, run.seconds, keys))
+            kept_us, off_us = map(median_low, run.alternate(measures).values())
         print_row(f"{keys:,}", f"{kept_us:.1f} µs", f"{off_us:.1f} µs", f"{kept_us / off_us:.2f}")
 
 
-def _cost_us(system: Minicloud, seconds: int, keys: int) -> Callable[[], float]:
-    """Return a measure of the processor time for each write."""
+def measure_full_history(run: Run) -> None:
+    """memory and the time of a restart, without a history and with a full one"""
+    _compile()
+    names = _names(min(run.keys, FULL_HISTORY_KEYS))
+    with run.minicloud() as system:
 
-    def used_s() -> float:
-        return sum(node.metrics()["process_cpu_seconds_total"] for node in system.cluster.up)
+        def report(what: str) -> None:
+            """Memory is taken after the restarts, so that it holds nothing that the imports have left."""
+            restart_s = median_low(_restart_s(system.cluster) for _ in range(min(run.rounds, RESTARTS)))
+            follower = _follower(system.cluster)
+            history_mib = follower.status()["history_bytes"] / _MIB
+            memory_mib = follower.metrics()[MEMORY] / _MIB
+            print_row(what, f"{history_mib:.0f} MiB", f"{memory_mib:.0f} MiB", f"{restart_s:.1f} s")
 
-    def measure() -> float:
-        before_s, load = used_s(), _write(system, seconds, keys)
-        assert load.succeeded and not load.failed, load
-        return (used_s() - before_s) / load.succeeded * 1e6
+        print_head(f"{len(names):,} keys", "size of the history", "memory of a follower", "its restart")
+        system.import_keys(names)
+        report("each written once")
+        for number in range(DEFAULT_VERSIONS):
+            system.import_keys(names, b"%d" % number * len(VALUE))  # The same value would add no version.
+            status = system.leading_node.status()
+            if status["history_bytes"] > NEARLY_FULL * status["max_history_bytes"]:
+                break
+        report("overwritten until the history is full")
 
-    return measure
+
+def _names(count: int) -> list[str]:
+    """Return the first keys of load.lua."""
+    return [f"{PREFIX}{number:09}" for number in range(count)]
 
 
-def _write(system: Minicloud, seconds: int, keys: int, first_key: int = 0) -> Load:
-    return wrk("PUT", [system.leader()], CLIENTS, seconds, first_key=first_key, keys=keys)
+def _compile() -> None:
+    """Do as pip does. Otherwise each restart may compile the sources."""
+    compileall.compile_dir(TOP / "minicloud", quiet=1)
+
+
+def _follower(cluster: Cluster) -> Node:
+    return cluster.members[cluster.others(cluster.leader())[0]]
+
+
+def _write(system: Minicloud, seconds: int, keys: int) -> Load:
+    return wrk("PUT", [system.leader()], CLIENTS, seconds, keys=keys)
 
 
 def _fill(system: Minicloud, keys: int) -> float:
     """Write each key with a PUT, and return the leader's memory for each.
 
-    The last turn writes its keys again when it has reached the end. That gives them a past, so it counts only if it is the only one.
+    The last turn writes its keys again when it has reached the end. That gives them a history, so it counts only if it is the only one.
     """
-    leader = system.cluster.members[system.cluster.leader()]
-    written, before, bytes_per_key = 0, leader.metrics()[MEMORY], None
+    leader = system.leading_node
+    before = leader.metrics()[MEMORY]
+    written = 0
+    bytes_per_key = None
     while written < keys:
-        turn = _write(system, TURN_S, keys - written, written)
+        turn = wrk("PUT", [system.leader()], FILLING_CLIENTS, TURN_S, first_key=written, keys=keys - written)
         assert turn.succeeded and not turn.failed, turn
         written += turn.succeeded
         if written <= keys or bytes_per_key is None:
@@ -97,11 +137,11 @@ def _fill(system: Minicloud, keys: int) -> float:
 
 def measure_recovery(run: Run) -> None:
     """how soon a follower of a full cluster is back after a restart, and through a snapshot"""
-    compileall.compile_dir(TOP / "minicloud", quiet=1)  # as pip does; otherwise each restart may compile the sources
+    _compile()
     with run.minicloud(command=timed_node.COMMAND) as system:
-        _fill(system, run.keys)
+        system.import_keys(_names(run.keys))
         print_head(f"with {run.keys:,} keys", system.name)
-        restart_s = median_low(_restart_s(system.cluster) for _ in range(run.rounds))
+        restart_s = median_low(_restart_s(system.cluster) for _ in range(min(run.rounds, RESTARTS)))
         print_row("restart of a follower", f"{restart_s:.1f} s")
         seconds, ratio = _catch_up(system, run.keys)
         print_row("a follower that needs a snapshot catches up in", f"{seconds} s")
@@ -113,7 +153,7 @@ def measure_recovery(run: Run) -> None:
 
 def _restart_s(cluster: Cluster) -> float:
     """Kill and start a follower. Return how long it takes until it is ready."""
-    follower = cluster.members[cluster.others(cluster.leader())[0]]
+    follower = _follower(cluster)
     follower.kill()
     follower.start()
     began = time.monotonic()

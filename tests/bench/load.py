@@ -24,6 +24,10 @@ VALUE = b"v" * 100
 KEY = f"{PREFIX}{0:09}"
 """The first key of load.lua. Unless a load asks for more keys, it is the only one: h2load can send only one message."""
 
+LISTED_PREFIX = f"{PREFIX}listed/"
+LISTED_KEYS = [f"{LISTED_PREFIX}{number:04}" for number in range(1000)]
+"""The keys of a listing. Each has VALUE."""
+
 GRACE_S = 60
 """How long a generator may run beyond the length of its load, in seconds."""
 
@@ -63,6 +67,7 @@ def wrk(
     *,
     path: str = "/kv/%s",
     token: str = "",
+    scheme: str = "http",
     first_key: int = 0,
     keys: int = 1,
     in_series: bool = False,
@@ -78,17 +83,20 @@ def wrk(
     if in_series:
         options += ["-H", f"Idempotency-Key: minicloud:{secrets.token_hex(14)}SERIES"]
     arguments = [method, path, *map(str, (first_key, keys, *ports))]
-    command = [program("wrk", "Debian's wrk"), *options, f"http://127.0.0.1:{ports[0]}", "--", *arguments]
+    command = [program("wrk", "Debian's wrk"), *options, f"{scheme}://127.0.0.1:{ports[0]}", "--", *arguments]
     return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=Load)
 
 
-def h2load(url: str, message: Path, connections: int, streams: int, seconds: int) -> tuple[Load, int]:
+def h2load(url: str, message: Path, connections: int, streams: int, seconds: int, token: str = "") -> tuple[Load, int]:
     """Repeat a gRPC call, with ``streams`` calls at a time on each connection. Also return the bytes in the responses' bodies.
 
     h2load does not read ``grpc-status``, so it counts a call that has failed as a success.
     """
     options = [f"-c{connections}", f"-m{streams}", f"-D{seconds}", "-d", str(message)]
+    options.append("--connection-inactivity-timeout=10s")  # or it waits for ever for a handshake that outlasts the load
     headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
+    if token:
+        headers += ["-H", f"token: {token}"]
     printed = _run(seconds, [program("h2load", "Debian's nghttp2-client"), *options, *headers, url])
     counts = re.search(r"(\d+) succeeded, (\d+) failed.*\((\d+)\) data", printed, re.DOTALL)
     assert counts is not None, printed

@@ -10,8 +10,6 @@ import socket
 from collections.abc import Iterator
 from functools import partial
 
-from attrs import evolve
-
 from minicloud.service.resources import allowance
 from tests.bench.load import KEY, PREFIX, VALUE, Load, wrk
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in, load_as_consul
@@ -33,8 +31,7 @@ def measure_requests(run: Run) -> None:
         systems: list[Minicloud | Etcd | Consul] = [*stack.enter_context(run.versions())]
         if run.peers:
             etcd = stack.enter_context(etcd_in(run.new_folder()))
-            shared = evolve(etcd, name=f"{etcd.name} on one connection", shares_connection=True)
-            systems += [etcd, shared, stack.enter_context(consul_in(run.new_folder()))]
+            systems += [etcd, etcd.on_one_connection(), stack.enter_context(consul_in(run.new_folder()))]
         for system in systems:
             system.load("PUT", max(run.clients), 1)  # to warm up
         print_head("requests a second", "clients", *rate_columns([system.name for system in systems]))

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
+import json
 import shutil
+import ssl
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -12,11 +15,17 @@ from typing import TypeVar
 
 from attrs import define, field, frozen
 
-from tests.bench.load import Load, cloudctl_bench, wrk
-from tests.support.cluster import Cluster, cluster_in
-from tests.support.processes import TWISTD
+from tests.bench.load import LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, cloudctl_bench, wrk
+from tests.support.cluster import NAMES, Cluster, Node, cluster_in
+from tests.support.ports import free_range
+from tests.support.processes import PYTHON_M_CLOUDCTL, TWISTD, run
+from tests.support.with_token import with_token
 
 _Result = TypeVar("_Result")
+
+
+IMPORTED_AT_ONCE = 25_000
+"""How many keys one request imports."""
 
 
 @frozen
@@ -25,16 +34,56 @@ class Minicloud:
 
     name: str
     cluster: Cluster
+    scheme: str = "http"
+    token: str = ""
+    """What the clients of a load send."""
+
+    @property
+    def leading_node(self) -> Node:
+        return self.cluster.members[self.cluster.leader()]
 
     def leader(self) -> int:
         """Return the HTTP port of the leader."""
-        return self.cluster.members[self.cluster.leader()].http_port
+        return self.leading_node.http_port
 
-    def load(self, method: str, clients: int, seconds: int) -> Load:
-        """Load the leader with PUTs or linearizable GETs."""
-        if shutil.which("wrk") is None:
-            return cloudctl_bench(method, self.leader(), clients, seconds)
-        return wrk(method, [self.leader()], clients, seconds)
+    def follower(self) -> int:
+        """Return the HTTP port of a follower."""
+        return self.cluster.members[self.cluster.others(self.cluster.leader())[0]].http_port
+
+    def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> Load:
+        """Load the leader, or a follower, with PUTs or linearizable GETs."""
+        port = self.follower() if on_follower else self.leader()
+        if shutil.which("wrk") is None and self.scheme == "http":
+            return cloudctl_bench(method, port, clients, seconds)
+        return wrk(method, [port], clients, seconds, scheme=self.scheme, token=self.token)
+
+    def import_keys(self, keys: Sequence[str], value: bytes = VALUE) -> None:
+        """Give these keys a value. That is several times faster than with PUTs."""
+        for first in range(0, len(keys), IMPORTED_AT_ONCE):
+            part = keys[first : first + IMPORTED_AT_ONCE]
+            lines = b"".join(b'{"key":"%b","value":"%b"}\n' % (key.encode(), value) for key in part)
+            response = self.leading_node.ask("POST", "/kv?timeout=30s", lines, Content_Type="application/x-ndjson")
+            assert response.status == 200, response
+        self.cluster.wait_caught_up()
+
+    def write_listed_keys(self) -> None:
+        self.import_keys(LISTED_KEYS)
+
+    def load_with_listings(self, seconds: int) -> Load:
+        """Let one client list LISTED_KEYS with their values, again and again."""
+        target = f"/kv?prefix={LISTED_PREFIX}&limit={len(LISTED_KEYS)}"
+        assert len(self.leading_node.json(target)["items"]) == len(LISTED_KEYS)
+        return wrk("GET", [self.leader()], 1, seconds, path=target, scheme=self.scheme, token=self.token)
+
+    def cost_us(self, make_load: Callable[[], Load]) -> float:
+        """Make a load, and return the processor time of all nodes together for each request."""
+        before_s = self._processor_s()
+        load = make_load()
+        assert load.succeeded and not load.failed, load
+        return (self._processor_s() - before_s) / load.succeeded * 1e6
+
+    def _processor_s(self) -> float:
+        return sum(node.metrics()["process_cpu_seconds_total"] for node in self.cluster.up)
 
 
 @define
@@ -67,13 +116,38 @@ class Run:
             yield Minicloud(name, cluster)
 
     @contextlib.contextmanager
-    def versions(self) -> Iterator[list[Minicloud]]:
-        """Run a new cluster of this checkout, and one of the other checkout if there is one."""
+    def as_in_production(self, name: str = "minicloud", command: tuple[str, ...] = TWISTD) -> Iterator[Minicloud]:
+        """Run a new cluster as ``cloudctl init`` sets it up. Its loads use TLS, and the token of an application."""
+        folder = self.new_folder() / "cluster"
+        ports = dict(zip(NAMES, itertools.count(free_range()), strict=False))
+        arguments = [f"--node={node}=127.0.0.1:{port}" for node, port in ports.items()]
+        # Each checkout writes its own configs.
+        environment = command[: -len(TWISTD)]
+        done = run(folder.parent, (*environment, *PYTHON_M_CLOUDCTL), "init", str(folder), *arguments)
+        assert done.returncode == 0, done.stderr
+        https = ssl.create_default_context(cafile=folder / "client" / "ca.pem")
+        administrator = (folder / "client" / "token").read_text(encoding="ascii").strip()
+        cluster = Cluster(folder, command)
         with contextlib.ExitStack() as stack:
-            found = [stack.enter_context(self.minicloud())]
+            for node_id, port in ports.items():
+                node = Node(node_id, f"{node_id}/node.yaml", folder, port, port + 10, command, https=https)
+                cluster.members[node_id] = with_token(node, administrator).start()
+                stack.callback(cluster.members[node_id].kill)
+            cluster.wait_ready()
+            cluster.wait_voters(*NAMES)
+            wanted = json.dumps({"name": "bench", "prefixes": [PREFIX]}).encode()
+            token = cluster.up[0].succeed("POST", "/tokens", wanted).json()["token"]
+            yield Minicloud(name, cluster, "https", token)
+
+    @contextlib.contextmanager
+    def versions(self, *, as_in_production: bool = False) -> Iterator[list[Minicloud]]:
+        """Run a new cluster of this checkout, and one of the other checkout if there is one."""
+        start = self.as_in_production if as_in_production else self.minicloud
+        with contextlib.ExitStack() as stack:
+            found = [stack.enter_context(start())]
             if self.checkout is not None:
                 command = ("env", f"PYTHONPATH={self.checkout}", *TWISTD)
-                found.append(stack.enter_context(self.minicloud(f"checkout {self.checkout.name}", command)))
+                found.append(stack.enter_context(start(f"checkout {self.checkout.name}", command)))
             yield found
 
     def alternate(self, measures: Mapping[str, Callable[[], _Result]]) -> dict[str, list[_Result]]:

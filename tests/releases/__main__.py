@@ -26,6 +26,7 @@ from tests.releases.served import cluster_of, served
 from tests.releases.sources import KEPT, unpack
 from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.processes import environment
+from tests.support.with_token import with_token
 
 PARTS = ("snapshot", "log")
 """The prefixes of the keys in each part of the data folder."""
@@ -55,7 +56,7 @@ def record_data(release: str, source: Path, folder: Path, kept: Path) -> None:
         )
         node.start(sys.executable, "-P", interrupted_node.__file__, "minicloud", PYTHONPATH=str(source)).wait_ready()
         assert node.status()["version"].startswith(f"{release}.")
-        admin = writing.with_token(node, writing.ADMIN_TOKEN)
+        admin = with_token(node, writing.ADMIN_TOKEN)
         parts = {}
         for part in PARTS:
             writing.write_keys(admin, part)

@@ -8,9 +8,10 @@ import pytest
 
 from minicloud.durations import parse_seconds
 from tests.releases.sources import KEPT, RELEASES
-from tests.releases.writing import ADMIN_TOKEN, history_of, with_token
+from tests.releases.writing import ADMIN_TOKEN, history_of
 from tests.support.cluster import nodes_in
 from tests.support.processes import CLOUDCTL, run
+from tests.support.with_token import with_token
 
 # ``kept/format-4`` is a folder in log format 4, with the keys that its node listed. Its snapshot and its log each have a restore
 # of another cluster's backup, and checkpoints of the TTLs. In ``kept/format-5``, each has leases, sessions, a queue, flags and a token.

@@ -5,10 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from attrs import asdict, define
-
 from tests.support.cluster import Node, wait_for
-from tests.support.plain_http import Response
+from tests.support.with_token import with_token
 
 JSON = {"Content_Type": "application/json"}
 
@@ -17,20 +15,6 @@ ADMIN_TOKEN = "the-token-of-the-administrator"
 SECRET_KEYS = 50
 SECRET_VERSIONS = 120
 """For each of those keys. One step of a ``forget`` handles 2,500 versions, so these need three."""
-
-
-@define(eq=False)
-class NodeWithToken(Node):
-    """A node to which every request is sent with a token."""
-
-    token: str = ""
-
-    def ask(self, method: str, target: str, body: bytes = b"", **headers: str) -> Response:
-        return super().ask(method, target, body, Authorization=f"Bearer {self.token}", **headers)
-
-
-def with_token(node: Node, token: str) -> NodeWithToken:
-    return NodeWithToken(**asdict(node, recurse=False) | {"token": token})
 
 
 def write_keys(node: Node, prefix: str) -> None:
