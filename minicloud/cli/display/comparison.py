@@ -7,6 +7,7 @@ and difflib sees only a window that begins at the next difference.
 from __future__ import annotations
 
 import re
+from array import array
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 from itertools import accumulate, islice
@@ -43,9 +44,9 @@ class Piece(NamedTuple):
     is_changed: bool
 
 
-def different_lines(old: Sequence[str], new: Sequence[str]) -> list[Difference]:
-    """Return the runs of lines that differ, in order."""
-    return list(_differences(old, new, LINE_WINDOW))
+def different_lines(old: Sequence[str], new: Sequence[str]) -> Iterator[Difference]:
+    """Yield the runs of lines that differ, in order."""
+    return _differences(old, new, LINE_WINDOW)
 
 
 def mark_words(old: str, new: str) -> tuple[list[Piece], list[Piece]]:
@@ -74,8 +75,8 @@ def _different_characters(old: str, new: str) -> Iterator[Difference]:
     if len(found) > MAX_WORD_DIFFERENCES:
         rest = found[-1]._replace(old_end=len(old_words), new_end=len(new_words))
         found[-1] = _narrowed(old_words, new_words, rest)
-    old_offsets = list(accumulate(map(len, old_words), initial=0))
-    new_offsets = list(accumulate(map(len, new_words), initial=0))
+    old_offsets = _offsets(old_words)
+    new_offsets = _offsets(new_words)
     for words in found:
         characters = Difference(
             old_offsets[words.old_start],
@@ -85,6 +86,11 @@ def _different_characters(old: str, new: str) -> Iterator[Difference]:
         )
         is_long = characters.old_end - characters.old_start > LONG_WORD_CHARACTERS
         yield _narrowed(old, new, characters) if is_long else characters
+
+
+def _offsets(words: Sequence[str]) -> Sequence[int]:
+    """Return where each word begins, and where the last one ends. For millions of words, an array is far smaller than a list."""
+    return array("Q", accumulate(map(len, words), initial=0))
 
 
 def _differences(old: Sequence[str], new: Sequence[str], window: int) -> Iterator[Difference]:

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TextIO
 
@@ -152,7 +152,9 @@ class DiffRenderer:
     def _unified_diff(self, old: str, new: str) -> list[str]:
         old_lines = _LINE.findall(old)
         new_lines = _LINE.findall(new)
-        hunks = _hunks(different_lines(old_lines, new_lines))
+        # Each difference takes at least one line, so the search for further ones would be wasted.
+        needed = None if self.full else MAX_DIFF_LINES + 1
+        hunks = _hunks(islice(different_lines(old_lines, new_lines), needed))
         lines = (line for hunk in hunks for line in self._hunk(hunk, old_lines, new_lines))
         shown = list(lines if self.full else islice(lines, MAX_DIFF_LINES))
         if next(lines, None) is not None:
@@ -216,7 +218,7 @@ def without_values(document: Mapping[str, Any]) -> dict[str, Any]:
     return {name: item for name, item in document.items() if name not in _VALUE_FIELDS}
 
 
-def _hunks(differences: Sequence[Difference]) -> list[list[Difference]]:
+def _hunks(differences: Iterable[Difference]) -> list[list[Difference]]:
     """Group the differences whose lines of context would touch."""
     hunks: list[list[Difference]] = []
     for found in differences:
