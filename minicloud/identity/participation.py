@@ -1,6 +1,50 @@
-"""Brings a node into its cluster: finds out which cluster that is, and founds or joins it.
+"""Brings a node into its cluster, and keeps it in the right one.
 
-:mod:`minicloud.identity.cluster_choice` makes the decisions, and this module carries them out.
+:mod:`minicloud.identity.cluster_choice` makes the decisions, and this module carries them out. The danger is a *fork*: a node that has
+lost its disk founds a second cluster, and both acknowledge writes. So a node asks the members in its join_url before it founds
+anything, and it keeps looking out for *rivals*, other clusters that claim its nodes.
+
+The work is done by tasks. At most one of each kind runs at a time:
+
+=======  ==========================================  ========================================================  =======================
+task     begins                                      does                                                      then
+=======  ==========================================  ========================================================  =======================
+start    with the process, unless it is a twin       the steps below                                           watch, and join
+join     after start, or after a suspension ends     asks until the configuration lists this node's addresses
+watch    after start, or when a rival is met         asks the members for as long as there may be a rival      may suspend or leave
+replace  when the data folder turns out a copy (1)   asks to be listed with a new folder, sets the old aside   watch, and join
+remind   when this process turns out a twin (1)      lets the leader's status show the twin, for ever
+=======  ==========================================  ========================================================  =======================
+
+(1) See :mod:`minicloud.identity.presence`. It ends ``join``.
+
+The steps of ``start``, and what a request gets meanwhile:
+
+======  ========================================  ===================================================  ===============================
+step    only if                                   does                                                 a request
+======  ========================================  ===================================================  ===============================
+repair  a crash has left a log without a cluster  empties the log                                      is rejected: starting
+check   ``bootstrap_from`` is set on a new node   reads the backup, to fail early                      is rejected: starting
+choose                                            asks the members until the decision is not to wait   is rejected: starting, or why
+                                                                                                       it waits (2)
+listen  a founder has nobody to ask               lets an old cluster dial for LISTEN_S                waits in the lobby
+load    it has founded with ``bootstrap_from``    writes the backup as the first snapshot              waits, or is rejected
+======  ========================================  ===================================================  ===============================
+
+(2) A member of a cluster whose quorum is two or more takes part before ``choose``, and serves. It cannot acknowledge a write alone, so
+that is safe even if its cluster is the wrong one.
+
+An example. n1 has ``bootstrap: true`` and no join_url, and its disk was replaced while n2 and n3 went on. It has nobody to ask, so it
+founds a cluster, but holds back all requests while it listens. n2 dials, and claims n1 as a member. The new cluster has never stored
+a key, so n1 *leaves* it and joins through n2. Had n2 been cut off until n1 had stored a key, n1 would keep that key and be *suspended*:
+it would serve only stale reads, until an operator decides.
+
+What always holds:
+
+- A node that could acknowledge a write alone serves nothing before it has asked the members.
+- No data is deleted. Only a cluster that has never stored a key is left, and a copied folder is set aside.
+- A suspension is on disk. It ends when the rival is dismissed or the cluster is left, never because the rival falls silent.
+- The node is stopped while its data folder is changed, and is then loaded anew.
 """
 
 from __future__ import annotations
@@ -8,7 +52,6 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
-from attrs import define
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -24,9 +67,7 @@ from minicloud.identity.cluster_choice import (
     decide,
     decide_member,
     is_search_over,
-    rivals_in,
     suspension,
-    warning,
 )
 from minicloud.identity.first_content import FIRST_TERM, FirstContent
 from minicloud.identity.joining import (
@@ -37,6 +78,7 @@ from minicloud.identity.joining import (
     ask_to_replace,
     join_request,
 )
+from minicloud.identity.meetings import Meetings
 from minicloud.identity.presence import NodePresence
 from minicloud.identity.rivals import Rivals
 from minicloud.node.conditions import NodeCondition
@@ -67,25 +109,10 @@ MAX_EXPECTING_DELAY_S = 0.25
 LISTEN_S = RETRY_MAX_S + 0.5
 """How long a founder without join_url listens before it serves. If it has lost its disk, its old cluster dials it within this time."""
 
-PATIENCE_S = 10.0
-"""How long a rival may take to find our cluster and give way. A founder that searches asks at least every three seconds."""
-
-FORGET_S = 10.0
-"""How long we warn about a rival after we last met it. A rival that runs dials every two seconds."""
-
 _SUSPENSIONS = (NodeCondition.TWO_CLUSTERS, NodeCondition.WAITING)
+"""The conditions that this module sets. At most one of them holds at a time."""
 
 _log = Logger()
-
-
-@define
-class _Meeting:
-    """Our contact with a rival."""
-
-    report: MemberReport
-    first_s: float
-    """Since when we have seen it without a suspension."""
-    last_s: float
 
 
 class Participation:
@@ -98,57 +125,61 @@ class Participation:
         self,
         storage: Storage,
         node: Node,
-        surroundings: JoinContext,
+        context: JoinContext,
         on_failed: Callable[[Exception], object],
         process_id: str,
     ) -> None:
         """``process_id`` tells this process from others with the same data folder. Raises StorageError."""
-        self._settings, self._surroundings = surroundings.settings, surroundings
+        self._context = context
+        self._settings = context.settings
         self._storage = storage
         self._node = node
-        self._members, self._reactor = surroundings.members, surroundings.reactor
-        self.rivals = Rivals(storage, self._rulings_changed)
-        self.presence = NodePresence(process_id, node, self.rivals, self._begin_joining)
-        self._joining = Joining(storage, node, self.presence, surroundings)
+        self._members = context.members
+        self._reactor = context.reactor
+        self.rivals = Rivals(storage, self._decisions_changed)
+        self.presence = NodePresence(process_id, node, storage, self.rivals, self._begin_joining)
+        self._joining = Joining(storage, node, self.presence, context)
         self._on_failed = on_failed
         self._tasks = NamedTasks(self._work_failed)
-        """The work in progress: ``start``, then ``watch``, and ``join``, ``replace`` or ``remind``."""
+        """See the first table of the module."""
         self._is_stopped = False
         self._may_found = True
         """False once this node has left its cluster for another one."""
         self._is_loading = False
         """Whether the backup of ``bootstrap_from`` is being written to the data folder."""
-        self._meetings: dict[str, _Meeting] = {}
-        """The rivals that we have met lately, by their ids."""
-        self._warnings: dict[str, str] = {}
-        """Those that this cluster does not give way to, each with a message for the operator."""
-        self._is_founding, self._bootstrap_expect = False, 0
-        """See NodeStatus."""
+        self.meetings = Meetings(self._reactor.seconds)
+        self._is_founding = False
+        """Whether this node tells the others that it is about to found a cluster. See ``cluster_choice.decide``."""
+        self._bootstrap_expect = 0
+        """How many empty nodes it tells them that it waits for; 0 once it has decided."""
         self._first_content: FirstContent | None = None
         """The backup to load if this node founds a cluster; None unless ``bootstrap_from`` is set."""
         self._is_listening = False
         """Whether this node accepts peers."""
-        node.belonging = self
+        node.use_identity(self)
 
     def local_peer(self, max_store_bytes: int) -> LocalPeer:
         """Return this node, as it identifies itself in a handshake."""
-        node, http_addr = self._node, str(self._settings.advertise_addr)
+        node = self._node
+        http_addr = str(self._settings.advertise_addr)
         return LocalPeer(
             node.node_id,
             lambda: self._storage.identity.instance_id,
             lambda: node.cluster_id,
-            lambda: node.driver.raft.log.configuration_index,
+            lambda: node.raft.log.configuration_index,
             cluster_format=lambda: node.cluster_format,
             max_store_bytes=max_store_bytes,
             presence=self.presence,
             claim=lambda: Claim(http_addr, node.status().has_quorum, node.has_stored),
-            rulings=self.rivals.rulings,
+            decisions=self.rivals.decisions,
         )
 
     def describe(self, status: NodeStatus) -> None:
         """See IdentityHooks."""
-        status.is_founding, status.bootstrap_expect = self._is_founding, self._bootstrap_expect
-        status.suspended_for, status.other_clusters = tuple(self.rivals.known.suspended_for), self._warnings
+        status.is_founding = self._is_founding
+        status.bootstrap_expect = self._bootstrap_expect
+        status.suspended_for = tuple(self.rivals.known.suspended_for)
+        status.other_clusters = self.meetings.warnings
 
     def start(self, links: PeerLinks) -> None:
         """Find out which cluster this node belongs to, and take part in it over ``links``."""
@@ -180,36 +211,35 @@ class Participation:
 
     def _fail(self, error: Exception) -> None:
         self.stop()
-        if not (isinstance(error, StorageError) and self._node.driver.check_folder()):
+        if not self._node.is_explained_by_loss(error):
             self._on_failed(error)
 
     # The start
 
     async def _start(self) -> None:
-        settings, status = self._settings, self._node.status()
+        """See the second table of the module."""
+        settings = self._settings
+        status = self._node.status()
         if status.cluster_id:
             if settings.bootstrap and not settings.bootstrap_expect:
                 _log.info("bootstrap is ignored: the data folder already belongs to cluster {id}", id=status.cluster_id)
         elif status.term or status.last_log_index:  # the node crashed while it founded or left a cluster
             self._storage.leave_cluster()
             self._reload()
-        self._follow_rulings()
+        self._follow_decisions()
         if status.configuration.quorum > 1:
-            # Start before we have asked the members which cluster is the right one. That is safe even if ours is the wrong
-            # one, because this node cannot acknowledge a write on its own.
-            self._take_part()
+            self._take_part()  # safe before we have asked the members: this node cannot acknowledge a write alone
         elif settings.bootstrap_from is not None and self._is_new:
-            configuration = founding_configuration(settings, self._storage)
-            content = FirstContent(
-                settings.bootstrap_from, status.cluster_id or self._surroundings.new_id(), configuration
-            )
+            cluster_id = status.cluster_id or self._context.new_id()
+            content = FirstContent(settings.bootstrap_from, cluster_id, founding_configuration(settings, self._storage))
             await content.check(self._reactor)
             self._first_content = content
         reports = await self._choose()
-        if settings.bootstrap and not (settings.bootstrap_expect or self._has_others) and self._is_new:
+        had_nobody_to_ask = not (settings.bootstrap_expect or self._has_others)
+        if settings.bootstrap and had_nobody_to_ask and self._is_new:
             await self._listen_for_old_cluster()
         if self._first_content is not None:
-            await self._store(self._first_content, reports)
+            await self._load_backup(self._first_content, reports)
         self._take_part()
         self._begin("watch", self._watch)
         self._begin_joining()
@@ -220,28 +250,30 @@ class Participation:
         if not self._storage.identity.cluster_id:
             self._is_founding = settings.bootstrap or settings.bootstrap_expect > 0
             self._bootstrap_expect = settings.bootstrap_expect
-        pauses = self._surroundings.pauses(MAX_EXPECTING_DELAY_S if settings.bootstrap_expect else MAX_SETTLING_DELAY_S)
+        pauses = self._context.pauses(MAX_EXPECTING_DELAY_S if settings.bootstrap_expect else MAX_SETTLING_DELAY_S)
         old_rounds = 0
         while True:
-            has_announced, begun_s = self._is_founding, self._reactor.seconds()
+            has_announced = self._is_founding
+            begun_s = self._reactor.seconds()
             reports = await self._members.ask()
             decision = decide(self._own(), reports, has_announced=has_announced)
             is_old = self._reactor.seconds() - begun_s > FRESH_S
             if decision.action is Action.CREATE and is_old and old_rounds < MAX_OLD_ROUNDS:
                 old_rounds += 1
                 continue
+            # With YIELD and EXPECT, this node takes back its announcement, or the other founder would wait for it.
             self._is_founding = decision.action is Action.WAIT
             if decision.action not in (Action.WAIT, Action.YIELD, Action.EXPECT):
                 break
             if self._is_founding and not has_announced:
-                continue
+                continue  # Only responses from after the announcement count, so ask again at once.
             self._suspend(NodeCondition.WAITING, decision.reason)
             if decision.action is Action.EXPECT:
-                self._take_part()
+                self._take_part()  # so that an existing cluster can add this node meanwhile
             await next(pauses)
         self._bootstrap_expect = 0
-        self._follow_rulings()
-        self._meet(reports)
+        self._follow_decisions()
+        self.meetings.record(self._own(), reports)
         self._carry_out(decision)
         return reports
 
@@ -253,7 +285,8 @@ class Participation:
     async def _listen_for_old_cluster(self) -> None:
         """Wait before the new cluster serves anything. If a member of another cluster dials meanwhile, this node joins that one."""
         _log.info("listening for {seconds} s, in case this node was a member of another cluster", seconds=LISTEN_S)
-        self._node.lobby.is_open = not self._suspension
+        if not self._suspension:
+            self._node.lobby.open()
         self._listen()
         await deferLater(self._reactor, LISTEN_S)
 
@@ -269,7 +302,7 @@ class Participation:
         has_founded = founder is not None and founder.instance_id == status.instance_id
         return not status.cluster_id or (has_founded and status.last_log_index == 1)
 
-    async def _store(self, content: FirstContent, reports: Sequence[MemberReport]) -> None:
+    async def _load_backup(self, content: FirstContent, reports: Sequence[MemberReport]) -> None:
         """Load a backup into the newly founded cluster. After a crash, this is retried at the next start."""
         self._first_content = None
         if self._storage.identity.cluster_id != content.cluster_id or not self._is_new:
@@ -283,9 +316,10 @@ class Participation:
         _log.info("the cluster begins with the {count} keys of the backup", count=len(self._node.store))
 
     def _reload(self) -> None:
+        """Load the stopped node from its changed data folder. That drops its conditions, so those on record are set again."""
         self._node.load()
         self.presence.load()
-        self._follow_rulings()
+        self._follow_decisions()
 
     def _listen(self) -> None:
         if not self._is_listening:
@@ -293,6 +327,7 @@ class Participation:
             self._links.listen(str(self._settings.raft_addr))
 
     def _take_part(self) -> None:
+        """Accept peers, start consensus, and let the waiting requests go on. Calling this again changes nothing."""
         self._listen()
         if not self._node.is_running:
             self._node.start(self._links)
@@ -310,16 +345,15 @@ class Participation:
             _log.error("this node cannot join a cluster: {error}", error=error)
             return False
         except StorageError as error:
-            self._node.driver.failed(error)
+            self._node.disk_failed(error)
             return False
         _log.info("this node has joined cluster {cluster_id}", cluster_id=cluster_id)
         return True
 
     def removal_claimed(self, node_id: str, configuration_index: int) -> None:
         """See IdentityEvents."""
-        driver = self._node.driver
-        if driver.is_running and driver.gate.tell(driver.raft.removal_claimed, configuration_index):
-            own = driver.raft.log.configuration.get(self._node.node_id)
+        if self._node.is_running and self._node.claim_removal(configuration_index):
+            own = self._node.raft.log.configuration.get(self._node.node_id)
             _log.warn(
                 "node {peer} says that this node was removed from the cluster. To add it again: cloudctl join {node} {address}",
                 peer=node_id,
@@ -328,6 +362,7 @@ class Participation:
             )
 
     def _begin_joining(self) -> None:
+        """Begin the task that suits the data folder: ``join``, ``replace`` for a copy, or ``remind`` for a twin."""
         if not self.presence.is_excluded:
             self._begin("join", self._joining.run)
             return
@@ -339,23 +374,22 @@ class Participation:
             self._begin("replace", self._replace)
 
     async def _remind(self) -> None:
-        """Keep the leader's note about this twin alive, so that an operator finds it."""
-        unlisted = Identity(self._settings.node_id, self._surroundings.new_id(), self._node.cluster_id)
-        for pause in self._surroundings.pauses():
+        """Ask to join again and again, although the leader refuses. Its status shows each refusal for a while, so an operator finds it."""
+        unlisted = Identity(self._settings.node_id, self._context.new_id(), self._node.cluster_id)
+        for pause in self._context.pauses():
             await pause
             await self._members.remind(join_request(self._settings, unlisted))
 
     async def _replace(self) -> None:
         """Like ``joining.rebuild``, but while the node runs, and without a time limit: a majority may be down for long."""
-        pauses = self._surroundings.pauses(MAX_SETTLING_DELAY_S)
+        pauses = self._context.pauses(MAX_SETTLING_DELAY_S)
         await next(pauses)
-        identity = await ask_to_replace(self._surroundings, self._node.cluster_id, pauses)
+        identity = await ask_to_replace(self._context, self._node.cluster_id, pauses)
         if identity is None or not self._node.is_running:
             return
         self._node.stop()
         kept = self._storage.start_over(identity)
         self._reload()
-        self._node.on_tokens_removed()
         self.rivals.carry_over()
         self._take_part()
         _log.warn("the old copy of the data is in {kept}; delete it when you no longer need it", kept=kept)
@@ -367,13 +401,16 @@ class Participation:
 
     async def _watch(self) -> None:
         """Ask the members again and again, for as long as there is a rival, or this founder may still find one."""
-        rivals, pauses = self.rivals, self._surroundings.pauses(MAX_SETTLING_DELAY_S)
-        while self._meetings or rivals.known.is_searching or rivals.known.suspended_for:
+        rivals = self.rivals
+        pauses = self._context.pauses(MAX_SETTLING_DELAY_S)
+        while self.meetings.reports or rivals.known.is_searching or rivals.known.suspended_for:
             await next(pauses)
             cluster_id = self._storage.identity.cluster_id
+            # A suspended cluster may be left once all its members are suspended and empty, so they are asked, too.
             reports = await self._members.ask(self._other_members() if self._suspension else ())
-            if cluster_id and cluster_id == self._storage.identity.cluster_id and not self._is_loading:
-                rivals.save()
+            is_same_cluster = bool(cluster_id) and cluster_id == self._storage.identity.cluster_id
+            if is_same_cluster and not self._is_loading:
+                rivals.save()  # what a full disk has kept from being written
                 self._consider(reports)
                 if rivals.known.is_searching and is_search_over(self._own(), reports):
                     rivals.end_search()
@@ -402,60 +439,45 @@ class Participation:
         if is_recovered_from(cluster_id, self._node.cluster_id):
             self.claimed(node_id, cluster_id)
 
-    def rulings_told(self, node_id: str, rulings: ClusterDecisions) -> None:
+    def decisions_told(self, node_id: str, decisions: ClusterDecisions) -> None:
         """See IdentityEvents."""
         try:
             if self._node.is_running:
-                self.rivals.hear(node_id, rulings)
+                self.rivals.hear(node_id, decisions)
         except StorageError as error:
-            self._node.driver.failed(error)
+            self._node.disk_failed(error)
 
     def dismiss(self, cluster_id: str) -> None:
         """See IdentityHooks."""
         try:
-            self.rivals.dismiss(cluster_id, self._warnings)
+            self.rivals.dismiss(cluster_id, self.meetings.warnings)
         except StorageError as error:
-            self._node.driver.failed(error)
+            self._node.disk_failed(error)
             raise NodeStopping from None
 
     def _consider(self, reports: Sequence[MemberReport]) -> None:
         """Give way if these reports demand it, and update the warnings."""
-        self._meet(reports)
-        if self.rivals.known.suspended_for:  # the members respond by HTTP, but the rival may only dial
-            reports = [*reports, *(each.report for each in self._meetings.values())]
+        self.meetings.record(self._own(), reports)
+        if self.rivals.known.suspended_for:
+            # To leave, a node needs its members' reports and the rival's together. But a rival that only dials is in none of these.
+            reports = [*reports, *self.meetings.reports]
         self._carry_out(decide_member(self._own(), reports))
 
-    def _meet(self, reports: Sequence[MemberReport]) -> None:
-        """Record the rivals in these reports, and forget those that are gone."""
-        own, now_s = self._own(), self._reactor.seconds()
-        for cluster_id, report in rivals_in(own, reports).items() if own.cluster_id else ():
-            meeting = self._meetings.get(cluster_id)
-            first_s = now_s if meeting is None or meeting.report.is_suspended else meeting.first_s
-            if meeting is None or report.is_in_join_url or not meeting.report.is_in_join_url:  # HTTP tells more
-                self._meetings[cluster_id] = _Meeting(report, first_s, now_s)
-        self._meetings = {
-            cluster_id: meeting
-            for cluster_id, meeting in self._meetings.items()
-            if now_s - meeting.last_s < FORGET_S and cluster_id not in own.dismissed
-        }
-
     def _warn(self) -> None:
-        own = self._own()
-        met = {rival: each.report for rival, each in self._meetings.items() if rival not in own.suspended_for}
-        before, self._warnings = self._warnings, {rival: warning(own, report) for rival, report in met.items()}
-        for rival in sorted(self._warnings.keys() - before.keys()):
-            _log.warn("{warning}", warning=self._warnings[rival])
+        for warning in self.meetings.update_warnings(self._own()):
+            _log.warn("{warning}", warning=warning)
 
-    def _rulings_changed(self) -> None:
-        self._meet(())
+    def _decisions_changed(self) -> None:
+        """React to a new suspension or dismissal, and pass it on to the other members."""
+        self.meetings.record(self._own(), ())
         self._warn()
-        self._follow_rulings()
-        self._node.driver.refresh_links()
+        self._follow_decisions()
+        self._node.refresh_links()
         self._begin("watch", self._watch)
         if not self._suspension:
             self._begin_joining()
 
-    def _follow_rulings(self) -> None:
+    def _follow_decisions(self) -> None:
         """Suspend or resume the node, as its record of rivals demands."""
         if findings := self.rivals.known.suspended_for:
             self._suspend(NodeCondition.TWO_CLUSTERS, suspension(self._own(), findings))
@@ -467,24 +489,28 @@ class Participation:
     # Decisions
 
     def _own(self) -> OwnState:
-        settings, status, known = self._settings, self._node.status(), self.rivals.known
+        """Return what ``cluster_choice`` needs to know about this node."""
+        settings = self._settings
+        status = self._node.status()
+        known = self.rivals.known
+        members = frozenset(
+            member.node_id
+            for member in status.configuration.members
+            if member.node_id != settings.node_id or member.instance_id in ("", status.instance_id)
+        )
         return OwnState(
-            settings.node_id,
-            settings.bootstrap and self._may_found,
-            bool(settings.join_url),
-            str(settings.data_dir),
-            status.cluster_id,
-            frozenset(
-                member.node_id
-                for member in status.configuration.members
-                if member.node_id != settings.node_id or member.instance_id in ("", status.instance_id)
-            ),
-            self._node.has_stored,
-            settings.bootstrap_expect if self._may_found else 0,
-            frozenset(known.suspended_for),
-            frozenset(known.dismissed),
-            known.is_searching,
-            frozenset(rival for rival, each in self._meetings.items() if each.last_s - each.first_s >= PATIENCE_S),
+            node_id=settings.node_id,
+            bootstrap=settings.bootstrap and self._may_found,
+            can_join=bool(settings.join_url),
+            data_dir=str(settings.data_dir),
+            cluster_id=status.cluster_id,
+            members=members,
+            has_stored=self._node.has_stored,
+            bootstrap_expect=settings.bootstrap_expect if self._may_found else 0,
+            suspended_for=frozenset(known.suspended_for),
+            dismissed=frozenset(known.dismissed),
+            is_searching=known.is_searching,
+            overdue=self.meetings.overdue,
         )
 
     def _other_members(self) -> list[str]:
@@ -493,10 +519,13 @@ class Participation:
         return [self._base(member.http_addr) for member in members if member.node_id != self._settings.node_id]
 
     def _base(self, http_addr: str) -> str:
-        return f"{self._settings.http_base.partition('://')[0]}://{http_addr}"
+        """Return the base URL of another node. It serves HTTPS if this one does."""
+        scheme, _separator, _address = self._settings.http_base.partition("://")
+        return f"{scheme}://{http_addr}"
 
     def _carry_out(self, decision: Decision) -> None:
-        action, rival = decision.action, decision.rival
+        action = decision.action
+        rival = decision.rival
         if action is Action.REJECT:
             raise StartError(decision.reason)
         if action is Action.CREATE:
@@ -509,7 +538,8 @@ class Participation:
         self._warn()
 
     def _create(self) -> None:
-        cluster_id = self._surroundings.new_id() if self._first_content is None else self._first_content.cluster_id
+        """Found a cluster. The search for rivals is recorded first, so that a crash cannot leave a cluster that does not search."""
+        cluster_id = self._context.new_id() if self._first_content is None else self._first_content.cluster_id
         configuration = founding_configuration(self._settings, self._storage)
         first = Entry(FIRST_TERM, 1, kind=EntryKind.CONFIGURATION, configuration=configuration)
         self._node.stop()
@@ -520,6 +550,10 @@ class Participation:
         _log.info("created cluster {cluster_id} with this node as its only member", cluster_id=cluster_id)
 
     def _leave(self, rival: MemberReport) -> None:
+        """Give up our cluster, which has never stored a key, and join the rival.
+
+        The node forgets its votes. So if the cluster has other members, it first records that it must never return to them.
+        """
         has_company = bool(self._other_members())
         if has_company:
             self.rivals.leave()
@@ -527,7 +561,8 @@ class Participation:
         if has_company:
             self._links.abort_all()
         self._storage.leave_cluster()
-        self._may_found, self._meetings = False, {}
+        self._may_found = False
+        self.meetings.clear()
         self._reload()
         if rival.server:
             self._members.prefer(rival.server)
@@ -538,13 +573,14 @@ class Participation:
     @property
     def _suspension(self) -> str:
         """Why the node is suspended; empty if it is not."""
-        return "".join(map(self._node.conditions.problem, _SUSPENSIONS))
+        problems = map(self._node.conditions.problem, _SUSPENSIONS)
+        return next(filter(None, problems), "")
 
     def _suspend(self, condition: NodeCondition, problem: str) -> None:
         if self._suspension != problem:
             _log.warn("{problem}", problem=problem)
-        self._resume()
-        self._node.driver.suspend(condition, problem)
+        self._resume()  # the new suspension replaces the old one
+        self._node.suspend(condition, problem)
         self._node.lobby.close()
 
     def _resume(self) -> None:

@@ -22,6 +22,7 @@ from minicloud.node.node import Node
 from minicloud.peer.identity import RemotePeer
 from minicloud.raft.progress import Acknowledged
 from minicloud.storage.errors import DiskFull, StorageError
+from minicloud.storage.storage import Storage
 from minicloud.wire.handshake import Introduction
 
 EXCLUDED_RECORD = "excluded"
@@ -52,8 +53,11 @@ class Exclusion(Struct):
 class NodePresence:
     """Implements the links' Presence. ``process_id`` must differ between all starts of a node."""
 
-    def __init__(self, process_id: str, node: Node, rivals: Rivals, on_excluded: Callable[[], object]) -> None:
+    def __init__(
+        self, process_id: str, node: Node, storage: Storage, rivals: Rivals, on_excluded: Callable[[], object]
+    ) -> None:
         self._node = node
+        self._storage = storage
         self._process_id = process_id
         self._rivals = rivals
         self._advice = " " + _ADVICE.format(node=node.node_id)
@@ -64,28 +68,27 @@ class NodePresence:
 
     def load(self) -> None:
         """Use the state that the node has just loaded, and exclude the folder if it was before. Raises StorageError."""
-        driver = self._driver = self._node.driver
-        self._node.membership.moves.own = self._addresses
-        record = driver.storage.read_record(EXCLUDED_RECORD, Exclusion)
-        is_same_cluster = record is not None and record.cluster_id == driver.storage.identity.cluster_id
+        record = self._storage.read_record(EXCLUDED_RECORD, Exclusion)
+        is_same_cluster = record is not None and record.cluster_id == self._storage.identity.cluster_id
         if record is not None and is_same_cluster and self._position <= record.position:
             _log.warn("{problem}", problem=record.problem)
             self.is_twin = record.is_twin
-            driver.suspend(NodeCondition.COPY, record.problem)
+            self._node.suspend(NodeCondition.COPY, record.problem)
 
     def announce(self, addresses: tuple[str, str]) -> None:
         """Have the leader list this node with this Raft address and HTTP address. Call this before the node starts."""
-        self._addresses = self._node.membership.moves.own = addresses
+        self._addresses = addresses
+        self._node.announce(addresses)
 
     @property
     def is_excluded(self) -> bool:
         """Whether the data folder must be replaced before this node takes part again."""
-        return bool(self._driver.conditions.problem(NodeCondition.COPY))
+        return bool(self._node.conditions.problem(NodeCondition.COPY))
 
     @property
     def may_be_member(self) -> bool:
         """Whether the last committed configuration, or a later one, lists this node with its current instance id or with none yet."""
-        raft = self._driver.raft
+        raft = self._node.raft
         return any(
             configuration.names_instance(raft.node_id, raft.instance_id)
             for configuration in raft.log.configurations_from(raft.commit_index)
@@ -97,7 +100,7 @@ class NodePresence:
 
         A leader changes only a committed configuration. So a voter, which began as a learner, needs no commit index as proof.
         """
-        raft = self._driver.raft
+        raft = self._node.raft
         configurations = raft.log.configurations_from(raft.commit_index)
         for position, configuration in enumerate(configurations, start=1):
             member = configuration.get(raft.node_id)
@@ -109,12 +112,12 @@ class NodePresence:
 
     @property
     def _position(self) -> tuple[int, int]:
-        return self._driver.raft.current_term, self._driver.raft.log.last_index
+        return self._node.raft.current_term, self._node.raft.log.last_index
 
     def introduce(self, node_id: str, instance_id: str) -> Introduction:
         """See Presence."""
-        is_known = bool(instance_id) and self._node.membership.instance_of(node_id) == instance_id
-        acknowledged = self._driver.raft.acknowledged_by(node_id) if is_known else Acknowledged()
+        is_known = bool(instance_id) and self._node.instance_of(node_id) == instance_id
+        acknowledged = self._node.raft.acknowledged_by(node_id) if is_known else Acknowledged()
         return Introduction(self._process_id, self._addresses, acknowledged)
 
     def check(self, remote: RemotePeer) -> str:
@@ -130,46 +133,49 @@ class NodePresence:
                 f"This data folder is an old copy: {remote.node_id} saw it acknowledge entry {acknowledged.match_index} in term "
                 f"{acknowledged.term}, but it ends with entry {last_index} in term {term}."
             )
-        return self._driver.exclusion.removesuffix(self._advice).removesuffix(TWIN_ADVICE)
+        return self._node.exclusion.removesuffix(self._advice).removesuffix(TWIN_ADVICE)
 
     def refused_as_copy(self, node_id: str) -> None:
         """See Presence."""
         self.exclude(
-            f"This data folder is a copy: {node_id} has a link with another process that uses the same one.", True
+            f"This data folder is a copy: {node_id} has a link with another process that uses the same one.",
+            is_twin=True,
         )
 
     def refused_as_displaced(self, node_id: str, configuration_index: int, detail: str) -> None:
         """See Presence. A new folder that is still catching up gets the same rejection from peers that lag."""
-        driver = self._driver
-        raft = driver.raft
+        node = self._node
+        raft = node.raft
         is_listed = raft.log.configuration.names_instance(raft.node_id, raft.instance_id)
-        if not driver.is_running or not is_listed or configuration_index <= raft.log.configuration_index:
+        if not node.is_running or not is_listed or configuration_index <= raft.log.configuration_index:
             return
         problem = (
             f"Another machine has taken over the id {raft.node_id}, so this node is no longer a member. Stop it. To add it again, "
             f'start it with an empty data folder and another node_id. Node {node_id} says: "{detail}".'
         )
-        is_known = driver.conditions.problem(NodeCondition.DISPLACED)
-        if driver.gate.tell(raft.removal_claimed, configuration_index) or not is_known:
-            driver.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
+        is_known = node.conditions.problem(NodeCondition.DISPLACED)
+        if node.claim_removal(configuration_index) or not is_known:
+            node.conditions.set(NodeCondition.DISPLACED, problem, lambda: raft.is_removal_claimed)
             _log.warn("{problem}", problem=problem)
 
     def exclude(self, reason: str, is_twin: bool = False) -> None:
         """Exclude the data folder. A copy may later turn out to be a twin."""
-        driver = self._driver
-        if (self.is_twin if is_twin else driver.exclusion) or not driver.is_running:
+        node = self._node
+        is_known = self.is_twin if is_twin else bool(node.exclusion)
+        if is_known or not node.is_running:
             return
-        self.is_twin, advice = is_twin, TWIN_ADVICE if is_twin else self._advice
-        record = Exclusion(reason + advice, driver.storage.identity.cluster_id, self._position, is_twin)
+        self.is_twin = is_twin
+        advice = TWIN_ADVICE if is_twin else self._advice
+        record = Exclusion(reason + advice, self._storage.identity.cluster_id, self._position, is_twin)
         _log.warn("{problem}", problem=record.problem)
-        driver.suspend(NodeCondition.COPY, record.problem)
+        node.suspend(NodeCondition.COPY, record.problem)
         try:
-            driver.storage.write_record(EXCLUDED_RECORD, record)
+            self._storage.write_record(EXCLUDED_RECORD, record)
         except DiskFull as error:
             _log.error(
                 "after a restart, this node will not remember that its data folder is a copy: {error}", error=error
             )
         except StorageError as error:
-            driver.failed(error)
+            node.disk_failed(error)
             return
         self._on_excluded()

@@ -50,13 +50,14 @@ class Rivals:
     @property
     def known(self) -> RivalsRecord:
         """What holds for the cluster that this node is in now."""
-        record, cluster_id = self._record, self._storage.identity.cluster_id
+        record = self._record
+        cluster_id = self._storage.identity.cluster_id
         if record.cluster_id == cluster_id:
             return record
         dismissed = record.dismissed if is_recovered_from(cluster_id, record.cluster_id) else ()
         return RivalsRecord(cluster_id, dismissed=dismissed, left=record.left)
 
-    def rulings(self) -> ClusterDecisions:
+    def decisions(self) -> ClusterDecisions:
         """Return what to tell the other members."""
         known = self.known
         return ClusterDecisions(tuple(known.suspended_for), known.dismissed)
@@ -65,10 +66,10 @@ class Rivals:
         """Give way to a rival. ``finding`` tells the operator why."""
         self._merge({cluster_id: finding}, ())
 
-    def hear(self, node_id: str, rulings: ClusterDecisions) -> None:
-        """Adopt the rulings of another member."""
-        found = {each: f"member {node_id} has given way to cluster {each}" for each in rulings.suspended_for}
-        self._merge(found, rulings.dismissed)
+    def hear(self, node_id: str, decisions: ClusterDecisions) -> None:
+        """Adopt the decisions of another member."""
+        found = {each: f"member {node_id} has given way to cluster {each}" for each in decisions.suspended_for}
+        self._merge(found, decisions.dismissed)
 
     def dismiss(self, cluster_id: str, met: Collection[str]) -> None:
         """Ignore a rival for good. ``met`` are those that are not on record. Raises UnknownCluster, and Suspended if the disk is full."""
@@ -78,7 +79,7 @@ class Rivals:
         try:
             self._save(self._merged({}, (cluster_id,)))
         except DiskFull as error:
-            raise Suspended(f"The disk of this node is full ({error}). Make room, and try again.") from None
+            raise Suspended(f"This node cannot write to its disk ({error}). Correct that, and try again.") from None
         self._on_changed()
 
     def _merge(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> None:
@@ -89,10 +90,11 @@ class Rivals:
             self._on_changed()
 
     def _merged(self, found: Mapping[str, str], dismissed: tuple[str, ...]) -> RivalsRecord:
-        """Add rulings. A dismissal is final, so all members come to the same result in any order."""
+        """Add decisions. A dismissal is final, so all members come to the same result in any order."""
         known = self.known
         dismissed = tuple(sorted({*known.dismissed, *dismissed}))
-        rivals = sorted(each for each in {**found, **known.suspended_for}.items() if each[0] not in dismissed)
+        findings = {**found, **known.suspended_for}
+        rivals = sorted((rival, finding) for rival, finding in findings.items() if rival not in dismissed)
         return replace(known, suspended_for=dict(rivals[:MAX_RIVALS]), dismissed=dismissed[:MAX_RIVALS])
 
     def begin_search(self, cluster_id: str) -> None:
@@ -109,7 +111,7 @@ class Rivals:
         self._save(replace(self.known, left=self._storage.identity.cluster_id))
 
     def carry_over(self) -> None:
-        """Keep the rulings, although the node has replaced its data folder."""
+        """Keep the decisions, although the node has replaced its data folder."""
         self._saved = RivalsRecord()
         self.save()
 

@@ -44,6 +44,10 @@ class Lobby:
         self.is_open = False
         """Whether requests wait here. Otherwise, a node that has not started rejects them."""
 
+    def open(self) -> None:
+        """Let requests wait from now on."""
+        self.is_open = True
+
     def wait(self, timeout_s: float, retry: Callable[[float], Any]) -> Deferred[Any]:
         """When the lobby closes, call ``retry`` with the rest of ``timeout_s``, and fire with its result.
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable
 
+from attrs import frozen
+
 
 class Severity(enum.IntEnum):
     """What a condition does to a node. Each severity includes those before it."""
@@ -30,7 +32,10 @@ class NodeCondition(enum.Enum):
     """The cluster gives way to another one."""
     WAITING = enum.auto(), Severity.REJECTS
     """The node is empty, and does not know yet whether to create a cluster."""
+    FOLDER_UNREACHABLE = enum.auto(), Severity.HALTS
+    """The node cannot look at its files, so it does not know whether a restart would find them. It looks again every second."""
     DISK_FULL = enum.auto(), Severity.HALTS
+    """A write did not fit. The node tries it again every second."""
     DISPLACED = enum.auto(), Severity.UNREADY
     """A peer says that another data folder has this node's id."""
     WRONG_TOKEN = enum.auto(), Severity.SHOWN
@@ -44,11 +49,18 @@ class NodeCondition(enum.Enum):
         self.severity = severity
 
 
+@frozen
+class _Finding:
+    problem: str
+    holds: Callable[[], bool] | None
+    """See Conditions.set."""
+
+
 class Conditions:
     """The conditions of one node. Each has a *problem*: a text that tells the operator the reason and the remedy."""
 
     def __init__(self) -> None:
-        self._found: dict[NodeCondition, tuple[str, Callable[[], bool]]] = {}
+        self._found: dict[NodeCondition, _Finding] = {}
         self.rejection = ""
         """Why the node rejects requests; empty if it accepts them. This and ``is_halted`` are read for each request."""
         self.is_halted = False
@@ -56,14 +68,21 @@ class Conditions:
     def set(self, condition: NodeCondition, problem: str, holds: Callable[[], bool] | None = None) -> None:
         """Record a condition, or end it if ``problem`` is empty. With ``holds``, it counts only while that returns True."""
         assert holds is None or condition.severity < Severity.REJECTS, "the next two attributes would be out of date"
-        self._found[condition] = problem, holds or (lambda: True)
-        self.rejection = self.first(Severity.REJECTS)[1]
-        self.is_halted = bool(self.first(Severity.HALTS)[1])
+        self._found[condition] = _Finding(problem, holds)
+        self.rejection = self.first_problem(Severity.REJECTS)
+        self.is_halted = bool(self.first_problem(Severity.HALTS))
 
     def problem(self, condition: NodeCondition) -> str:
         """Return the problem of a condition; empty if it does not hold."""
         found = self._found.get(condition)
-        return found[0] if found is not None and found[1]() else ""
+        if found is None or (found.holds is not None and not found.holds()):
+            return ""
+        return found.problem
+
+    def first_problem(self, severity: Severity) -> str:
+        """Like :meth:`first`, but return only the problem."""
+        _code, problem = self.first(severity)
+        return problem
 
     def first(self, severity: Severity) -> tuple[str, str]:
         """Return the code and the problem of the first condition with at least that severity, or two empty strings."""

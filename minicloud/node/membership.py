@@ -75,7 +75,10 @@ _log = Logger()
 class Membership:
     """Changes the configuration on the leader, one change at a time."""
 
-    def __init__(self, node_id: str, driver: Driver, reactor: IReactorTime) -> None:
+    def __init__(
+        self, node_id: str, driver: Driver, reactor: IReactorTime, own_addresses: Callable[[], tuple[str, str] | None]
+    ) -> None:
+        """``own_addresses`` returns those that this node has announced, if any. See Node.announce."""
         self._node_id = node_id
         self._driver = driver
         self._raft = driver.raft
@@ -86,7 +89,7 @@ class Membership:
         """The newest wire format that each peer understands."""
         self._wrong_instances: dict[str, str] = {}
         """Peers whose instance id differs from the configured one, and the id that each reported."""
-        self.moves = Moves(node_id, driver)
+        self._moves = Moves(node_id, driver, own_addresses)
 
     def record_instance(self, node_id: str, instance_id: str, peer_format: int) -> bool:
         """Record a peer's instance id and the newest format that it understands. Return whether the instance id has changed."""
@@ -94,16 +97,16 @@ class Membership:
         self._instances[node_id] = instance_id
         self._formats[node_id] = peer_format
         self._wrong_instances.pop(node_id, None)
-        self.moves.link_up(node_id)
+        self._moves.link_up(node_id)
         return previous != instance_id
 
     def record_wrong_instance(self, node_id: str, instance_id: str) -> None:
         """Record that a peer's instance id differs from the configured one, unless the configured one runs."""
         member = self._raft.log.configuration.get(node_id)
-        if member is None or self._driver.process_of(member) is None:
+        if member is None or self._driver.links.process_of(member) is None:
             self._wrong_instances[node_id] = instance_id
         else:
-            self._driver.record_refusal(member.node_id)
+            self._driver.links.record_refusal(member.node_id)
 
     def instance_of(self, node_id: str) -> str:
         """Return the instance id with which a peer last connected; empty if it has not."""
@@ -116,7 +119,7 @@ class Membership:
         return _shielded(self._join(request, self._reactor.seconds() + timeout_s))
 
     async def _join(self, request: JoinRequest, deadline_s: float) -> None:
-        self.moves.notice(request)
+        self._moves.notice(request)
         self._check_leads()
         own_cluster = self._driver.storage.identity.cluster_id
         if request.cluster_id not in ("", own_cluster):
@@ -132,7 +135,7 @@ class Membership:
         self._check_limit(self._raft.log.configuration, request)
         if self._replaces_data(member):
             if member.node_id == self._node_id:
-                self._driver.record_refusal(member.node_id)
+                self._driver.links.record_refusal(member.node_id)
                 raise ChangeRejected(
                     f"The leader already has the id {member.node_id}. Start the new node with another node_id.",
                     id_in_use=True,
@@ -152,7 +155,7 @@ class Membership:
                 f"cloudctl join {request.node_id} {request.raft_addr} --http-addr {request.http_addr}"
             )
         if request.only == "move" and not configuration.names_instance(request.node_id, request.instance_id):
-            self._driver.record_refusal(request.node_id)
+            self._driver.links.record_refusal(request.node_id)
             raise ChangeRejected(f"Another data folder has taken over the id {request.node_id}.")
 
     def _with_joiner(self, old: Configuration, wanted: Member, request: JoinRequest) -> Configuration | None:
@@ -182,7 +185,7 @@ class Membership:
         if updated.addresses == present.addresses:
             return None if updated.auto_promote == present.auto_promote else old.with_member(updated)
         if request.instance_id:
-            self.moves.check(old, present, request)
+            self._moves.check(old, present, request)
         elif updated.raft_addr != present.raft_addr:
             _check_address(old, wanted)
         return old.with_member(updated)
@@ -201,7 +204,7 @@ class Membership:
 
     def _is_running(self, member: Member) -> bool | None:
         """Return whether the member's data folder is in use: it has a link, or has just responded. None if that is not known yet."""
-        return self._driver.process_of(member) is not None or self._raft.is_healthy(member.node_id)
+        return self._driver.links.process_of(member) is not None or self._raft.is_healthy(member.node_id)
 
     async def _until_silent(self, member: Member, until_s: float) -> None:
         """Wait until the member's old instance stops responding. Raises ChangeRejected if it still responds at ``until_s``.
@@ -223,7 +226,7 @@ class Membership:
             if responds is False:
                 break
             if responds and self._reactor.seconds() >= until_s:
-                self._driver.record_refusal(present.node_id)
+                self._driver.links.record_refusal(present.node_id)
                 raise ChangeRejected(
                     f"{member.node_id} already runs with another data folder. Stop it first, or start the new node with another node_id.",
                     id_in_use=bool(member.instance_id) and has_outlived(),
@@ -369,7 +372,7 @@ class Membership:
 
     def record_moves(self) -> None:
         """On the leader, record the new addresses of a member that has moved. Called at each tick."""
-        moved = self.moves.next_move() if self._raft.role is Role.LEADER else None
+        moved = self._moves.next_move() if self._raft.role is Role.LEADER else None
         before = None if moved is None else self._raft.configuration.get(moved.node_id)
         if moved is not None and before is not None and self._try_change(self._raft.configuration.with_member(moved)):
             _warn_of_change(before, moved)
@@ -402,7 +405,7 @@ class Membership:
             return FORMAT
         if member.instance_id not in ("", self._instances.get(member.node_id)):
             return FIRST_FORMAT  # we have not heard from the configured instance, so assume the oldest format
-        if self._driver.process_of(member) is None:
+        if self._driver.links.process_of(member) is None:
             return FIRST_FORMAT  # it may have been stopped to go back to an older version
         return self._formats.get(member.node_id, FIRST_FORMAT)
 
@@ -483,11 +486,10 @@ class Moves:
     copy cannot take the place of a member that runs.
     """
 
-    def __init__(self, node_id: str, driver: Driver) -> None:
+    def __init__(self, node_id: str, driver: Driver, own_addresses: Callable[[], tuple[str, str] | None]) -> None:
         self._node_id = node_id
         self._driver = driver
-        self.own: tuple[str, str] | None = None
-        """The addresses of this node, see Introduction."""
+        self._own_addresses = own_addresses
         self._unchecked: dict[str, None] = {node_id: None}
         """Nodes that may run at other addresses than the committed configuration says."""
 
@@ -496,7 +498,7 @@ class Moves:
         self._unchecked[node_id] = None
         member = self._driver.raft.configuration.get(node_id)
         if member is not None and self._runs_at(member) == member.raft_addr:
-            self._driver.peer_found(node_id)
+            self._driver.links.peer_found(node_id)
 
     def next_move(self) -> Member | None:
         """Return a member with its new addresses; None if there are none to record."""
@@ -507,38 +509,39 @@ class Moves:
             if member is None or wanted is None:
                 del self._unchecked[node_id]
             elif wanted != member.addresses:
-                if not self._holder(raft.configuration, node_id, wanted[0]):
-                    return evolve(member, raft_addr=wanted[0], http_addr=wanted[1])
+                raft_addr, http_addr = wanted
+                if not self._holder(raft.configuration, node_id, raft_addr):
+                    return evolve(member, raft_addr=raft_addr, http_addr=http_addr)
             elif raft.configuration_index <= raft.commit_index:
                 del self._unchecked[node_id]
         return None
 
     def _wanted(self, member: Member) -> tuple[str, str] | None:
         if member.node_id == self._node_id:
-            return self.own
-        process = self._driver.process_of(member)
+            return self._own_addresses()
+        process = self._driver.links.process_of(member)
         return process.addresses if process is not None and process.reached_at else None
 
     def notice(self, request: JoinRequest) -> None:
-        """If a member has no link, look for it at the address in its join request, too. See Driver.peer_moved."""
+        """If a member has no link, look for it at the address in its join request, too. See MemberLinks.peer_moved."""
         driver = self._driver
         member = driver.raft.configuration.get(request.node_id)
         if member is None or not request.instance_id or member.instance_id not in ("", request.instance_id):
             return
-        is_running = member.node_id == self._node_id or driver.process_of(member) is not None
+        is_running = member.node_id == self._node_id or driver.links.process_of(member) is not None
         if request.cluster_id == driver.storage.identity.cluster_id and not is_running:
-            driver.peer_moved(member, request.raft_addr)
+            driver.links.peer_moved(member, request.raft_addr)
 
     def check(self, configuration: Configuration, present: Member, request: JoinRequest) -> None:
         """Raise ChangeRejected unless the member itself asks for new addresses, and they are free."""
-        process = self._driver.process_of(present)
+        process = self._driver.links.process_of(present)
         named = None if process is None else process.addresses
         if present.node_id == self._node_id:
-            named = self.own or present.addresses
-        # If a process names no addresses in its handshake, only its place tells it from a copy.
+            named = self._own_addresses() or present.addresses
+        # If a process names no addresses in its handshake, only its address tells it from a copy.
         is_in_place = process is not None and process.reached_at == present.raft_addr != request.raft_addr
         if named != (request.raft_addr, request.http_addr) and (named is not None or is_in_place):
-            self._driver.record_refusal(present.node_id)
+            self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(
                 f"{present.node_id} already runs, and this is a copy of its data folder. Stop the copy. "
                 "To add its machine, start it with an empty data folder and another node_id."
@@ -557,6 +560,7 @@ class Moves:
 
     def _runs_at(self, member: Member) -> str:
         if member.node_id == self._node_id:
-            return (self.own or member.addresses)[0]
-        process = self._driver.process_of(member)
+            raft_addr, _http_addr = self._own_addresses() or member.addresses
+            return raft_addr
+        process = self._driver.links.process_of(member)
         return "" if process is None else process.reached_at

@@ -211,7 +211,7 @@ class Reads:
                 read.end(None)
         return False
 
-    def sweep(self) -> None:
+    def fail_overdue(self) -> None:
         """Fail all reads whose timeout has passed."""
         now = self._now()
         if now < self._next_deadline_s:

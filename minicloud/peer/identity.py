@@ -47,7 +47,7 @@ class LocalPeer:
     """Without it, this side acts like minicloud 0.2."""
     claim: Callable[[], Claim] = Claim
     """Returns what this node says about its cluster when it dials."""
-    rulings: Callable[[], ClusterDecisions] = ClusterDecisions
+    decisions: Callable[[], ClusterDecisions] = ClusterDecisions
     """Returns what this node tells the other members about other clusters."""
 
     @property

@@ -82,7 +82,7 @@ class IdentityEvents(Protocol):
         set, could not reach any member, and founded its own cluster.
         """
 
-    def rulings_told(self, node_id: str, rulings: ClusterDecisions) -> None:
+    def decisions_told(self, node_id: str, decisions: ClusterDecisions) -> None:
         """Adopt what a member has decided about other clusters. Called for each new link, and after each ``set_peers`` there."""
 
     def in_other_cluster(self, node_id: str, cluster_id: str) -> None:

@@ -296,7 +296,7 @@ class PeerLinks:
         elif link.is_member:
             instances = {node_id: address.instance_id for node_id, address in admission.peers.items()}
             instances[local.node_id] = local.instance_id
-            link.tell_members(MemberList(configuration_index, instances, local.rulings()), self._tokens)
+            link.tell_members(MemberList(configuration_index, instances, local.decisions()), self._tokens)
 
     def _guest_message_received(self, sender: str, message: Message) -> None:
         if is_accepted_from_guest(message):
@@ -366,7 +366,7 @@ class PeerLinks:
         """Record the newest configuration that the other side reported, if that side is a member."""
         if link.is_member and link.remote is not None:
             self._admission.confirm(link.remote.node_id, members)
-            self._identity.rulings_told(link.remote.node_id, members.verdicts)
+            self._identity.decisions_told(link.remote.node_id, members.verdicts)
 
     def failed(self, link: Link, failed: Failed) -> None:
         """Record that a link closes because of the other side."""

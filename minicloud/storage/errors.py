@@ -71,6 +71,13 @@ class DiskFull(StorageError):
     """The disk is full, or too many files are open. Nothing was changed; the call may be retried later."""
 
 
+class FolderUnreachable(DiskFull):
+    """The system does not let us look at a file or create one, so nothing is known about it.
+
+    To a caller, that is the same as a full disk: nothing was changed, and the call may be retried later.
+    """
+
+
 class StorageFailed(StorageError):
     """A read, write or sync failed. Nothing more is written; the process must end."""
 

@@ -8,7 +8,7 @@ from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import AppendFile, Files
 from minicloud.storage.snapshot_format import SnapshotParser, snapshot_record, snapshot_start
 from minicloud.storage.snapshots import SnapshotFolder
-from minicloud.storage.whole_files import room_for
+from minicloud.storage.whole_files import opening, room_for
 from minicloud.wire.snapshots import SnapshotHeader
 
 SYNC_BYTES = 1024 * 1024
@@ -25,7 +25,7 @@ class UnfinishedFile:
         self.size = 0
         self._unsynced = 0
         self._exists = True
-        with room_for(files, self._path):
+        with opening(files, self._path):
             self._file: AppendFile | None = files.create(self._path)
 
     def write(self, data: bytes) -> None:

@@ -125,10 +125,11 @@ def _sync_descriptor(descriptor: int) -> None:
 
 
 def _is_there(path: Path, fits: Callable[[os.stat_result], bool]) -> bool:
+    """Return whether a file exists and fits. Any other error than a missing name says nothing about the file, and is raised."""
     try:
         return fits(path.stat())
-    except OSError as error:
-        return error.errno in (errno.EIO, errno.ENOMEM)  # these say nothing about the file
+    except (FileNotFoundError, NotADirectoryError):
+        return False
 
 
 class _RealAppendFile:

@@ -14,7 +14,7 @@ from minicloud.storage.files import Files, names_in
 from minicloud.storage.garbage import SLICE_BYTES, Garbage
 from minicloud.storage.identity import is_recovered_from
 from minicloud.storage.snapshot_format import READ_BYTES, SnapshotParser, checked_payloads, read_snapshot_header
-from minicloud.storage.whole_files import TEMPORARY_SUFFIX, discard, room_for
+from minicloud.storage.whole_files import TEMPORARY_SUFFIX, discard, opening
 from minicloud.wire.snapshots import SnapshotHeader
 
 SNAPSHOT_FOLDER = "snapshots"
@@ -172,7 +172,7 @@ class SnapshotSource:
         self._fail_stop = fail_stop
         self._snapshot = snapshot
         self._name = files.describe(snapshot.path)
-        with fail_stop, room_for(files, snapshot.path):
+        with fail_stop, opening(files, snapshot.path):
             self._file = files.open_read(snapshot.path)
         self._is_open = True
         self._parser = SnapshotParser(self._name)

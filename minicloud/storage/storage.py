@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 from msgspec import Struct
 
 from minicloud.raft.entries import Entry, HardState, SnapshotMeta
-from minicloud.storage.errors import Damaged, DiskFull, StorageFailed
+from minicloud.storage.errors import Damaged, DiskFull, FolderUnreachable, StorageFailed
 from minicloud.storage.extent import EXTENT_RECORD, Extent
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import Files, Lock
@@ -168,15 +168,25 @@ class Storage:
         """Return a file that a restart would need, but that is no longer in its place; empty if there is none.
 
         Writes to an open file go on although it was deleted, so only this check notices. After a loss, the disk is no longer used.
+        Raises FolderUnreachable if the files cannot be looked at. That changes nothing.
         """
-        failure, snapshot = self._fail_stop.failure, self._snapshots.newest
+        failure = self._fail_stop.failure
         if failure is not None and not isinstance(failure.__cause__, FileNotFoundError | NotADirectoryError):
             return ""
-        needed = (IDENTITY_FILE, HARD_STATE_FILE, *([] if snapshot is None else [snapshot.path]))
-        if path := next((each for each in needed if not self._files.has(each)), "") or self._log.lost_segment():
+        try:
+            path = self._first_lost_file()
+        except OSError as error:
+            raise FolderUnreachable(f"cannot look into {self._files.describe('')}: {error.strerror}") from error
+        if path:
             path = self._files.describe(path)
             self._fail_stop.failure = StorageFailed(f"{path} is gone")
         return path
+
+    def _first_lost_file(self) -> str:
+        needed = [IDENTITY_FILE, HARD_STATE_FILE]
+        if self._snapshots.newest is not None:
+            needed.append(self._snapshots.newest.path)
+        return next((path for path in needed if not self._files.has(path)), "") or self._log.lost_segment()
 
     # Records, see minicloud.storage.records
 

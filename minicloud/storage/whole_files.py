@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from minicloud.storage.errors import OUT_OF_FILES_ERRNOS, DiskFull, is_disk_full
+from minicloud.storage.errors import OUT_OF_FILES_ERRNOS, DiskFull, FolderUnreachable, is_disk_full
 from minicloud.storage.files import Files
 
 TEMPORARY_SUFFIX = ".tmp"
@@ -29,6 +29,16 @@ def room_for(files: Files, path: str) -> Iterator[None]:
         raise DiskFull(f"no room to write {files.describe(path)}") from error
 
 
+@contextlib.contextmanager
+def opening(files: Files, path: str) -> Iterator[None]:
+    """Like :func:`room_for`, around a call that only opens or creates a file. A missing permission raises FolderUnreachable."""
+    try:
+        with room_for(files, path):
+            yield
+    except PermissionError as error:
+        raise FolderUnreachable(f"cannot open {files.describe(path)}: {error.strerror}") from error
+
+
 def prepare(files: Files, path: str, data: bytes) -> None:
     """Write a file under its temporary name and sync it; :func:`publish` gives it its final name.
 
@@ -37,7 +47,7 @@ def prepare(files: Files, path: str, data: bytes) -> None:
         OSError: a system call failed.
     """
     temporary = path + TEMPORARY_SUFFIX
-    with room_for(files, path):
+    with opening(files, path):
         file = files.create(temporary)
     try:
         with room_for(files, path):

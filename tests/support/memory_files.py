@@ -22,6 +22,9 @@ from tests.support.memory_disk import (
     users,
 )
 
+_ON_OPEN_FILES = ("read", "write", "sync", "truncate")
+"""The operations that need no path."""
+
 
 class MachineStopped(Exception):
     """The simulated process was killed, or lost power: its files cannot be used any more."""
@@ -108,6 +111,8 @@ class MemoryFiles:
         self._syncs_until_failure: int | None = None
         self.capacity: int | None = None
         """The size of the disk in bytes. A write beyond it is incomplete and raises ENOSPC. None means no limit."""
+        self.is_blocked = False
+        """Whether the folder cannot be entered. Files that are open can still be used."""
         self.before_step: Callable[[str, str], None] | None = None
         """Called before each operation with its name (``write``, ``sync``, ``rename``, …) and path.
 
@@ -206,6 +211,12 @@ class MemoryFiles:
             self.before_step(operation, path)
         if self._is_stopped:
             raise MachineStopped(f"{operation} {path}")
+        if operation not in _ON_OPEN_FILES:
+            self._check_access(path)
+
+    def _check_access(self, path: str) -> None:
+        if self.is_blocked:
+            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
 
     def next_sync_fails(self) -> bool:
         """Count a sync and return whether it has to fail."""
@@ -258,6 +269,7 @@ class MemoryFiles:
 
     def has(self, path: str, min_bytes: int = 0) -> bool:
         """See Files. It is no step: a node calls it by the clock, and it changes nothing."""
+        self._check_access(path)
         try:
             return len(self._file(path).content) >= min_bytes
         except FileNotFoundError:

@@ -88,6 +88,9 @@ class StandInNode:
         """No time passes here."""
         return record.ttl_ms / 1000
 
+    def when_tokens_removed(self, callback):
+        """No token is ever removed here."""
+
     def ends_in(self, timed):
         return timed.ttl_ms / 1000 or None
 

@@ -18,8 +18,8 @@ def silence_ends_a_suspension(patcher: Patcher) -> None:
         rivals = participation.rivals
         if rivals.known.suspended_for and not any(each.cluster_id in rivals.known.suspended_for for each in reports):
             rivals._record = replace(rivals.known, suspended_for={})
-            participation._meetings.clear()
-            participation._follow_rulings()
+            participation.meetings.clear()
+            participation._follow_decisions()
         original(participation, reports)
 
     patcher.set(Participation, "_consider", consider)

@@ -1,11 +1,24 @@
-"""Data folders that are deleted or replaced while their nodes run."""
+"""Data folders that are deleted, replaced or out of reach while their nodes run."""
 
 import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import Suspended
 from minicloud.node.node import FOLDER_CHECK_S
-from tests.sim.stage import ELECTION_S, check, elect, leader_of, read, result, settle, world_of, write
+from minicloud.raft.messages import AppendReply, HeartbeatReply, VoteReply
+from tests.sim.stage import (
+    ELECTION_S,
+    Traffic,
+    check,
+    elect,
+    fall_behind,
+    leader_of,
+    read,
+    result,
+    settle,
+    world_of,
+    write,
+)
 from tests.support.memory_files import MemoryFiles
 
 
@@ -91,3 +104,99 @@ def test_files_that_no_restart_needs_may_go():
         world.process("n1").disk.files.lose(name)
     world.run(2 * FOLDER_CHECK_S)
     assert [code(process) for process in world.up] == [None] * 3
+
+
+# Folders that cannot be entered for a while
+
+
+def block(world, *node_ids):
+    for node_id in node_ids:
+        world.process(node_id).disk.files.is_blocked = True
+
+
+def unblock(world):
+    for process in world.up:
+        process.disk.files.is_blocked = False
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_nodes_that_cannot_see_their_files_pause_and_go_on_by_themselves(nodes):
+    world = cluster(nodes)
+    newest = write(world)
+    world.run(0.1)
+    block(world, *world.machines)
+    world.run(3.0)
+    assert [code(process) for process in world.up] == ["folder_unreachable"] * nodes
+    with pytest.raises(Suspended, match="cannot reach its data folder"):
+        result(world, world.up[0].node.propose(Put("k", b"v"), 1.0))
+    unblock(world)
+    world.until(lambda: not any(map(code, world.up)), 1.1)
+    elect(world)
+    assert read(world) == newest.number
+    assert [machine.started for machine in world.machines.values()] == [1] * nodes
+    check(world)
+
+
+def test_a_paused_node_confirms_nothing_and_its_lead_goes_to_another():
+    world = cluster()
+    block(world, "n1")
+    world.until(lambda: code(world.process("n1")), FOLDER_CHECK_S + 0.1)
+    traffic = Traffic(world)
+    world.until(lambda: world.leader not in (None, world.process("n1")), 0.1, "without an election timeout")
+    write(world)
+    world.run(3.0)
+    assert traffic.messages(AppendReply, HeartbeatReply, VoteReply, source="n1") == []
+    unblock(world)
+    settle(world)
+    check(world)
+
+
+def test_a_vote_that_cannot_be_saved_pauses_the_node_before_its_next_check():
+    world = cluster()
+    voter = world.process("n3")
+    voter.node._folder_due_s = float("inf")
+    block(world, "n3")
+    traffic = Traffic(world)
+    traffic.only_candidate("n2")
+    world.kill("n1")
+    world.run(3.0)
+    assert voter.is_up and code(voter) == "folder_unreachable"
+    assert traffic.messages(VoteReply, source="n3") == [] and world.leader is None
+    unblock(world)
+    check(world)
+
+
+@pytest.mark.parametrize("loss", ["replaced by a copy", "vote"])
+def test_files_that_go_during_a_pause_are_a_loss(loss):
+    world = cluster()
+    process = world.process("n3")
+    block(world, "n3")
+    world.until(lambda: code(process), 1.0)
+    traffic = Traffic(world)
+    write(world)
+    LOSSES[loss](process.disk.files)
+    unblock(world)
+    world.run(3.0)
+    assert code(process) == "data_lost"
+    assert traffic.messages(source="n3") == []
+
+
+@pytest.mark.parametrize("is_checked_first", [True, False])
+def test_a_node_that_pauses_before_it_installs_a_snapshot_catches_up(is_checked_first, monkeypatch):
+    def snapshot_is_complete():
+        block(world, "n3")
+        driver.wake()
+        if is_checked_first:
+            driver.check_folder()
+
+    world = cluster()
+    process = world.process("n3")
+    driver = process.node._driver
+    monkeypatch.setattr(driver.receiver, "_wake", snapshot_is_complete)
+    fall_behind(world, Traffic(world), "n3")
+    world.run(2.0)
+    assert code(process) == "folder_unreachable"
+    unblock(world)
+    settle(world)
+    assert process.is_up
+    check(world)

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from minicloud.identity.participation import FORGET_S, LISTEN_S, PATIENCE_S
+from minicloud.identity.meetings import FORGET_S, PATIENCE_S
+from minicloud.identity.participation import LISTEN_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeStarting, NotLeader
 from minicloud.wire.handshake import FORMAT

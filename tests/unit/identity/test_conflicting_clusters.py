@@ -8,7 +8,8 @@ import pytest
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
-from minicloud.identity.participation import FORGET_S, MAX_SETTLING_DELAY_S, PATIENCE_S
+from minicloud.identity.joining import MAX_SETTLING_DELAY_S
+from minicloud.identity.meetings import FORGET_S, PATIENCE_S
 from minicloud.kv.commands import Put
 from minicloud.node.errors import NodeStarting, NodeStopping, Suspended, UnknownCluster
 from minicloud.node.membership import JoinRequest
@@ -132,7 +133,7 @@ def test_a_suspension_on_a_full_disk_holds_and_is_saved_later() -> None:
     startup = after_bootstrap(has_data=True)
     startup.files.capacity = startup.files.used_bytes
     startup.participation.claimed("node2", "theirs", Claim(has_quorum=True))
-    with pytest.raises(Suspended, match="disk of this node is full"):
+    with pytest.raises(Suspended, match="no room to write"):
         startup.node.dismiss("theirs")
     assert isinstance(startup.put(), Suspended)
     startup.files.capacity = None

@@ -56,7 +56,7 @@ def test_thousands_of_reads_complete_a_few_hundred_at_a_time(reads):
 def test_a_read_that_times_out_reports_the_missing_revision(clock, reads):
     late, patient = outcome(reads.wait_applied(3, 1, 1.0)), outcome(reads.wait_applied(3, 1, 5.0))
     clock.now = 1.0
-    reads.sweep()
+    reads.fail_overdue()
     assert late[0].check(ReadTimeout)
     assert "Revision 3" in str(late[0].value)
     reads.applied(3)
@@ -68,7 +68,7 @@ def test_timed_out_reads_need_no_memory_although_nothing_is_applied(clock, reads
     for index in range(100, 200):
         late = outcome(reads.wait_applied(index, 0, 1.0))
         clock.now += 1.0
-        reads.sweep()
+        reads.fail_overdue()
         assert late[0].check(ReadTimeout)
     assert list(reads._confirmed) == [50]
     assert len(reads._heap) <= 2
@@ -81,7 +81,7 @@ def test_after_a_timeout_another_read_can_wait_for_the_same_revision(clock, read
     patient = outcome(reads.wait_applied(7, 0, 50.0))
     outcome(reads.wait_applied(5, 0, 1.0))
     clock.now = 1.0
-    reads.sweep()
+    reads.fail_overdue()
     again = outcome(reads.wait_applied(5, 0, 5.0))
     reads.applied(5)
     assert again == [None] and not patient
@@ -105,7 +105,7 @@ def test_a_confirmed_read_that_times_out_needs_no_memory(clock):
     reads.request_confirmation()
     reads.confirmed(raft.request_id, 7)
     clock.now = 1.0
-    reads.sweep()
+    reads.fail_overdue()
     assert isinstance(late[0], ReadTimeout)
     assert not reads._confirmed and not reads._heap
 

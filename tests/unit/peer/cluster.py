@@ -59,7 +59,7 @@ class Notes:
     def removal_claimed(self, node_id, configuration_index):
         self.note("removed", node_id, configuration_index)
 
-    def rulings_told(self, node_id, rulings):
+    def decisions_told(self, node_id, decisions):
         pass
 
     def claimed(self, node_id, cluster_id, claim):

@@ -15,11 +15,12 @@ import pytest
 
 from minicloud.raft.entries import HardState
 from minicloud.storage import real_files
-from minicloud.storage.errors import Damaged, FolderInUse, StorageFailed, UnsafeFolder
+from minicloud.storage.errors import Damaged, FolderInUse, FolderUnreachable, StorageFailed, UnsafeFolder
 from minicloud.storage.files import read_all
 from minicloud.storage.folder import replace_folder
 from minicloud.storage.identity import Identity
 from minicloud.storage.real_files import RealFiles
+from minicloud.storage.storage import Storage
 from tests.support.links import link_or_skip
 from tests.support.processes import SLOWNESS
 from tests.support.storage import append_synced, entries, open_storage
@@ -412,3 +413,19 @@ def test_macos_falls_back_to_fsync_only_where_a_full_sync_is_not_supported(tmp_p
             with pytest.raises(OSError, match=os.strerror(number)) if number == errno.EIO else nullcontext():
                 sync()
     assert made == calls * 2
+
+
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EIO, errno.ESTALE])
+def test_a_folder_that_cannot_be_looked_into_is_not_lost(tmp_path, monkeypatch, number):
+    def fail(path, **options):
+        raise OSError(number, os.strerror(number))
+
+    storage = Storage.open(RealFiles(tmp_path / "data"), node_id="n1", new_instance_id=lambda: "i" * 32)
+    with closing(storage):
+        with monkeypatch.context() as patch, pytest.raises(FolderUnreachable, match=os.strerror(number)):
+            patch.setattr(Path, "stat", fail)
+            storage.lost_file()
+        assert storage.lost_file() == ""
+        storage.save_hard_state(HardState(2))
+        (tmp_path / "data" / "hard_state").unlink()
+        assert storage.lost_file().endswith("hard_state")
