@@ -235,6 +235,8 @@ class LockLost(ClientError):
     """The lock has expired or its key was deleted, so another client may hold it. Writes with this lock as ``fence`` are rejected."""
 
     reason: str
+    problem: ProblemDetails | None = None
+    """The response of the node that refused a write; None if this client noticed the loss itself."""
 
     def __str__(self) -> str:
         return self.reason

@@ -99,6 +99,8 @@ class ClientRequest:
     """Whether a write can be repeated without an Idempotency-Key, such as the renewal of a lease."""
     queues: bool = False
     """Whether the request waits in the queue of a lock."""
+    avoids: tuple[str, ...] = ()
+    """Servers to try after all others, in this order."""
     idempotency_key: str | None = None
     """The value of that header. The router replaces NEXT_IN_SERIES by a key. Give a key of your own only if a later call may repeat the
     request to learn its outcome."""

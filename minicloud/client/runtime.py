@@ -10,8 +10,8 @@ from random import Random, SystemRandom
 
 from attrs import field, frozen
 
+from minicloud.client.lookups import Resolver, resolve_in_thread
 from minicloud.client.series import IdleSeries
-from minicloud.client.transports.lookups import Resolver, resolve_in_thread
 from minicloud.clock import monotonic
 
 ID_BYTES = 16

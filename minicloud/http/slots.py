@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from math import ceil
+from math import ceil, inf
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -84,6 +84,17 @@ class QueuedPlaces(Slots):
         self._reactor, self._patience_s = reactor, patience_s
         self._queues: dict[tuple[str, Hashable], dict[Request, Deferred[None]]] = {}
         self._timer: Any = None
+        self._taken_at = -inf
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether any request has got its turn within the last ``patience_s``."""
+        return bool(self._reactor.seconds() - self._taken_at < self._patience_s)
+
+    def take(self, request: Request, may_exceed: bool = False) -> None:
+        """See Slots."""
+        super().take(request, may_exceed)
+        self._taken_at = self._reactor.seconds()
 
     def is_open_to(self, request: Request) -> bool:
         """Return whether a request has a place, or can take one without passing another."""

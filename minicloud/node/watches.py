@@ -1,13 +1,13 @@
 """Hands the changes of the store to watchers.
 
-Watchers have no queues. A watcher that keeps up is handed new changes directly. A slower watcher reads them from the *history*, a bounded
-buffer of recent changes. Watches are indexed by key and by prefix, so unrelated watches do not slow down a write.
+Watchers have no queues. A watcher that keeps up is handed new changes directly. A slower watcher reads them from the watch buffer,
+which holds the recent changes. Watches are indexed by key and by prefix, so unrelated watches do not slow down a write.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from itertools import islice
 
@@ -30,6 +30,9 @@ from minicloud.node.errors import ChangesCompacted, NodeStopping
 
 MAX_TOLD = 300
 """Limit on the watchers notified in one drain, so that sending their responses blocks the reactor for only a few milliseconds."""
+
+SEARCH_STEP_PARTS = 10
+"""How many parts of the buffer one step of a search for forgotten values reads. That takes a few milliseconds."""
 
 _log = Logger()
 
@@ -72,10 +75,26 @@ class Watch:
         if self._next is None:
             return ()
         if self._new:
-            changes, self._new, self._next = self._new, (), None
+            changes = self._new
+            self._new = ()
+            self._next = None
         else:
             changes, self._next = self._watches.read(self._next, self.keys)
         return changes
+
+    @property
+    def precedes_forget(self) -> bool:
+        """Whether some of the changes that are left may have a forgotten value. :meth:`take` fails at such a change."""
+        return self.position < Position(self._watches.forgotten_through)
+
+    def skip_past_forgets(self) -> Generator[None, None, None]:
+        """Drop all changes that may have a forgotten value, in short steps. Raises like :meth:`take`, for example if one has."""
+        parts = 0
+        while self.has_more and self.precedes_forget:
+            self.take()
+            parts += 1
+            if parts % SEARCH_STEP_PARTS == 0:
+                yield
 
     def stop(self) -> None:
         """Stop watching. A second call does nothing."""
@@ -120,6 +139,8 @@ class Watches:
         self._woken: dict[Watch, None] = {}
         """Watches to notify at the end of the drain."""
         self._is_stopped = False
+        self.forgotten_through = 0
+        """No change after this revision has a forgotten value."""
 
     def _read_from(self, store: Store) -> None:
         self._store = store
@@ -167,7 +188,8 @@ class Watches:
     def remove(self, watch: Watch) -> None:
         """See Watch.stop."""
         self._woken.pop(watch, None)
-        name, index = watch.keys.name, self._index(watch.keys)
+        name = watch.keys.name
+        index = self._index(watch.keys)
         if name in index:
             index[name].watches.pop(watch, None)
             if not index[name].watches:
@@ -209,7 +231,9 @@ class Watches:
             if self._by_key or self._by_prefix:
                 self._offer(changes, Position(before))
         while self._store.forgets:
-            is_forgotten = partial(_is_forgotten, self._store, *self._store.forgets.pop())
+            through, forget = self._store.forgets.pop()
+            self.forgotten_through = max(self.forgotten_through, through)
+            is_forgotten = partial(_is_forgotten, self._store, through, forget)
             self._store.discarded.append(self.watch_buffer.forget(is_forgotten))
 
     def _offer(self, changes: Sequence[Change], before: Position) -> None:
@@ -219,7 +243,8 @@ class Watches:
                 group.new.append(change)
                 concerned[group] = None
         for group in concerned:
-            new, group.new = group.new, []
+            new = group.new
+            group.new = []
             if not fits_part(len(new), byte_size_of(new)):
                 new = []  # too large for one batch: the watchers use the buffer instead
             for watch in group.watches:

@@ -34,6 +34,12 @@ def retry_later(problem: Problem) -> Response:
     return Response(200, RETRY_LINE + b": %b\n\n" % problem.code.encode("ascii"), EVENTS_TYPE, _LINES)
 
 
+def end_with_error(stream: Stream, problem: Problem) -> None:
+    """End a stream, and give the reason in a comment such as ``: compacted: This node knows only …``."""
+    stream.write(f": {problem.code}: {problem.detail}\n\n".encode())
+    stream.end()
+
+
 def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -> bytes:
     """Encode one event. When a client reconnects, it sends the last ``event_id`` back as ``Last-Event-ID``."""
     id_line = b"id: %b\n" % event_id if event_id else b""
@@ -44,10 +50,12 @@ def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -
 class EncodedChanges:
     """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
 
-    _latest: tuple[Sequence[Change], bytes] = ((), b"")
+    _changes: Sequence[Change] = ()
+    _encoded = b""
 
     def of(self, changes: Sequence[Change], encode: Callable[[Sequence[Change]], bytes]) -> bytes:
         """Return ``encode(changes)``."""
-        if changes is not self._latest[0]:
-            self._latest = changes, encode(changes)
-        return self._latest[1]
+        if changes is not self._changes:
+            self._encoded = encode(changes)
+            self._changes = changes
+        return self._encoded

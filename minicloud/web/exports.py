@@ -7,14 +7,18 @@ response header, so the keys match the header's ``Minicloud-Revision``.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
+from minicloud.http.messages import Response, Result
 from minicloud.http.output import PieceSender, Stream
+from minicloud.http.problems import Code
+from minicloud.http.slots import QueuedPlaces
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
 from minicloud.kv.views import FrozenView
 from minicloud.node.node import Node
+from minicloud.web.request import KvRequest
 
 Batches: TypeAlias = Iterator[dict[str, Record]]
 """A few hundred keys at a time, in order. A batch may be empty."""
@@ -25,6 +29,26 @@ def is_many(node: Node, keys: KeyRange) -> bool:
     return node.store.count(keys) > MAX_BLOCK_KEYS
 
 
+def wait_for_export(
+    exports: QueuedPlaces, request: KvRequest[Any], reactor: Any, respond: Callable[[], Response]
+) -> Result:
+    """Respond when the request has one of the ``exports``. Fails with Problem (503).
+
+    A request waits for half of its timeout, so that the refusal surely reaches its client in time. The field ``queue_moves`` of the
+    refusal tells whether it is worth asking again.
+    """
+    if exports.is_open_to(request):
+        exports.take(request)
+        return respond()
+
+    def refuse(*_: object) -> None:
+        detail = "Other clients are reading many keys on this node; try again, or ask another node."
+        raise Code.OVERLOADED(detail, queue_moves=exports.is_moving)
+
+    waiting = exports.wait(request).addTimeout(request.options.timeout_s / 2, reactor, refuse)
+    return waiting.addCallback(lambda _: respond())
+
+
 def send_keys(
     node: Node,
     keys: KeyRange,
@@ -33,7 +57,9 @@ def send_keys(
     then: Callable[[], object] | None = None,
 ) -> None:
     """Send a range as it is now. ``encode`` makes a piece of the body from each batch. For ``then``, see PieceSender."""
-    store, first, end = node.store, keys.first, keys.end
+    store = node.store
+    first = keys.first
+    end = keys.end
     # A few keys are copied: a view would keep whole blocks alive, and make the next write to each block copy it.
     view = store.freeze_range(keys) if is_many(node, keys) else FrozenView(0, 0, 0, [dict(store.items(keys))])
     batches = (

@@ -1,15 +1,31 @@
-"""The heartbeats of all ``/watch`` streams. One timer serves them all, and those that are up to date share the same bytes."""
+"""The heartbeats of all ``/watch`` streams. A heartbeat tells a client that it has missed nothing.
+
+One timer serves all streams. Each round has three steps:
+
+1. The node begins a linearizable read, and notes the time.
+2. When the read is confirmed, the store has every write that was acknowledged before that time. The node notes its revision.
+3. Each stream gets its heartbeat as soon as it has been sent all changes up to that revision.
+
+So a node sends no heartbeats if it lags, has no leader, is suspended or was removed. Its clients then go to another node.
+
+A heartbeat can be old when it arrives, because it may wait in a full buffer or on a frozen connection. So a client can ask for *timed*
+heartbeats. They contain the time of step 1, in milliseconds since the client's request arrived.
+"""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import Any
 
+from attrs import define, frozen
+
 from minicloud.http.output import Stream
 from minicloud.kv.watch_buffer import Position
+from minicloud.node.errors import ReadTimeout
 from minicloud.node.node import Node
 from minicloud.node.watches import Watch
-from minicloud.web.limits import HEARTBEAT_S, HEARTBEATS_AT_ONCE, MANY_WATCHERS, SLOW_HEARTBEAT_S
+from minicloud.web.event_stream import end_with_error
+from minicloud.web.limits import CATCH_UP_TIMEOUT_S, HEARTBEAT_S, HEARTBEATS_AT_ONCE, MANY_WATCHERS, SLOW_HEARTBEAT_S
 
 
 def event_id(position: Position) -> bytes:
@@ -25,40 +41,94 @@ def id_block(position: Position) -> bytes:
     return b"id: %b\n\n" % event_id(position)
 
 
+@frozen
+class _Confirmation:
+    """All writes that were acknowledged before ``asked_at`` come before ``position``."""
+
+    asked_at: float
+    position: Position
+
+
+@define(eq=False)
+class Pulse:
+    """The heartbeats of one stream."""
+
+    stream: Stream
+    watch: Watch
+    timed_from: float | None
+    """When the request arrived, if it asks for timed heartbeats."""
+    _due: _Confirmation | None = None
+    """What the next heartbeat says. It waits until the stream has got that far."""
+
+    def confirm(self, confirmation: _Confirmation) -> None:
+        """Send a heartbeat, now or later. A stream that is behind keeps its older goal, or it might never reach one."""
+        if self._due is None or self.watch.position >= confirmation.position:
+            self._due = confirmation
+        self.send_if_due()
+
+    def send_if_due(self) -> None:
+        """Call this whenever the stream has advanced, or has room again."""
+        if self._due is None or not self.stream.has_room:
+            return
+        position = self.watch.position
+        if position < self._due.position:
+            return
+        heartbeat = b": heartbeat\n" + id_block(position)
+        if self.timed_from is not None:
+            heartbeat = b": current: %d\n%b" % ((self._due.asked_at - self.timed_from) * 1000, heartbeat)
+        self._due = None
+        self.stream.write(heartbeat)
+
+
 class Heartbeats:
     """See the module."""
 
     def __init__(self, node: Node, reactor: Any) -> None:
         self._node = node
         self._reactor = reactor
-        self._watches: dict[Stream, Watch] = {}
+        self._pulses: dict[Pulse, None] = {}
         self._timer: Any = None
 
-    def add(self, stream: Stream, watch: Watch) -> None:
-        """Send heartbeats to a stream, until ``remove``."""
-        self._watches[stream] = watch
+    def add(self, pulse: Pulse) -> None:
+        """Send heartbeats to a stream, until ``remove``. The first timed one comes at once, because a mirror is stale until then."""
+        self._pulses[pulse] = None
         self._timer = self._timer or self._reactor.callLater(HEARTBEAT_S, self._beat)
+        if pulse.timed_from is not None:
+            self._ask_leader([pulse])
 
-    def remove(self, stream: Stream) -> None:
+    def remove(self, pulse: Pulse) -> None:
         """Undo ``add``."""
-        del self._watches[stream]
-        if not self._watches:
+        del self._pulses[pulse]
+        if not self._pulses:
             self._timer.cancel()
             self._timer = None
 
     def _beat(self) -> None:
-        """Skip the heartbeats if this node has no leader or rejects requests, so that the clients switch to another node."""
-        serves = self._node.leader is not None and not self._node.status().refusal
-        is_slow = serves and len(self._watches) > MANY_WATCHERS
+        is_slow = len(self._pulses) > MANY_WATCHERS
         self._timer = self._reactor.callLater(SLOW_HEARTBEAT_S if is_slow else HEARTBEAT_S, self._beat)
-        if serves:
-            self._send(list(self._watches))
+        if not self._node.status().refusal:
+            self._ask_leader(list(self._pulses))
 
-    def _send(self, streams: list[Stream]) -> None:
-        current = b": heartbeat\n" + id_block(Position(self._node.store.revision))
-        for stream in streams[-HEARTBEATS_AT_ONCE:]:
-            if (watch := self._watches.get(stream)) is not None and stream.has_room:
-                stream.write(b": heartbeat\n" + id_block(watch.position) if watch.has_more else current)
-        del streams[-HEARTBEATS_AT_ONCE:]
-        if streams:
-            streams[0].turns.do_next_turn(partial(self._send, streams))
+    def _ask_leader(self, pulses: list[Pulse]) -> None:
+        self._node.begin_read(CATCH_UP_TIMEOUT_S, partial(self._answered, pulses, self._reactor.seconds()))
+
+    def _answered(self, pulses: list[Pulse], asked_at: float, error: Exception | None) -> None:
+        if error is None:
+            self._tell_next_turn(pulses, _Confirmation(asked_at, Position(self._node.store.revision)))
+        elif isinstance(error, ReadTimeout):
+            # This node lags. Old changes may still trickle in, so its clients cannot tell that from silence.
+            self._tell_next_turn(pulses, error)
+
+    def _tell_next_turn(self, pulses: list[Pulse], outcome: _Confirmation | ReadTimeout) -> None:
+        if pulses and self._pulses:
+            pulses[0].stream.turns.do_next_turn(partial(self._tell, pulses, outcome))
+
+    def _tell(self, pulses: list[Pulse], outcome: _Confirmation | ReadTimeout) -> None:
+        for pulse in pulses[:HEARTBEATS_AT_ONCE]:
+            if pulse not in self._pulses:
+                continue
+            if isinstance(outcome, _Confirmation):
+                pulse.confirm(outcome)
+            elif pulse.stream.has_room:
+                end_with_error(pulse.stream, outcome)
+        self._tell_next_turn(pulses[HEARTBEATS_AT_ONCE:], outcome)

@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from minicloud.client.errors import FailedAttempt
+from minicloud.client.lookups import Resolver
 from minicloud.client.requests import ClientRequest
 from minicloud.client.runtime import Runtime
-from minicloud.client.transports.lookups import Resolver
 
 _Result = TypeVar("_Result")
 

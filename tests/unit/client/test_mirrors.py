@@ -1,14 +1,16 @@
 """A mirror shows only whole revisions, and knows when it is stale."""
 
 import json
+import logging
 from itertools import count
 
 import pytest
 
-from minicloud.client import Unauthorized, Unavailable
+from minicloud.client import InvalidResponse, Unauthorized, Unavailable
+from minicloud.client.mirror_feed import QUIET_S
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
-from tests.support.scripted_servers import problem, silence
+from tests.support.scripted_servers import problem, raw, silence
 
 A = "a:9001"
 
@@ -26,15 +28,21 @@ def heartbeat(event_id):
     return f": heartbeat\nid: {event_id}\n\n".encode()
 
 
+def timed_heartbeat(seconds, event_id):
+    return b": current: %d\n" % (seconds * 1000) + heartbeat(event_id)
+
+
 class Node:
     """Keeps each stream open, and sends what the test says."""
 
     def __init__(self, network):
         self.network = network
+        self.cluster = "first"
         network.serve(A, always=self.respond)
 
     def respond(self, request):
         self.request = request
+        request.setHeader("Minicloud-Cluster", self.cluster)
         request.write(b"retry: 1000\n\n")
         return silence(request)
 
@@ -175,3 +183,129 @@ def test_it_does_not_wait_for_ever_for_a_listing_that_broke_off(network, node):
     with pytest.raises(Unavailable):
         network.result(beginning, within_s=13)
     assert network.clock.getDelayedCalls() == []
+
+
+def pass_time(network, seconds):
+    for _ in range(round(seconds * 10)):
+        network.advance(0.1)
+
+
+def test_a_heartbeat_that_was_long_on_its_way_does_not_make_it_current(network, node, settings):
+    pass_time(network, STALE_AFTER_S - 1)
+    node.send(timed_heartbeat(0.5, 2))
+    assert not settings.is_stale
+    pass_time(network, 1.8)
+    assert settings.is_stale
+    node.send(timed_heartbeat(STALE_AFTER_S, 2))
+    assert not settings.is_stale
+
+
+def test_a_node_whose_clock_is_slightly_slow_keeps_it_current(network, node, settings):
+    for beat in range(1, 400):
+        network.advance(SLOW_HEARTBEAT_S)
+        assert not settings.is_stale
+        node.send(timed_heartbeat(beat * SLOW_HEARTBEAT_S * 0.995, 2))
+
+
+def test_it_leaves_a_node_that_sends_old_changes_but_no_heartbeat(network, node, settings):
+    node.send(heartbeat(2))
+    for revision in range(3, 13):
+        node.send(put("host", revision, str(revision)))
+        pass_time(network, 1)
+    assert settings.is_stale
+    assert [seen.headers.get("last-event-id") for seen in network.seen] in ([None, "11"], [None, "12"])
+
+
+def test_it_stays_on_a_slow_connection_until_a_large_value_has_arrived(network, node, settings):
+    node.reconnect()
+    event = put("host", 5, "5")
+    node.send(event[:-30])
+    for byte in event[-30:]:
+        pass_time(network, 0.5)
+        node.send(bytes([byte]))
+    assert (settings["host"], len(network.seen)) == (b"5", 2)
+
+
+def test_it_lists_the_keys_again_in_another_cluster_where_the_same_revision_means_another_value(
+    network, node, settings
+):
+    node.cluster = "second"
+    node.reconnect()
+    assert (settings.is_stale, "initial" in network.seen[-1].uri) == (True, True)
+    node.send(put("host", 1, value="other"), synced(2))
+    assert (settings, settings.is_stale) == ({"host": b"other"}, False)
+
+
+def test_after_a_new_listing_it_has_the_revision_of_the_listing_and_only_a_difference_ends_a_wait(
+    network, node, settings
+):
+    waiting = network.start(settings.wait())
+    node.reconnect(problem(410, "compacted"))
+    node.send(put("host", 1), put("port", 1), synced(20))
+    assert (settings.snapshot().revision, waiting.called) == (20, False)
+    node.reconnect(problem(410, "compacted"))
+    node.send(put("host", 21), put("port", 1), synced(30))
+    assert (settings.snapshot().revision, waiting.result) == (30, True)
+
+
+def test_it_lists_the_keys_again_after_an_event_that_it_cannot_read(network, node, settings):
+    node.send(b"id: 5\nevent: put\ndata: damaged\n\n")
+    assert (type(settings.error), settings.is_stale) == (InvalidResponse, True)
+    pass_time(network, 2)
+    assert "initial" in network.seen[-1].uri
+
+
+def test_the_page_of_a_proxy_is_an_error(network, node, settings):
+    node.reconnect(*[raw(200, b"<html>Back soon</html>\n")] * 4)
+    assert (type(settings.error), settings.is_stale) == (InvalidResponse, True)
+
+
+@pytest.mark.parametrize(("fault", "reason"), [("down", "connection refused"), ("silent", "has not confirmed")])
+def test_an_outage_logs_one_warning_with_the_reason_and_one_line_at_its_end(
+    network, node, settings, caplog, fault, reason
+):
+    caplog.set_level(logging.INFO, "minicloud")
+    if fault == "down":
+        network.cut(A)
+        del network.servers[A]
+    pass_time(network, 3 * STALE_AFTER_S)
+    node.reconnect()
+    node.send(heartbeat(2))
+    warning, end = caplog.records
+    assert (warning.levelname, end.getMessage()) == ("WARNING", "The mirror of 'app/' is current again.")
+    assert reason in warning.getMessage()
+
+
+def test_a_quick_change_of_the_connection_logs_nothing(network, node, settings, caplog):
+    network.cut(A)
+    pass_time(network, QUIET_S / 2)
+    node.send(heartbeat(2))
+    pass_time(network, 2 * QUIET_S)
+    assert (settings.is_stale, caplog.records) == (False, [])
+
+
+def test_the_loop_of_one_task_does_not_make_another_read_an_older_value(network, node, settings):
+    async def loop():
+        seen = {}
+        for key in settings:
+            await network.client(A)._transport.pause(1)
+            seen[key] = settings[key]
+        return seen
+
+    looping = network.start(loop())
+    node.send(put("host", 5, "5.1"), put("port", 5, "5.2", ends_revision=True))
+    assert settings["host"] == b"5"
+    assert network.result(looping) == pair(1)
+
+
+def test_it_works_without_a_block_until_it_is_closed(network, node):
+    starting = network.start(network.client(A).mirror("app/").start())
+    node.send(put("host", 1), synced(2))
+    settings = network.result(starting)
+    assert network.result(settings.start()) is settings
+    node.send(put("host", 5, "5"))
+    network.result(settings.close())
+    network.settle()
+    assert (settings, settings.is_stale, network.links) == ({"host": b"5"}, True, [])
+    with pytest.raises(RuntimeError, match="used before"):
+        network.result(settings.start())

@@ -29,11 +29,12 @@ def synced(revision: int) -> bytes:
     return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
 
 
-def stream(*pieces: bytes, ends: bool = True) -> Responder:
+def stream(*pieces: bytes, ends: bool = True, cluster: str = "first") -> Responder:
     """Respond with a stream of these pieces. ``ends``: close it then."""
 
     def reply(request: Any) -> int:
         request.setHeader("Content-Type", "text/event-stream")
+        request.setHeader("Minicloud-Cluster", cluster)
         for piece in pieces:
             request.write(piece)
         if ends:
@@ -195,7 +196,9 @@ def test_events_of_later_versions_are_ignored(network: Network) -> None:
     assert seen(network, network.client(A).watch(), 1) == [("put", "k", 7)]
 
 
-@pytest.mark.parametrize("response", [stream(b"event: put\ndata: hello\n\n"), raw(204)])
+@pytest.mark.parametrize(
+    "response", [stream(b"event: put\ndata: hello\n\n"), raw(204), raw(200, b"<html>Log in</html>")]
+)
 def test_a_response_that_no_node_would_send_is_an_error(network: Network, response: Responder) -> None:
     network.serve(A, response)
     with pytest.raises(InvalidResponse, match="is that a minicloud node"):
@@ -210,3 +213,59 @@ def test_the_connection_is_closed_when_nobody_reads_any_more(network: Network) -
     network.result(events.aclose())
     network.settle()
     assert not network.links
+
+
+FORGOTTEN = stream(b"retry: 1000\nid: 7\n\n", b": compacted: This node knows only the changes after revision 9\n\n")
+"""What a node of 0.4 sends again and again if a change after revision 7 has a forgotten value."""
+
+
+def test_it_ends_if_the_changes_are_gone_although_the_status_is_200(network: Network) -> None:
+    network.serve(A, always=FORGOTTEN)
+    with pytest.raises(Compacted, match="after revision 9"):
+        network.result(anext(network.client(A).watch(after=7)))
+
+
+def test_it_lists_the_keys_again_if_the_changes_are_gone_although_the_status_is_200(network: Network) -> None:
+    network.serve(A, stream(synced(7)), FORGOTTEN, FORGOTTEN, stream(put("k", 10), synced(10), ends=False))
+    assert seen(network, network.client(A).watch(initial=True), 2) == [("synced", "", 7), ("put", "k", 10)]
+
+
+def test_it_goes_on_if_another_node_has_the_changes_that_a_slow_stream_has_missed(network: Network) -> None:
+    network.serve(A, FORGOTTEN)
+    network.serve(B, stream(put("k", 8, "8"), ends=False))
+    assert seen(network, network.client(A, B).watch(after=7), 1) == [("put", "k", 8)]
+
+
+def test_it_does_not_resume_in_another_cluster(network: Network) -> None:
+    network.serve(A, stream(put("k", 7, "7")), stream(put("k", 8, "8"), ends=False, cluster="second"))
+    events = network.client(A).watch()
+    seen(network, events, 1)
+    with pytest.raises(Compacted, match="another cluster"):
+        network.result(anext(events))
+    network.settle()
+    assert not network.links
+
+
+def test_in_another_cluster_every_key_is_a_difference(network: Network) -> None:
+    resumed, listed = (stream(*pieces, ends=False, cluster="second") for pieces in ([b":\n"], [put("a", 1), synced(5)]))
+    network.serve(A, stream(put("a", 1), put("b", 2), synced(4)), resumed, listed)
+    assert seen(network, network.client(A).watch(initial=True), 5)[3:] == [("put", "a", 1), ("delete", "b", 5)]
+
+
+def test_it_leaves_a_failed_server_although_other_calls_prefer_it(network: Network) -> None:
+    network.serve(A, stream(put("k", 7, "7"), ends=False))
+    network.serve(B, stream(put("k", 8, "8"), ends=False))
+    client = network.client(A, B)
+    events = client.watch()
+    seen(network, events, 1)
+    event = network.start(anext(events))
+    network.cut(A)
+    network.settle()
+    client._router._prefer(f"http://{A}")  # As when a call that began earlier gets its response.
+    assert network.result(event).revision == 8
+
+
+def test_streams_that_bring_nothing_are_opened_at_a_falling_rate(network: Network) -> None:
+    network.serve(A, always=stream(b"retry: 1000\nid: 7\n\n"))
+    assert network.result(network.client(A).watch(after=7).poll(5)) is None
+    assert len(network.seen) < 12

@@ -1,0 +1,83 @@
+"""Parses server-sent events (the HTML standard, section 9.2), and the comments that nodes put between them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from attrs import define, field
+
+
+class ServerEvent(NamedTuple):
+    """An event as it has arrived."""
+
+    name: str
+    data: str
+    id: str
+    """The last id of the stream so far."""
+
+
+@define
+class EventParser:
+    """Splits a stream into events."""
+
+    last_id: str = ""
+    """The last id received. A node can also send an id without an event, to advance the resume position."""
+    comments: dict[str, str] = field(factory=dict)
+    """The comments that the last piece has completed. ``: compacted: why`` appears as ``{"compacted": "why"}``."""
+    has_fields: bool = False
+    """Whether any line so far was a field of server-sent events."""
+    _rest: bytes = b""
+    """The line whose end has not arrived."""
+    # The event whose end has not arrived:
+    _name: str = ""
+    _id: str | None = None
+    _data: list[str] = field(factory=list)
+    _comment_lines: list[str] = field(factory=list)
+
+    @property
+    def waiting_bytes(self) -> int:
+        """Length of the incomplete last line."""
+        return len(self._rest)
+
+    def feed(self, piece: bytes) -> list[ServerEvent]:
+        """Add a piece of the stream. Return the events that are now complete."""
+        self.comments = {}
+        complete, newline, self._rest = (self._rest + piece).rpartition(b"\n")
+        events: list[ServerEvent] = []
+        if newline:
+            for line in complete.decode("utf-8", "replace").split("\n"):
+                if line:
+                    self._add(line)
+                else:
+                    self._end_event(events)
+        return events
+
+    def _add(self, line: str) -> None:
+        name, _, text = line.partition(":")
+        text = text.removeprefix(" ")
+        if name == "data":
+            self._data.append(text)
+        elif name == "event":
+            self._name = text
+        elif name == "id":
+            self._id = text
+        elif name == "":
+            self._comment_lines.append(text)
+        elif name != "retry":
+            return
+        self.has_fields = True
+
+    def _end_event(self, events: list[ServerEvent]) -> None:
+        # Record the id only now: if the stream ends within an event, the next stream must repeat that event.
+        if self._id is not None:
+            self.last_id = self._id
+            self._id = None
+        if self._data:
+            events.append(ServerEvent(self._name, "\n".join(self._data), self.last_id))
+            self._data = []
+        self._name = ""
+        if self._comment_lines:
+            for comment in self._comment_lines:
+                name, _, text = comment.partition(": ")
+                self.comments[name] = text
+            self._comment_lines = []

@@ -1,0 +1,215 @@
+"""The background work of a mirror in one process: it follows a watch, and says when the mirror is stale."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import aclosing
+from itertools import pairwise
+from math import inf
+
+from minicloud.client import responses
+from minicloud.client.errors import ClientError
+from minicloud.client.mirror_snapshots import MirrorSnapshot
+from minicloud.client.results import WatchEvent
+from minicloud.client.resuming import Batch, ResumingWatch
+from minicloud.client.routing import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from minicloud.client.transports.interface import Signal, Transport
+
+STALE_AFTER_S = 8.0
+"""A mirror is stale if it may lack a write that is older than this. Nodes confirm every 2 to 5 s that it is current, and may be late."""
+
+QUIET_S = 1.0
+"""How long a mirror may be stale without a warning. That is enough to move from a node that stops to another one."""
+
+_log = logging.getLogger("minicloud")
+
+
+class Feed:
+    """Turns the events of a watch into states. ``inherited``: the state that a forked process shows until it has listed the keys."""
+
+    def __init__(
+        self, watch: ResumingWatch, transport: Transport, prefix: str, inherited: MirrorSnapshot | None = None
+    ) -> None:
+        self.watch = watch
+        self._transport = transport
+        self._prefix = prefix
+        self.state = inherited
+        self.error: ClientError | None = None
+        self.changed = Signal()
+        """Notified when ``state`` changes, and at the end."""
+        self.health_changed = Signal()
+        """Notified when the mirror is no longer stale, when a connection fails, and at the end."""
+        self._listed: dict[str, bytes] | None = None
+        """The keys so far, during a listing."""
+        self._pending: list[WatchEvent] = []
+        """Events of a revision that is not complete yet."""
+        self._current_at = -inf
+        """The watch's ``current_at``, once ``state`` shows the events up to there."""
+        self._cancels: list[Callable[[], object]] = []
+        self._is_following = False
+        self._is_guarding = False
+        self._has_ended = False
+        watch.on_trouble = self.health_changed.notify
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the state will never change again."""
+        return self._has_ended or self.watch.is_closed or self._transport.is_closed
+
+    @property
+    def is_stale(self) -> bool:
+        """See ``Mirror.is_stale``."""
+        return self._current_for_s() <= 0 or self.is_over
+
+    def _current_for_s(self) -> float:
+        return min(self._current_at, self.watch.current_at) + STALE_AFTER_S - self._transport.now()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing runs in the background."""
+        return not (self._is_following or self._is_guarding)
+
+    def start(self) -> None:
+        """Begin the work. Raises RuntimeError if it needs an event loop, and none is running."""
+        self._is_following = self._is_guarding = True
+        for make in (self._follow, self._guard):
+            work = make()
+            try:
+                self._cancels.append(self._transport.start(work))
+            except RuntimeError:
+                work.close()
+                self.stop()
+                raise
+
+    def stop(self) -> None:
+        """Make the work end soon."""
+        self.watch.close()
+        for cancel in self._cancels:
+            cancel()
+        self._notify_all()
+
+    def _notify_all(self) -> None:
+        self.changed.notify()
+        self.health_changed.notify()
+
+    # Following
+
+    async def _follow(self) -> None:
+        try:
+            while not self.is_over:
+                try:
+                    async with aclosing(self.watch.batches()) as batches:
+                        async for batch in batches:
+                            self._take(batch)
+                except ClientError as error:
+                    self.error = error
+                    if self.state is None or self.is_over:
+                        return
+                    self.health_changed.notify()
+                    await self._transport.pause(LONGEST_PAUSE_S)
+        finally:
+            self._has_ended = True
+            self._is_following = False
+            self._notify_all()
+
+    def _take(self, batch: Batch) -> None:
+        was_stale = self.is_stale
+        self.error = None
+        try:
+            state = self._state_after(batch)
+        except ClientError:
+            self.watch.list_again()  # The watch is past the events of this batch.
+            raise
+        if self.watch.is_closed:
+            return
+        is_changed = state is not self.state
+        self.state = state
+        self._current_at = self.watch.current_at
+        if is_changed:
+            self.changed.notify()
+        if was_stale and not self.is_stale:
+            self.health_changed.notify()
+
+    def _state_after(self, batch: Batch) -> MirrorSnapshot | None:
+        """Return the newest state that the cluster had, as far as the events have arrived."""
+        state = self.state
+        if batch.begins_listing:
+            self._listed = {}
+            self._pending = []
+        unchecked = max(len(self._pending) - 1, 0)
+        for name, data, event_id in batch.events:
+            if self._listed is not None and name == "put":
+                key, value = responses.listed_key(batch.stream, data)
+                self._listed[key.removeprefix(self._prefix)] = value
+            elif (event := responses.watch_event(batch.stream, name, data, event_id)) is None:
+                continue
+            elif self._listed is None:
+                self._pending.append(event)
+            elif event.kind == "synced":
+                # The same dictionary tells ``Mirror.wait`` that nothing has changed.
+                values = state._values if state is not None and state._values == self._listed else self._listed
+                state = MirrorSnapshot(values, event.revision)
+                self._listed = None
+        count = len(self._pending) if self.watch.is_between_revisions else _whole(self._pending, unchecked)
+        if state is None or not count:
+            return state
+        events = self._pending[:count]
+        del self._pending[:count]
+        return self._changed_by(state, events)
+
+    def _changed_by(self, state: MirrorSnapshot, events: list[WatchEvent]) -> MirrorSnapshot:
+        values = state._values.copy()
+        for event in events:
+            key = event.key.removeprefix(self._prefix)
+            if event.value is None:
+                values.pop(key, None)
+            else:
+                values[key] = event.value
+        return MirrorSnapshot(values, events[-1].revision)
+
+    # Guarding
+
+    async def _guard(self) -> None:
+        """Log when the mirror turns stale and current, and leave a node that is behind. ``_follow`` cannot: it may wait for a read."""
+        try:
+            await self._transport.wait(self.changed, lambda: self.state is not None or self.is_over, inf)
+            while not self.is_over:
+                await self._wait_until(lambda: self.is_stale, max(self._current_for_s(), FIRST_PAUSE_S))
+                if self.is_stale and not await self._wait_until(lambda: not self.is_stale, QUIET_S):
+                    await self._guard_while_stale()
+        finally:
+            self._is_guarding = False
+            self.changed.notify()
+
+    async def _guard_while_stale(self) -> None:
+        _log.warning("The mirror of %r is stale: %s", self._prefix, self._reason())
+        while not self.is_over:
+            if not self.is_stale:
+                _log.info("The mirror of %r is current again.", self._prefix)
+                return
+            self.watch.leave_if_behind(STALE_AFTER_S)
+            await self._wait_until(lambda: not self.is_stale, LONGEST_PAUSE_S)
+
+    def _reason(self) -> str:
+        if self.error is not None:
+            return str(self.error)
+        if self._listed is not None and self.watch.server:
+            return f"it is reading all its keys again from {self.watch.server}"
+        return self.watch.trouble or f"{self.watch.server or 'the cluster'} has not confirmed that it is current"
+
+    async def _wait_until(self, is_ready: Callable[[], bool], timeout_s: float) -> bool:
+        return await self._transport.wait(self.health_changed, lambda: is_ready() or self.is_over, timeout_s)
+
+
+def _whole(events: list[WatchEvent], start: int) -> int:
+    """Return how many of the events make up whole revisions. No revision ends before the index ``start``.
+
+    A node older than 0.4 does not mark the last event of a transaction. Then the next change shows the end, or the next heartbeat.
+    """
+    count = 0
+    for number, (event, following) in enumerate(pairwise([*events[start:], None]), start + 1):
+        assert event is not None, "only the last is None"
+        if event.ends_revision or (following is not None and following.revision != event.revision):
+            count = number
+    return count

@@ -1,0 +1,363 @@
+"""The connections of one watch or mirror: when one ends, the next resumes after the last event.
+
+A watch cannot always resume. It then lists the keys again if it has begun with a listing, and raises Compacted if not:
+
+==========================================================  ==========================================================
+what a node says                                            what the watch does first
+==========================================================  ==========================================================
+410: it no longer has the changes                           asks the other servers that are at least as far
+410, and its revision is below the last event's             nothing, because this is another cluster
+200, with another cluster's id                              nothing
+200, then the comment ``compacted`` and the end             resumes once more; nodes of 0.4 repeat this after a forget
+==========================================================  ==========================================================
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import aclosing
+from copy import copy
+from math import inf
+
+from attrs import define, evolve, frozen
+
+from minicloud.client import responses
+from minicloud.client.errors import ClientError, Compacted, FailedAttempt, ProblemDetails, Unavailable
+from minicloud.client.event_parser import EventParser, ServerEvent
+from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest, query
+from minicloud.client.routing import FIRST_PAUSE_S, LONGEST_PAUSE_S, Router, TimedResponse
+from minicloud.client.transports.interface import BodyStream, Interruptible, NodeResponse, Transport
+
+CLOSING_S = 0.25
+"""How long closing waits for the work in the background to end, in seconds. A thread that is connecting ends later."""
+
+CLOCK_RATE = 1.01
+"""How much faster this machine's clock may run than a node's. Real clocks differ by less than 0.1 %."""
+
+
+@frozen
+class Batch:
+    """The events that one piece of a stream has completed. There may be none."""
+
+    stream: BodyStream
+    events: list[ServerEvent]
+    begins_listing: bool
+    """Whether a listing of the current keys begins here. It ends with the event ``synced``, unless another one begins before."""
+
+
+@define(eq=False)
+class _Connection:
+    """One stream."""
+
+    stream: BodyStream
+    parser: EventParser
+    first_id: str
+    """The id after which it has resumed."""
+    sent_at: float
+    """When its request was sent."""
+    follows_since: float
+    """When it began to bring changes; infinity during a listing."""
+    current_at: float = -inf
+    """The events so far contain every write that was acknowledged before this time."""
+    why_left: str = ""
+    """Why this client has given it up."""
+    _heartbeat_s: float = 0.0
+    """The time in the last timed heartbeat: the node's count of seconds since the request arrived."""
+    _heartbeat_at: float | None = None
+    """That moment on this machine's clock."""
+
+    def take_heartbeat(self, now: float) -> None:
+        """Advance ``current_at``. With a timed heartbeat, it does not matter how long that was on its way."""
+        node_ms = self.parser.comments.get("current", "")
+        if not (node_ms.isascii() and node_ms.isdigit()):
+            self.current_at = now
+            return
+        heartbeat_s = float(node_ms) / 1000
+        previous_at = self.sent_at if self._heartbeat_at is None else self._heartbeat_at
+        self._heartbeat_at = min(now, previous_at + (heartbeat_s - self._heartbeat_s) * CLOCK_RATE)
+        self._heartbeat_s = heartbeat_s
+        self.current_at = self._heartbeat_at
+
+
+class ResumingWatch:
+    """One watch, which may need several connections.
+
+    ``watched``: the query parameter ``key`` or ``prefix``. ``initial`` and ``after`` are as in :meth:`KeyMethods.watch`.
+    ``is_timed``: whether to ask for timed heartbeats, which make ``current_at`` exact.
+    """
+
+    def __init__(
+        self,
+        router: Router,
+        transport: Transport,
+        timeout_s: float,
+        watched: Mapping[str, str],
+        *,
+        initial: bool,
+        after: int | str | None = None,
+        is_timed: bool = False,
+    ) -> None:
+        if initial and after is not None:
+            raise ValueError("give either initial or after, not both")
+        if watched.get("key") == "":
+            raise ValueError("a key must not be empty; to watch all keys, give no key")
+        if after == "":
+            raise ValueError("'after' must not be empty; to begin again, use initial=True")
+        self._router = router
+        self._transport = transport
+        self._timeout_s = timeout_s
+        self._watched = watched
+        self._is_timed = is_timed
+        self.may_list = initial
+        self._is_listing = initial
+        """Whether the current keys are needed. The ``synced`` event ends their listing."""
+        self._last_id = "" if after is None else str(after)
+        self.cluster_id = ""
+        """The cluster that the events are from; empty until a node names it."""
+        self._compacted_at: str | None = None
+        """The id after which the last stream has ended with the comment ``compacted``."""
+        self._left: tuple[str, ...] = ()
+        """The servers that have failed since the last heartbeat, the latest last."""
+        self._pause_s = FIRST_PAUSE_S
+        self._was_connected = False
+        self._connection: _Connection | None = None
+        self.process = os.getpid()
+        """The process whose connections these are."""
+        self.is_closed = False
+        self.is_handing_over = False
+        """Whether the watch is past events that its reader has not stored yet; the reader resets it. A fork then loses those events."""
+        self.heard_at = transport.now()
+        """When a node has last sent something, or said that this watch will get its turn."""
+        self.trouble = ""
+        """Why the last connection has ended, or no new one could be made. Empty after a heartbeat."""
+        self.on_trouble: Callable[[], object] = lambda: None
+
+    @property
+    def current_at(self) -> float:
+        """The events so far contain every write that was acknowledged before this time. Minus infinity without a connection."""
+        connection = self._connection
+        return -inf if connection is None else connection.current_at
+
+    @property
+    def server(self) -> str:
+        """The server of the connection; empty if there is none."""
+        connection = self._connection
+        return "" if connection is None else connection.stream.server
+
+    @property
+    def is_between_revisions(self) -> bool:
+        """Whether the events so far end with a whole revision."""
+        return not self._is_listing and "." not in self._last_id
+
+    def close(self) -> None:
+        """Make :meth:`batches` end. Any thread may call this."""
+        self.is_closed = True
+        self._interrupt(self._connection)
+
+    def _interrupt(self, connection: _Connection | None) -> None:
+        if connection is not None and isinstance(connection.stream, Interruptible) and self.process == os.getpid():
+            connection.stream.interrupt()
+
+    def leave_if_behind(self, longest_s: float) -> None:
+        """Go on with another server if this one has not been current for ``longest_s``. Any thread may call this."""
+        connection = self._connection
+        if connection is None:
+            return
+        behind_s = self._transport.now() - max(connection.current_at, connection.follows_since)
+        # On a slow link, a large value may never arrive unless one connection is left alone.
+        is_in_first_event = connection.parser.waiting_bytes and connection.parser.last_id == connection.first_id
+        if behind_s > longest_s and not is_in_first_event:
+            connection.why_left = f"it has not been current for {longest_s:g} s"
+            self._interrupt(connection)
+
+    def list_again(self) -> None:
+        """Begin the next connection with the current keys."""
+        self._is_listing = True
+
+    def for_child(self) -> ResumingWatch:
+        """Return a watch for a forked process that goes on after the same event, on its own connections."""
+        own = copy(self)
+        own.process = os.getpid()
+        own.trouble = ""
+        own._connection = None
+        return own
+
+    async def drop_inherited(self) -> None:
+        """In a forked process, close this process's handle of the parent's socket. The parent keeps its connection."""
+        if self._connection is not None:
+            await self._connection.stream.close()
+
+    async def batches(self) -> AsyncGenerator[Batch, None]:
+        """Yield the events of each piece, once the watch has begun. Whenever a connection ends, continue on a new one.
+
+        If the generator is cancelled or fails, a new one continues after its last batch.
+        """
+        while not self.is_closed:
+            connection = await self._connect()
+            async with aclosing(self._read(connection)) as batches:
+                async for batch in batches:
+                    yield batch
+
+    # Reading
+
+    async def _read(self, connection: _Connection) -> AsyncGenerator[Batch, None]:
+        """Yield the events of one connection, piece by piece, once the watch could resume on another connection."""
+        stream = connection.stream
+        addresses = self._router.addresses(stream.server)
+        begins_listing = self._is_listing
+        self._connection = connection
+        try:
+            while not (self.is_closed or connection.why_left) and (piece := await stream.read()):
+                events = self._take(connection, piece)
+                if events or self._last_id or self._is_listing:
+                    yield Batch(stream, events, begins_listing)
+                    begins_listing = False
+        finally:
+            self._connection = None
+            await stream.close()
+        if self.is_closed or self._transport.is_closed:
+            return
+        self._router.leave(stream.server, addresses)
+        self._leave(stream.server, f"{stream.server}: {self._why_ended(connection)}")
+        self._check_end(connection)
+        await self._pause()
+
+    def _take(self, connection: _Connection, piece: bytes) -> list[ServerEvent]:
+        """Return the events that a piece completes, and note how far the watch has got."""
+        parser = connection.parser
+        events = parser.feed(piece)
+        self.is_handing_over = bool(events)
+        if parser.waiting_bytes > MAX_RESPONSE_BYTES:
+            raise responses.invalid(connection.stream, "has an event that is too long")
+        now = self.heard_at = self._transport.now()
+        if parser.last_id not in ("", self._last_id):
+            self._pause_s = FIRST_PAUSE_S
+        self._last_id = parser.last_id
+        if self._is_listing and any(event.name == "synced" for event in events):
+            self._is_listing = False
+            connection.follows_since = now
+            connection.current_at = connection.sent_at  # A listing is linearizable. A resumed stream need not be.
+        if "heartbeat" in parser.comments:
+            connection.take_heartbeat(now)
+            self._pause_s = FIRST_PAUSE_S
+            self._left = ()
+            self.trouble = ""
+        return events
+
+    def _why_ended(self, connection: _Connection) -> str:
+        errors = [text for name, text in connection.parser.comments.items() if text and name != "current"]
+        if connection.why_left or errors:
+            return connection.why_left or errors[-1]
+        if self._transport.now() - self.heard_at >= STREAM_SILENCE_S:
+            return f"nothing has arrived for {STREAM_SILENCE_S:g} s"
+        return "the connection has ended"
+
+    def _check_end(self, connection: _Connection) -> None:
+        """Deal with an error that came after the status line."""
+        parser = connection.parser
+        if connection.stream.is_complete and not parser.has_fields:
+            raise responses.invalid(connection.stream, "is not a stream of events")
+        if "compacted" not in parser.comments:
+            return
+        if self._compacted_at == self._last_id:
+            self._cannot_resume(_compacted(connection.stream.server, parser.comments["compacted"]))
+        self._compacted_at = self._last_id
+
+    def _cannot_resume(self, error: ClientError) -> None:
+        if not self.may_list:
+            raise error
+        self.list_again()
+
+    def _leave(self, server: str, trouble: str) -> None:
+        """Try the other servers first. The router's own order is not enough: any other call can change it."""
+        self._router.demote(server)
+        self._left = (*(each for each in self._left if each != server), server)
+        self._report(trouble)
+
+    def _report(self, trouble: str) -> None:
+        self.trouble = trouble
+        self.on_trouble()
+
+    # Connecting
+
+    async def _connect(self) -> _Connection:
+        """Return a stream from any server. When reconnecting, retry until a server responds."""
+        response, sent_at = await self._request_stream()
+        if response.status == 410:
+            response, sent_at = await self._ask_other_servers(response) or (response, sent_at)
+        if response.status == 410:
+            self._cannot_resume(Compacted(response.server, responses.problem(response)))
+            response, sent_at = await self._request_stream()
+        elif isinstance(response, BodyStream) and self._is_other_cluster(response) and not self._is_listing:
+            await response.close()
+            detail = f"{response.server} now belongs to another cluster; read the keys again, and begin a new watch."
+            self._cannot_resume(_compacted(response.server, detail))
+            response, sent_at = await self._request_stream()
+        if not isinstance(response, BodyStream):
+            self._leave(response.server, f"{response.server}: {responses.problem(response)}")
+            responses.succeed_or_raise(response)
+            raise responses.invalid(response, "is not a stream of events")
+        self._was_connected = True
+        self.cluster_id = response.header("Minicloud-Cluster") or self.cluster_id
+        first_id = "" if self._is_listing else self._last_id
+        follows_since = inf if self._is_listing else self._transport.now()
+        return _Connection(response, EventParser(first_id), first_id, sent_at, follows_since)
+
+    def _is_other_cluster(self, response: NodeResponse) -> bool:
+        named = response.header("Minicloud-Cluster")
+        return bool(named and self.cluster_id) and named != self.cluster_id
+
+    async def _request_stream(self) -> TimedResponse:
+        while True:
+            try:
+                return await self._router.timed_call(self._request(), self._timeout_s)
+            except Unavailable as error:
+                if any(attempt.problem and attempt.problem.document.get("queue_moves") for attempt in error.attempts):
+                    self.heard_at = self._transport.now()  # Many programs start at once. This one will get its turn.
+                elif not self._was_connected:
+                    raise
+                if self.is_closed:
+                    raise
+                self._report(str(error))
+            await self._pause()
+
+    async def _ask_other_servers(self, compacted: NodeResponse) -> TimedResponse | None:
+        """After a 410, return a stream from another server that still has the changes, if there is one.
+
+        Nodes keep different amounts of changes: a restarted node has only those since its last snapshot. But a node that is cut off
+        or was removed has them only because it is stuck. So the other server must have reached the revision of the first.
+        """
+        request = self._request()
+        reached = compacted.header("Minicloud-Revision")
+        if reached.isascii() and reached.isdigit():
+            own = self._last_id.partition(".")[0]
+            if own.isascii() and own.isdigit() and int(reached) < int(own):
+                return None
+            request = evolve(request.with_query(f"min_revision={reached}"), waits=True)
+        for server in self._router.configured:
+            if server == compacted.server:
+                continue
+            sent_at = self._transport.now()
+            outcome = await self._router.send_once(server, request, self._timeout_s)
+            if not isinstance(outcome, FailedAttempt) and outcome.status == 200:
+                return TimedResponse(outcome, sent_at)
+        return None
+
+    def _request(self) -> ClientRequest:
+        headers = [("Accept", "text/event-stream")]
+        if self._last_id and not self._is_listing:
+            headers.append(("Last-Event-ID", self._last_id))
+        if self._is_timed:
+            headers.append(("Minicloud-Heartbeat", "timed"))
+        target = "/watch" + query(self._watched, ["initial"] if self._is_listing else [])
+        return ClientRequest("GET", target, tuple(headers), streams=True, waits=self._is_listing, avoids=self._left)
+
+    async def _pause(self) -> None:
+        await self._transport.pause(self._pause_s)
+        self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
+
+
+def _compacted(server: str, detail: str) -> Compacted:
+    """Return the error of a 410, for a watch that cannot resume although the status was 200."""
+    return Compacted(server, ProblemDetails(410, "compacted", "", detail, retryable=False, leader=""))

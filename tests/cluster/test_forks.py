@@ -1,0 +1,148 @@
+"""Mirrors, watches, locks and leases in a forked process. A real node."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.cluster import TIMEOUT_S, nodes_in
+
+pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows has no fork")]
+
+PRELUDE = f"""
+import asyncio, os, signal, sys, time, traceback
+from concurrent.futures import ThreadPoolExecutor
+from minicloud.client import *
+
+TIMEOUT_S = {TIMEOUT_S}
+kv = Client(sys.argv[1], timeout_s=TIMEOUT_S)
+kv.delete_prefix("app/")
+
+def in_child(work):
+    if child := os.fork():
+        assert os.waitpid(child, 0)[1] == 0
+        return
+    signal.alarm(int(TIMEOUT_S))
+    try:
+        work()
+    except BaseException:
+        traceback.print_exc()
+        os._exit(1)
+    os._exit(0)
+
+def until(mirror, value):
+    while mirror["k"] != value:
+        assert mirror.wait(TIMEOUT_S)
+"""
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory):
+    with nodes_in(tmp_path_factory.mktemp("nodes")) as nodes:
+        node = nodes.add("node1", bootstrap_expect=1).start().wait_ready()
+
+        def run(program):
+            command = [
+                sys.executable,
+                "-W",
+                "ignore::DeprecationWarning",
+                "-c",
+                PRELUDE + program,
+                f"127.0.0.1:{node.http_port}",
+            ]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT_S, check=False)
+            assert (done.returncode, done.stderr) == (0, "")
+
+        yield run
+
+
+def test_a_mirror_follows_the_cluster_in_a_child_a_grandchild_and_the_parent(run):
+    run("""
+kv["app/k"] = "parent"
+settings = kv.mirror("app/").start()
+
+def grandchild():
+    kv["app/k"] = "grandchild"
+    until(settings, b"grandchild")
+
+def child():
+    kv["app/k"] = "child"
+    with ThreadPoolExecutor(8) as threads:
+        list(threads.map(lambda _: until(settings, b"child"), range(8)))
+    in_child(grandchild)
+    until(settings, b"grandchild")
+    settings.close()
+    kv.close()
+
+in_child(child)
+in_child(settings.close)
+kv["app/k"] = "last"
+until(settings, b"last")
+settings.close()
+assert settings.is_stale and settings["k"] == b"last"
+""")
+
+
+@pytest.mark.parametrize("before", ["", "assert events.poll(0.05) is None"])
+def test_parent_and_child_each_get_all_events_of_a_watch(run, before):
+    run(f"""
+events = kv.watch("app/")
+{before}
+keys = [f"app/{{number}}" for number in range(10)]
+
+def child():
+    for key in keys:
+        kv[key] = "v"
+    assert [next(events).key for _ in keys] == keys
+    events.close()
+
+in_child(child)
+assert [next(events).key for _ in keys] == keys
+""")
+
+
+def test_a_mirror_of_asyncio_goes_on_in_the_loop_of_a_child_and_its_watch_raises(run):
+    run("""
+async def child(settings, events):
+    kv["app/k"] = "child"
+    while settings["k"] != b"child":
+        await settings.wait()
+    try:
+        await anext(events)
+    except ClientClosed as error:
+        assert "fork" in str(error)
+    else:
+        raise AssertionError("the child has read its parent's connection")
+
+async def main():
+    kv["app/k"] = "parent"
+    async with AsyncClient(sys.argv[1]) as own, own.mirror("app/") as settings, own.watch("app/") as events:
+        in_child(lambda: asyncio.run(child(settings, events)))
+        assert (await anext(events)).value == b"child"
+
+asyncio.run(main())
+""")
+
+
+def test_a_child_neither_renews_nor_releases_the_lock_and_the_lease_of_its_parent(run):
+    run("""
+async def child(state):
+    await state.release()
+    try:
+        await state.renew()
+    except (LockLost, LeaseLost) as error:
+        assert "forked" in str(error)
+    else:
+        raise AssertionError("the child has renewed it")
+
+async def main():
+    async with AsyncClient(sys.argv[1]) as own, own.lock("app/lock", 60) as lock, own.lease(60) as lease:
+        kv.put("app/leased", "v", lease=lease.id)
+        for held in (lock, lease):
+            in_child(lambda: asyncio.run(child(held._state)))
+        assert kv.item("app/lock").version == 1 and "app/leased" in kv
+    assert kv.count("app/") == 0
+
+asyncio.run(main())
+""")
