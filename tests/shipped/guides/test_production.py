@@ -2,48 +2,205 @@
 
 import json
 import os
+import re
+import shutil
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.shipped.guides.output import matches, plain
 from tests.support import document
-from tests.support.terminal import in_namespaces, terminal_in
+from tests.support.document import Example
+from tests.support.terminal import Terminal, in_namespaces, terminal_in
 
-GUIDE = document.blocks("docs/production.md")
+GUIDE = "docs/production.md"
 
-START = """\
-for n in 1 2 3; do
-  ip address add 10.0.0.$n/32 dev lo
-  cp -r prod/node$n machine$n
-  (twistd -n minicloud --config machine$n/node.yaml > machine$n.log 2>&1 &)
-done
-until cloudctl --client prod/client status --check; do sleep 0.2; done
-"""
+ALIAS = "kv.example.com"
+
+CURL_OPTIONS = "--cacert $MINICLOUD_CLIENT/ca.pem --oauth2-bearer $(cat $MINICLOUD_CLIENT/token)"
+
+_COPY = re.compile(r"^(?P<folder>\S+/node\d): copy (?P<files>.+?) to (?P<host>[\d.]*\d)[,.]", re.MULTILINE)
+"""A line in which ``init`` says what to copy."""
+
+
+class Operator:
+    """Does what the guide and ``init`` say. A machine is a folder that is named after its address."""
+
+    def __init__(self, terminal: Terminal) -> None:
+        self.terminal = terminal
+        self.unread = [each for each in document.examples(GUIDE) if each.block.mark != "systemd"]
+        self.run("for n in 1 2 3 4 7 8; do ip address add 10.0.0.$n/32 dev lo; done")
+
+    def run(self, commands: str) -> str:
+        """Run each line, and stop at the first that fails."""
+        output = self.terminal.paste(" &&\n".join(commands.strip().splitlines()))
+        assert self.terminal.status == 0, f"{commands}\n{output}"
+        return plain(output)
+
+    def read(self, words: str) -> Example:
+        """Return the guide's next example, which must have these words."""
+        example = self.unread.pop(0)
+        assert words in example.block.text, example.place
+        return example
+
+    def follow(self, words: str) -> str:
+        """Run the guide's next example, and compare its output."""
+        example = self.read(words)
+        output = self.run(example.block.text)
+        assert example.output is None or matches(example.output.text, output), f"{example.place}:\n{output}"
+        return output
+
+    def copy_as_told(self, printed: str) -> None:
+        for told in _COPY.finditer(printed):
+            source, machine = self.terminal.folder / told["folder"], self.machine(told["host"])
+            if told["files"] == "it":
+                shutil.copytree(source, machine, dirs_exist_ok=True)
+            else:
+                for file in re.split(", | and ", told["files"]):
+                    shutil.copy(source / file, machine)
+
+    def machine(self, host: str) -> Path:
+        return self.terminal.folder / host
+
+    def start(self, *hosts: str) -> None:
+        for host in hosts:
+            self.run(f"(twistd -n minicloud --config {host}/node.yaml >> {host}.log 2>&1 & echo $! > {host}.pid)")
+
+    def stop(self, host: str, signal: str = "TERM") -> None:
+        self.run(f"kill -{signal} $(cat {host}.pid)\nwhile kill -0 $(cat {host}.pid) 2> /dev/null; do sleep 0.1; done")
+
+    def wait_for(self, hosts: list[str], check: str = "cloudctl status --check") -> None:
+        """Wait until the voters are these machines, and then for the guide's check."""
+        listed = " ".join(f"{host}:9001" for host in sorted(hosts))
+        voters = "cloudctl members -o plain 2> /dev/null | grep voter | grep -o '10[0-9.]*:9001' | sort | xargs"
+        ready = " && ".join(f"curl -sf -o /dev/null {CURL_OPTIONS} https://{host}:9001/readyz" for host in hosts)
+        self.run(f'until {ready} && [ "$({voters})" = "{listed}" ] && {check.strip()}; do sleep 0.5; done')
+
+    def write_through_each(self, hosts: list[str], key: str, name: str = "") -> None:
+        """Write through each node, at its own address or under the ``name`` of a load balancer. Read it through another."""
+        for host, reader in zip(hosts, [*hosts[1:], hosts[0]], strict=True):
+            # An election may be under way. A write that is sent twice stores the same value.
+            curl = f"curl -sSf --retry 30 --retry-delay 1 {CURL_OPTIONS} --resolve {ALIAS}:9001:{host}"
+            self.run(f"{curl} -X PUT -d {host} https://{name or host}:9001/kv/{key}")
+            assert self.run(f"{curl} https://{reader}:9001/kv/{key}").strip().endswith(host)
+
+    def check_change(self, hosts: list[str], key: str) -> None:
+        self.wait_for(hosts, self.read("status --check").block.text)
+        self.write_through_each(hosts, key)
+        for host in hosts:
+            config = yaml.safe_load((self.machine(host) / "node.yaml").read_text())
+            assert sorted(config["join_url"]) == [f"https://{each}:9001" for each in sorted(hosts) if each != host]
+
+
+def command_in(crontab: str) -> str:
+    """Return what cron runs, with this environment's cloudctl."""
+    return crontab.partition("/opt/minicloud/bin/")[2].replace("\\%", "%")
+
+
+def set_up(operator: Operator) -> str:
+    """Start the cluster, and connect to it. Return the command for the nightly backup."""
+    hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+    operator.copy_as_told(operator.follow("init prod --node"))
+    operator.start(*hosts)
+    operator.run("export MINICLOUD_CLIENT=prod/client")
+    operator.wait_for(hosts)
+    assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
+    operator.follow("token create backup")
+    assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
+    back_up = command_in(operator.read("backup /var/backups/").block.text).replace("/var/backups/", "")
+
+    (job,) = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
+    ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
+    for target in job["static_configs"][0]["targets"]:
+        assert "tls_certificate_renew_in" in operator.run(
+            f"curl -sS --cacert {ca_file} {job['scheme']}://{target}/metrics"
+        )
+
+    (nightly,) = (block.text for block in document.blocks("docs/locks.md") if block.language == "crontab")
+    nightly = (
+        command_in(nightly).replace("/etc/report-client", "prod/client").replace("/usr/local/bin/report", "echo ran")
+    )
+    assert operator.run(nightly * 2).split() == ["ran"]
+    return back_up
+
+
+def change(operator: Operator) -> list[str]:
+    """Make each change that the guide has. Return the machines that run in the end."""
+    operator.copy_as_told(operator.follow("--add node4=10.0.0.4"))
+    operator.start("10.0.0.4")
+    operator.check_change(["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"], "added")
+
+    printed = operator.follow("--move node3=10.0.0.7")
+    operator.stop("10.0.0.3")
+    operator.machine("10.0.0.3").rename(operator.machine("10.0.0.7"))
+    operator.copy_as_told(printed)
+    operator.start("10.0.0.7")
+    operator.check_change(["10.0.0.1", "10.0.0.2", "10.0.0.4", "10.0.0.7"], "moved")
+    operator.run("cloudctl transfer node3")  # With a wrong certificate, no write would reach it.
+    operator.write_through_each(["10.0.0.1", "10.0.0.7"], "moved")
+
+    operator.stop("10.0.0.2", "KILL")
+    operator.copy_as_told(operator.follow("--move node2=10.0.0.8"))
+    operator.start("10.0.0.8")
+    hosts = ["10.0.0.1", "10.0.0.4", "10.0.0.7", "10.0.0.8"]
+    operator.check_change(hosts, "replaced")
+
+    operator.copy_as_told(operator.follow(f"--renew --alias {ALIAS}"))
+    check = operator.read("status --check").block.text
+    for host in hosts:
+        operator.stop(host)
+        operator.start(host)
+        operator.wait_for(hosts, check)
+    operator.write_through_each(hosts, "aliased", ALIAS)
+
+    operator.follow("cloudctl remove node4")
+    operator.stop("10.0.0.4")
+    hosts.remove("10.0.0.4")
+    operator.copy_as_told(operator.follow("--remove node4"))
+    operator.check_change(hosts, "removed")
+
+    before = {host: operator.machine(f"{host}.log").read_text().count("reloaded") for host in hosts}
+    operator.copy_as_told(operator.follow("--renew"))
+    for host in hosts:
+        operator.run(f"until [ $(grep -c reloaded {host}.log) -ge {before[host] + 2} ]; do sleep 0.2; done")
+    operator.write_through_each(hosts, "renewed", ALIAS)
+    return hosts
+
+
+def rebuild(operator: Operator, back_up: str) -> None:
+    hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+    operator.copy_as_told(operator.follow("init prod2 --node"))
+    operator.start(*hosts)
+    operator.run("export MINICLOUD_CLIENT=prod2/client")
+    operator.wait_for(hosts)
+    operator.follow("restore minicloud-Mon.ndjson")
+    operator.follow("token create backup")
+    operator.run(back_up)
+    operator.write_through_each(hosts, "rebuilt", ALIAS)
+    keys = ["added", "aliased", "color", "moved", "rebuilt", "removed", "renewed", "replaced"]
+    assert operator.run("cloudctl list -o plain 2> /dev/null").split() == keys
+    operator.run("cloudctl put color typo\ncloudctl undo color --yes")
+    assert operator.run("cloudctl get color").strip() == "blue"
 
 
 @pytest.mark.thorough
-def test_clients_backups_and_prometheus_reach_the_cluster(tmp_path: Path) -> None:
+def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys(tmp_path: Path) -> None:
     if not in_namespaces():
         pytest.skip("this system has no network namespaces (unshare)")
-    connect, make_token, prometheus = (block.text for block in GUIDE if block.mark == "production")
-    (cron,) = (block.text for block in GUIDE if block.language == "crontab")
-    (job,) = yaml.safe_load(prometheus)["scrape_configs"]
+    assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "production"}
     with terminal_in(tmp_path) as terminal:
+        operator = Operator(terminal)
+        back_up = set_up(operator)
+        hosts = change(operator)
 
-        def follow(commands: str) -> str:
-            output = terminal.paste(f"(set -e\n{commands}\n)")
-            assert terminal.status == 0, output
-            return output
-
-        follow(GUIDE[0].text + START)
-        assert "blue" in follow(connect + make_token).partition("color: created")[2]
-        follow(cron.partition("/opt/minicloud/bin/")[2].replace("/var/backups/", "").replace("\\%", "%"))
+        operator.run(f"cloudctl delete nightly\n{back_up}")
         (backup,) = tmp_path.glob("minicloud-*.ndjson")
-        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 1
-        assert "may not" in terminal.paste("cloudctl --client backup-client put color red")
-        ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
-        for target in job["static_configs"][0]["targets"]:
-            assert "tls_certificate_renew_in" in follow(
-                f"curl -sS --cacert {ca_file} {job['scheme']}://{target}/metrics"
-            )
+        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7
+        backup.rename(tmp_path / "minicloud-Mon.ndjson")
+        for host in hosts:
+            operator.stop(host, "KILL")
+        operator.run("rm -r 10.0.0.? prod")
+
+        rebuild(operator, back_up)
+        assert operator.unread == []
