@@ -29,6 +29,7 @@ def findings(cluster: ClusterHealth) -> Iterator[Verdict]:
     yield from _clusters(cluster.nodes)
     yield from _secrets(cluster)
     yield from _tls(cluster.nodes)
+    yield from _own_certificates(cluster.nodes)
     yield from _lost_folders(cluster.nodes)
     yield from _wrong_folders(cluster)
     yield from _other_problems(cluster.nodes)
@@ -95,6 +96,20 @@ def _tls(nodes: Sequence[Observed]) -> Iterator[Verdict]:
         text = " ".join(f"TLS fails between {one} and {other}." for one, other in sorted(links))
         step = "Their logs say why, after 'no link with'. Correct tls.peer_cert, peer_key or peer_ca."
         yield Verdict("wrong_certificate", "bad", "Wrong certificate", text, step)
+
+
+def _own_certificates(nodes: Sequence[Observed]) -> Iterator[Verdict]:
+    """A node knows that its certificate is wrong, but it can tell only an observer that accepts the certificate."""
+    texts = []
+    for node in nodes:
+        if node.certificate_refusal:
+            texts.append(f"{node.node_id} cannot be asked: {node.certificate_refusal}.")
+    if texts:
+        step = (
+            "Give the node a valid certificate for the host of its advertise_addr, as with cloudctl init --renew or --move. "
+            "Until then, writes can fail while it leads."
+        )
+        yield Verdict("wrong_certificate", "warn", "Wrong certificate", " ".join(texts), step)
 
 
 def _lost_folders(nodes: Sequence[Observed]) -> Iterator[Verdict]:

@@ -100,6 +100,8 @@ class Observed:
     lag_entries: int | None = None
     cluster_id: str = ""
     """Its cluster, if that is known from another source than ``status``."""
+    certificate_refusal: str = ""
+    """Why the observer has refused its certificate for HTTPS, so that it has no status; empty if that has not happened."""
 
     @property
     def has_status(self) -> bool:

@@ -140,6 +140,15 @@ def test_a_single_node_is_judged_by_its_status(changes: dict[str, Any], code: st
     assert (verdict.code, verdict.level) == (code, level)
 
 
+def test_a_member_whose_certificate_is_refused_is_more_than_unknown() -> None:
+    moved = evolve(
+        silent("n3", healthy=True), certificate_refusal="its TLS certificate is not valid for this host name"
+    )
+    verdict = judge([node("n1"), node("n2"), moved])
+    assert (verdict.code, verdict.level) == ("wrong_certificate", "warn")
+    assert verdict.text == "n3 cannot be asked: its TLS certificate is not valid for this host name."
+
+
 def test_the_odd_one_out_is_blamed_for_a_wrong_secret() -> None:
     odd = node("n2", failed_links={"n1": "wrong_secret", "n3": "wrong_secret"}, **LEADERLESS)
     for first in (node("n1"), node("n1", **LEADERLESS)):

@@ -61,6 +61,8 @@ def _verdict(reports: Sequence[NodeReport]) -> Verdict:
 
 def _observed(report: NodeReport) -> Observed:
     seen = Observed(report.node_id, "", report.status, report.status is not None, cluster_id=report.cluster_id)
+    if "its TLS certificate" in report.reason:  # ``http.connecting`` has these words in each refusal.
+        seen = evolve(seen, certificate_refusal=report.reason)
     if (member := report.member) is None:
         return seen
     return evolve(seen, suffrage=member.suffrage, healthy=member.healthy, lag_entries=member.lag_entries)
