@@ -43,7 +43,8 @@ class Rivals:
 
     def __init__(self, storage: Storage, on_changed: Callable[[], object]) -> None:
         self._storage = storage
-        self._record = self._saved = storage.read_record(RECORD, RivalsRecord) or RivalsRecord()
+        self._record = storage.read_record(RECORD, RivalsRecord) or RivalsRecord()
+        self._saved = self._record
         self._on_changed = on_changed
         """Called after a rival was dismissed, or the cluster was suspended for one."""
 
@@ -123,4 +124,5 @@ class Rivals:
     def _save(self, record: RivalsRecord) -> None:
         if record != self._saved:
             self._storage.write_record(RECORD, record)
-        self._record = self._saved = record
+        self._record = record
+        self._saved = record

@@ -15,7 +15,8 @@ class Counter(Collector):
     """A count that only grows."""
 
     def __init__(self, name: str, documentation: str) -> None:
-        self._name, self._documentation = name, documentation
+        self._name = name
+        self._documentation = documentation
         self._count = 0
 
     def inc(self, amount: int = 1) -> None:
@@ -31,7 +32,9 @@ class Histogram(Collector):
     """Counts values in buckets. ``bounds`` are the buckets' upper bounds, in ascending order."""
 
     def __init__(self, name: str, documentation: str, bounds: Sequence[float]) -> None:
-        self._name, self._documentation, self._bounds = name, documentation, bounds
+        self._name = name
+        self._documentation = documentation
+        self._bounds = bounds
         self._counts = [0] * (len(bounds) + 1)
         self._sum = 0.0
 

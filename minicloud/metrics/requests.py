@@ -42,7 +42,8 @@ class HttpRequests(Collector):
         self._counts[method, route, str(status)] += len(seconds)
         durations = self._durations.get((method, route))
         if durations is None:
-            durations = self._durations[method, route] = _Durations([0] * len(self.buckets_s))
+            durations = _Durations([0] * len(self.buckets_s))
+            self._durations[method, route] = durations
         ordered = sorted(seconds)
         for number, bound_s in enumerate(self.buckets_s):
             durations.below[number] += bisect_right(ordered, bound_s)

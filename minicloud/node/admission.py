@@ -62,7 +62,8 @@ class Lobby:
     def close(self) -> None:
         """Let the requests go on, in their order of arrival."""
         self.is_open = False
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for each in waiting:
             if not each.called:
                 each.callback(None)

@@ -21,7 +21,8 @@ class LeaderContact:
         self._now = now
         self._contact_tick = 0
         """Tick of the last contact."""
-        self._contact_s = self._updated_s = now()
+        self._contact_s = now()
+        self._updated_s = self._contact_s
 
     def update(self) -> None:
         """Record the time of any new contact. Called after each tick."""
@@ -29,7 +30,8 @@ class LeaderContact:
         if tick > self._contact_tick:
             # Use the time of the previous update(), not the current time. If this process was paused in between, the
             # peer's message may be old: it waited in the socket.
-            self._contact_tick, self._contact_s = tick, self._updated_s
+            self._contact_tick = tick
+            self._contact_s = self._updated_s
         self._updated_s = self._now()
 
     def _newest_tick(self) -> int:

@@ -45,7 +45,8 @@ class Read(Struct, eq=False):
 
     def end(self, error: Exception | None) -> None:
         """Call ``on_readable``, unless the read has ended already."""
-        on_readable, self.on_readable = self.on_readable, None
+        on_readable = self.on_readable
+        self.on_readable = None
         if on_readable is not None:
             on_readable(error)
 
@@ -120,7 +121,8 @@ class Reads:
             return succeed(None)
         applied: Deferred[None] = Deferred(lambda _: read.cancel())
         read = self._begin(timeout_s, partial(fire, applied))
-        read.index, read.revision = index, revision
+        read.index = index
+        read.revision = revision
         self._confirm(index, {read: None})
         return applied
 
@@ -146,7 +148,8 @@ class Reads:
         """Request a confirmation for the reads of this turn."""
         if not self._new:
             return
-        reads, self._new = self._new, {}
+        reads = self._new
+        self._new = {}
         request_id = next(self._ids)
         if self._tell(self._raft.read_index, request_id):
             self._requests[request_id] = _Confirmation(self._now(), reads)
@@ -159,7 +162,8 @@ class Reads:
         for request_id, request in list(self._requests.items()):
             if request.sent_s < cutoff_s:
                 self.aborted(request_id)
-        retried, self._to_retry = self._to_retry, {}
+        retried = self._to_retry
+        self._to_retry = {}
         self._new.update(retried)
         self._fail_without_leader()
         return bool(self._new)
@@ -232,7 +236,11 @@ class Reads:
     def stop(self, why: Callable[[], NodeError] = NodeStopping) -> None:
         """Fail all reads."""
         groups = self._groups()
-        self._new, self._to_retry, self._requests, self._confirmed, self._heap = {}, {}, {}, {}, []
+        self._new = {}
+        self._to_retry = {}
+        self._requests = {}
+        self._confirmed = {}
+        self._heap = []
         _fail(groups, why)
 
     def _groups(self) -> list[_Reads]:

@@ -43,7 +43,8 @@ class UnfinishedRestore:
             return
         found = (self._raft.current_term, staged.restore_id, staged.records.count)
         if found != self._seen:
-            self._seen, self._since_s = found, self._now()
+            self._seen = found
+            self._since_s = self._now()
         elif self._raft.role is Role.LEADER and self._now() - self._since_s > SILENCE_S:
             _log.warn("dropping the {count} keys of an unfinished restore", count=staged.records.count)
             self._seen = None

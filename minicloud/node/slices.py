@@ -1,9 +1,15 @@
-"""Does long work in short slices, so that it hardly delays requests and heartbeats."""
+"""Does long work in short slices, so that it hardly delays requests and heartbeats.
+
+All of a node's own long work runs this way: taking a snapshot, freeing an old store, and loading a backup at the start. The work that a
+request asks for uses :mod:`minicloud.http.turns` instead.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import operator
+from collections.abc import Callable, Iterable, Iterator
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 SLICE_S = 0.001
@@ -20,7 +26,11 @@ class SlicedWork:
     """Work that runs in slices until it is done or stopped."""
 
     def __init__(
-        self, reactor: IReactorTime, steps: Iterator[None], guard: Callable[[Callable[[], None]], None]
+        self,
+        reactor: IReactorTime,
+        steps: Iterator[None],
+        guard: Callable[[Callable[[], None]], None],
+        pause_s: float = PAUSE_S,
     ) -> None:
         """Start in the next turn of the reactor.
 
@@ -28,10 +38,12 @@ class SlicedWork:
             reactor: provides time and timers.
             steps: the work. Each call of ``next(steps)`` does one small step.
             guard: runs each slice, and handles a disk failure.
+            pause_s: the pause between slices.
         """
         self._reactor = reactor
         self._steps = steps
         self._guard = guard
+        self._pause_s = pause_s
         self._call: IDelayedCall | None = reactor.callLater(0, self._run)
 
     def stop(self) -> None:
@@ -58,4 +70,20 @@ class SlicedWork:
                 return
             if self._reactor.seconds() >= until_s:
                 break
-        self._call = self._reactor.callLater(PAUSE_S, self._run)
+        self._call = self._reactor.callLater(self._pause_s, self._run)
+
+
+def in_slices(reactor: IReactorTime, steps: Iterable[None]) -> Deferred[None]:
+    """Do work that somebody waits for, so without pauses. Fires when it is done, or fails with its error. Cancelling stops it."""
+    done: Deferred[None] = Deferred(lambda _done: work.stop())
+
+    def all_steps() -> Iterator[None]:
+        try:
+            yield from steps
+        except Exception:
+            done.errback()
+        else:
+            done.callback(None)
+
+    work = SlicedWork(reactor, all_steps(), operator.call, pause_s=0.0)
+    return done

@@ -72,8 +72,11 @@ class _OutgoingTransfer:
         """
         total = self.source.total_bytes
         if self.is_retry_due:
-            self.sent_offset, self.window, self.is_retry_due = min(self.offset, total - 1), 0, False
-        offset, data = self.sent_offset, self.source.read(self.sent_offset, MAX_CHUNK_BYTES)
+            self.sent_offset = min(self.offset, total - 1)
+            self.window = 0
+            self.is_retry_due = False
+        offset = self.sent_offset
+        data = self.source.read(self.sent_offset, MAX_CHUNK_BYTES)
         self.sent_offset += MAX_CHUNK_BYTES
         return InstallSnapshot(term, self.source.meta, offset, data, total)
 
@@ -118,9 +121,11 @@ class SnapshotSender:
         # follower that cannot store chunks.
         if reply.next_offset > transfer.offset:
             transfer.window = min(max(2, transfer.window + 1), MAX_CHUNKS_IN_FLIGHT)
-            transfer.sent_s, transfer.is_retry_due = self._now(), False
+            transfer.sent_s = self._now()
+            transfer.is_retry_due = False
         elif reply.next_offset < transfer.offset:
-            transfer.window, transfer.sent_offset = 0, 0
+            transfer.window = 0
+            transfer.sent_offset = 0
         transfer.offset = min(reply.next_offset, total)
         transfer.sent_offset = max(transfer.sent_offset, transfer.offset)
 
@@ -128,7 +133,8 @@ class SnapshotSender:
         """Record that the follower is still receiving the current chunk. This restarts both timeouts, so the chunk is not resent yet."""
         transfer = self._transfers.get(peer)
         if transfer is not None:
-            transfer.heard_s = transfer.sent_s = self._now()
+            transfer.heard_s = self._now()
+            transfer.sent_s = transfer.heard_s
 
     def tick(self) -> bool:
         """Handle the timeouts RESEND_S and RESPONSE_TIMEOUT_S. Return whether a chunk is due."""
@@ -257,14 +263,16 @@ class SnapshotReceiver:
         return InstallSnapshotReply(self._raft.current_term, message.snapshot.index, next_offset)
 
     def _store(self, chunk: ReceivedChunk) -> int:
-        message, transfer = chunk.message, self._transfer
+        message = chunk.message
+        transfer = self._transfer
         if transfer is None or not transfer.is_of(chunk):
             if transfer is not None and transfer.store is not None:
                 # Ignore the chunk: another snapshot is complete and must be installed first. The sender will retry.
                 return message.offset
             self.stop()
             incoming = self._storage.receive_snapshot(message.snapshot, message.total_bytes)
-            transfer = self._transfer = _IncomingTransfer(chunk.sender, incoming)
+            transfer = _IncomingTransfer(chunk.sender, incoming)
+            self._transfer = transfer
         transfer.heard_s = self._reactor.seconds()
         incoming = transfer.incoming
         for payload in incoming.write_chunk(message.offset, message.data):
@@ -317,7 +325,8 @@ class SnapshotReceiver:
         """Give up the transfer under way."""
         if self._announcement is not None and self._announcement.active():
             self._announcement.cancel()
-        transfer, self._transfer = self._transfer, None
+        transfer = self._transfer
+        self._transfer = None
         if transfer is not None:
             transfer.incoming.abort()
             SlicedWork(self._reactor, transfer.restored.free_in_steps(), self._guard)

@@ -81,20 +81,24 @@ class TtlTime:
 
     def tick(self, store: Store, has_ttls: bool) -> bool:
         """Count the time. Return whether there is a new checkpoint that this node has not made."""
-        raft, now = self._raft, self._now()
+        raft = self._raft
+        now = self._now()
         if raft.leader_id is None or raft.current_term != self._term:
             self._lost_s += now - self._counted_s
-            self._counted_s, self._term = now, raft.current_term
+            self._counted_s = now
+            self._term = raft.current_term
         else:
             self._counted_s = max(self._counted_s, self._contact.contact_s)
         self._notice_members()
-        local_s, clock = now - self._lost_s, store.clock
+        local_s = now - self._lost_s
+        clock = store.clock
         is_new = clock.revision != self._followed
         if is_new:
             self.offset_s = clock.now_ms / 1000 - local_s
             self.follow(clock)
         if not has_ttls:
-            self._saved_s, self._is_wanted = local_s, False
+            self._saved_s = local_s
+            self._is_wanted = False
             self._samples.clear()
         elif store.ttl_changes and (not self._samples or self._samples[-1][0] < store.revision):
             if len(self._samples) >= MAX_SAMPLES:  # there are no checkpoints while a member runs version 0.2
@@ -104,7 +108,8 @@ class TtlTime:
 
     def follow(self, clock: TtlClock) -> None:
         """Count on from the newest checkpoint with the present offset. The leader calls this for its own: committing it costs no time."""
-        self._followed, self._saved_s = clock.revision, self.local_s()
+        self._followed = clock.revision
+        self._saved_s = self.local_s()
         del self._samples[: bisect_right(self._samples, clock.covered, key=_revision_of)]
 
     def link_up(self, node_id: str) -> None:
@@ -122,12 +127,14 @@ class TtlTime:
             if progress.match_index >= self._commit_index and raft.is_active(node_id)
         }
         self._is_wanted |= not up_to_date <= self._up_to_date
-        self._up_to_date, self._commit_index = up_to_date, raft.commit_index
+        self._up_to_date = up_to_date
+        self._commit_index = raft.commit_index
 
     def checkpoint(self, next_expiry_s: Callable[[], float]) -> Checkpoint | None:
         """On the leader, return a checkpoint to propose if one is due. ``next_expiry_s`` returns the cluster time of the next expiry."""
         local_s = self.local_s()
-        now_s, age_s = local_s + self.offset_s, local_s - self._saved_s
+        now_s = local_s + self.offset_s
+        age_s = local_s - self._saved_s
         if age_s < CATCH_UP_S or self._raft.configuration.format < CHECKPOINT_FORMAT:
             return None
         shortest_s, longest_s = CHECKPOINT_S

@@ -228,7 +228,8 @@ class Waiters:
             for request in self._waiting():
                 if not store.queues.has(request.command.key, request.command.ticket):
                     self._resume(request)  # It has left, a restore has dropped it, or its other request holds the lock.
-            since_s, self._absent_since_s = self._absent_since_s, {}
+            since_s = self._absent_since_s
+            self._absent_since_s = {}
             for key in list(store.queues.locks):
                 self._serve(key)
                 self._remove_absent(key, since_s, now)

@@ -122,7 +122,8 @@ class ChangeLog:
                 self._add("no_leader", term=status.term)
         elif (leader_id, status.term) != (self._leader_id, self._leader_term):
             self._add("leader", node_id=leader_id, term=status.term)
-        self._leader_id, self._leader_term = leader_id, status.term
+        self._leader_id = leader_id
+        self._leader_term = status.term
 
     def _check_members(self, before: Configuration, now: Configuration) -> None:
         for member in before.members:
@@ -192,9 +193,11 @@ class Outages:
         A follower knows nothing about the other followers, so they may come and go unseen, and what it knew is soon forgotten.
         Without a leader nothing is forgotten: nobody is in contact then, and the last contact is what an operator wants to know.
         """
-        elapsed_s, self._updated_at = self._now() - self._updated_at, self._now()
+        elapsed_s = self._now() - self._updated_at
+        self._updated_at = self._now()
         at = round(self._wall_clock(), 3)
-        before, self._known = self._known, {}
+        before = self._known
+        self._known = {}
         for node_id, is_up in up.items():
             known = before.get(node_id)
             if is_up:
