@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import signal
 import sys
 from collections import Counter
@@ -36,8 +37,11 @@ GC_THRESHOLDS = (10_000, 10, 10)
 LONGEST_ID = 500
 """A longer parameter is not a part of its test's name."""
 
-COSTLY = ("tests/cluster/", "tests/sim/scenarios/")
+COSTLY = ("tests/cluster/", "tests/sim/scenarios/", "tests/tools/")
 """Their tests are thorough unless they are marked quick. So are those in a browser, which take a second each."""
+
+ALL_THOROUGH = re.compile(r"^pytestmark = \[?pytest\.mark\.thorough\b(?!\()", re.MULTILINE)
+"""Finds the line that marks all tests of a file as thorough."""
 
 LONG = (
     "tests/shipped/guides/test_commands.py",
@@ -115,6 +119,23 @@ def keep_compiled_modules() -> None:
     sys.dont_write_bytecode = False
 
 
+def has_no_quick_test(file: Path, config: pytest.Config) -> bool:
+    """Return True if the text of a test file shows that all its tests are thorough. Importing those files takes many seconds."""
+    if not file.match("test_*.py") or not file.is_relative_to(config.rootpath):
+        return False
+    text = file.read_text(encoding="utf-8")
+    if file.relative_to(config.rootpath).as_posix().startswith(COSTLY):
+        return "pytest.mark.quick" not in text
+    return ALL_THOROUGH.search(text) is not None
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Without ``--thorough``, leave out the files that have no quick test."""
+    if not config.option.thorough and has_no_quick_test(collection_path, config):
+        return True
+    return None
+
+
 def pytest_collection(session: pytest.Session) -> None:
     """Import all test files, beginning with a different one in each process, so that each file is compiled only once."""
     config = session.config
@@ -122,7 +143,9 @@ def pytest_collection(session: pytest.Session) -> None:
         return
     gc.disable()  # until the tests are collected
     files = sorted(file for argument in config.args for file in Path(argument).resolve().rglob("test_*.py"))
-    process, processes = int(config.workerinput["workerid"].removeprefix("gw")), config.workerinput["workercount"]
+    files = [file for file in files if not pytest_ignore_collect(file, config)]
+    process = int(config.workerinput["workerid"].removeprefix("gw"))
+    processes = config.workerinput["workercount"]
     first = len(files) * process // processes
     for file in files[first:] + files[:first]:
         with suppress(Exception, pytest.skip.Exception):  # pytest imports it again, and reports it.
@@ -147,11 +170,13 @@ def thorough_only(items: list[pytest.Item]) -> Iterator[pytest.Item]:
     """Yield the tests marked thorough, except for the first ``but_first`` cases of each."""
     cases: Counter[object] = Counter()
     for item in items:
-        marker = item.get_closest_marker("thorough")
-        if marker is not None:
+        allowed = [marker.kwargs.get("but_first", 0) for marker in item.iter_markers("thorough")]
+        if 0 in allowed:
+            yield item
+        elif allowed:
             test = item.nodeid.partition("[")[0]
             cases[test] += 1
-            if cases[test] > marker.kwargs.get("but_first", 0):
+            if cases[test] > min(allowed):
                 yield item
 
 

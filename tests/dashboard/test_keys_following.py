@@ -41,7 +41,6 @@ async def until_nobody_watches(nodes: FakeNodes) -> None:
     raise AssertionError("the page still watches")
 
 
-@pytest.mark.quick
 @pytest_twisted.ensureDeferred
 async def test_changes_of_others_appear_by_themselves(browser: Browser, nodes: FakeNodes) -> None:
     nodes.put_all("a", "f/1")

@@ -44,9 +44,8 @@ def unpack(release, nodes):
         archive.extractall(nodes.data("node1"))
 
 
-@pytest.mark.parametrize(
-    "release", [*RELEASES, "format-4", *(pytest.param(f"format-{each}", marks=pytest.mark.thorough) for each in (5, 6))]
-)
+@pytest.mark.thorough(but_first=2)
+@pytest.mark.parametrize("release", [*reversed(RELEASES), "format-4", "format-5", "format-6"])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)

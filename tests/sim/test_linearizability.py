@@ -321,6 +321,7 @@ def test_it_agrees_with_brute_force_on_random_results(small_histories):
     assert min(verdicts[True], verdicts[False]) > small_histories // 5, verdicts
 
 
+@pytest.mark.thorough
 def test_it_agrees_with_brute_force_on_almost_correct_results(small_histories):
     random = Random(2)
     verdicts = Counter()
@@ -336,7 +337,7 @@ def test_it_agrees_with_brute_force_on_almost_correct_results(small_histories):
     assert min(verdicts[True], verdicts[False]) > small_histories // 5, verdicts
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("gives_up", [0.0, 0.1, 0.5])
 def test_atomic_registers_are_linearizable_and_most_changed_reads_are_not(gives_up, thorough):
     random = Random(3)

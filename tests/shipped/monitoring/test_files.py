@@ -55,6 +55,7 @@ def test_names_and_matchers_of_an_expression_are_found() -> None:
     assert matchers('rate(a_total{b="c", d!~"e=f"}[5m]) + g') == {("a_total", "b"), ("a_total", "d")}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("place", list(expressions()))
 def test_expressions_only_use_series_and_labels_that_nodes_have(place: str, series: dict[str, set[str]]) -> None:
     expression = expressions()[place]
@@ -155,6 +156,7 @@ def test_promtool_accepts_the_expressions_of_the_dashboard(tmp_path: Path) -> No
     promtool("check", "rules", path)
 
 
+@pytest.mark.thorough
 def test_promtool_accepts_the_metrics_of_each_node(nodes: list[Node]) -> None:
     for node in nodes:
         promtool("check", "metrics", stdin=node.ask("GET", "/metrics").body)

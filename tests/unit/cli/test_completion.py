@@ -181,7 +181,7 @@ def test_the_powershell_script_removes_its_variables(cloudctl: Cloudctl) -> None
     assert given == set(re.findall(r"\bEnv:(\w+)", script.partition("Remove-Item")[2]))
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("words", "typed", "lines"),
     [

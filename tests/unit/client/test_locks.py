@@ -72,6 +72,7 @@ def test_the_next_client_gets_a_lock_when_it_is_released(world: LockWorld) -> No
     assert second.fence.startswith("lock:")
 
 
+@pytest.mark.thorough
 def test_a_lock_that_is_renewed_does_not_expire(world: LockWorld) -> None:
     first, second = world.lock(), world.lock(timeout_s=4 * TTL_S)
     world.result(first.acquire())
@@ -194,6 +195,7 @@ def test_a_lock_with_a_short_ttl_is_taken_although_the_first_server_is_frozen() 
     world.result(acquiring)
 
 
+@pytest.mark.thorough
 def test_a_waiter_without_a_timeout_waits_through_an_outage(world: LockWorld) -> None:
     world.result(world.lock().acquire())
     waiter = world.client().with_timeout(0.5).lock("lock", TTL_S)
@@ -207,6 +209,7 @@ def test_a_waiter_without_a_timeout_waits_through_an_outage(world: LockWorld) ->
     assert waiter.fence.startswith("lock:")
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("turns", range(0, 12, 2))
 def test_a_cancelled_acquisition_leaves_no_lock(world: LockWorld, turns: int) -> None:
     lock = world.lock()
@@ -346,6 +349,7 @@ def test_a_lock_is_tried_on_older_nodes_although_the_first_server_is_frozen() ->
     assert lock.fence == "k:12"
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_queued", [False, True])
 def test_a_waiter_gives_up_soon_after_its_timeout_during_an_outage(world: LockWorld, is_queued: bool) -> None:
     world.result(world.lock().acquire())

@@ -148,6 +148,7 @@ def test_a_missing_variable_in_a_value_that_is_no_secret_is_named(complaint) -> 
     assert "the environment variable PEER to be set" in complaint("join_url: ['http://${PEER}:1']")
 
 
+@pytest.mark.thorough
 def test_a_random_secret_is_read_as_written_or_rejected_without_being_shown(load) -> None:
     random = Random(1)
     accepted = 0

@@ -211,6 +211,7 @@ async def test_a_request_to_a_stopping_server_gets_a_retryable_error(port, monke
     await stopped
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest_twisted.ensureDeferred
 async def test_an_idle_connection_does_not_delay_the_stop(port):
     client = await deferToThread(lambda: port.wrap(socket.create_connection(port.address, timeout=20)))

@@ -71,6 +71,7 @@ def test_a_backup_that_powershell_has_saved_is_read(backup, code_page) -> None:
     assert startup.node.store.history.rules == [], "its users expect a deleted value to be gone"
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("revision", [70, first_revision(70, time.time() - 60)], ids=["old", "a minute old"])
 def test_clients_notice_that_writes_of_another_cluster_with_this_backup_are_lost(backup, revision) -> None:
     """It is the cluster of the backup, or a first attempt to replace it. Otherwise, a lock of it could be valid."""

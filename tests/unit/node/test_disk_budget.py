@@ -107,6 +107,7 @@ def shrink_disk(world, node_id):
     process.disk.files.capacity = used_bytes(process) + 100_000
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("other", ["short", "down"])
 def test_writes_end_before_the_followers_that_a_majority_needs_are_full(other):
     world = small_disks(3, limit=NO_LIMIT)
@@ -142,6 +143,7 @@ def test_only_a_leader_that_understands_it_is_told_of_a_disk(link_format):
     assert (leader.room_of("n2") is not None) == (link_format == HISTORY_FORMAT)
 
 
+@pytest.mark.thorough
 def test_space_comes_back_on_quiet_nodes_after_a_mass_delete(monkeypatch):
     monkeypatch.setattr(snapshots, "MIN_SHRINKAGE_BYTES", 10_000)
     world = small_disks(3, disk_bytes=0)

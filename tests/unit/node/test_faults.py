@@ -33,6 +33,7 @@ def propose(node):
     node.propose(Put("k", b"v"), 1.0).addErrback(lambda failure: failure.trap(NodeError))
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     ("method", "act"), [("tick", tick), ("step", receive), ("change_configuration", change), ("propose", propose)]
 )

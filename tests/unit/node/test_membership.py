@@ -139,6 +139,7 @@ def test_a_restarted_removed_node_causes_no_election_and_can_join_again():
     world.until(lambda: world.configuration.is_voter(name), 5.0)
 
 
+@pytest.mark.thorough
 def test_a_node_of_another_cluster_that_is_added_keeps_its_data_and_causes_no_election():
     world = world_of()
     leader = elect(world)
@@ -161,6 +162,7 @@ def test_a_transfer_without_a_target_chooses_a_follower():
     assert leader_of(world) is not old
 
 
+@pytest.mark.thorough
 def test_a_manually_added_learner_that_lost_its_disk_joins_as_a_new_instance():
     """``cloudctl join`` does not know the instance id. The leader must not take the empty folder for the one that caught up."""
     world = world_of()
@@ -181,6 +183,7 @@ def test_a_manually_added_learner_that_lost_its_disk_joins_as_a_new_instance():
     world.until(lambda: world.configuration.get("n4").instance_id == second.instance_id, 5.0)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("has_lost_disk", [False, True], ids=["at a new address", "with an empty disk"])
 def test_a_manually_added_learner_that_asks_to_join_again_stays_a_learner(has_lost_disk):
     """The node itself does not know that it was added with ``cloudctl join --learner``, and asks for a vote."""

@@ -44,6 +44,7 @@ def entries_between_snapshots(world, key):
     return writes
 
 
+@pytest.mark.thorough
 def test_a_larger_store_has_fewer_snapshots(small_log):
     world = world_of(1, snapshot_entries=None)
     elect(world)

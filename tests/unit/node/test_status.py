@@ -21,6 +21,7 @@ def assert_caught_up_from(world, process, index):
     assert process.node.store.applied_index >= index
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("is_leader_new", [False, True])
 def test_a_restarted_node_is_caught_up_once_it_has_applied_what_was_committed(is_leader_new):
     world = world_of()
@@ -33,6 +34,7 @@ def test_a_restarted_node_is_caught_up_once_it_has_applied_what_was_committed(is
     assert_caught_up_from(world, world.start(behind), index)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("snapshot_entries", [None, 5])
 def test_a_new_node_is_caught_up_once_it_has_applied_what_was_committed(snapshot_entries):
     world = world_of(snapshot_entries=snapshot_entries, snapshot_trailing_entries=0)
@@ -73,6 +75,7 @@ def test_a_node_without_a_leader_is_not_caught_up_and_reports_the_last_contact()
         assert 2400 < status.last_contact_ms <= 3200, process is leader
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("was_leader", [False, True])
 def test_the_last_contact_of_a_paused_node_was_before_the_pause(was_leader):
     """Its state is that old, although it still believes in its old leader, or that it leads."""
@@ -91,6 +94,7 @@ def test_the_last_contact_of_a_paused_node_was_before_the_pause(was_leader):
     assert process.node.last_contact_ms < 1000
 
 
+@pytest.mark.thorough
 def test_the_last_contact_of_a_node_with_a_full_disk_was_before_that():
     """It rejects the messages of the leader until there is space, and its state can still be read."""
     world = world_of(segment_bytes=1)

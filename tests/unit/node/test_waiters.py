@@ -56,6 +56,7 @@ def test_each_acquisition_costs_three_entries_however_many_wait(world):
     assert store(world).applied_index <= 3 * 20 + 6
 
 
+@pytest.mark.thorough
 def test_a_waiter_keeps_its_place_between_requests_without_a_log_entry(world):
     wait(world, "holder")
     assert wait(world, "first", wait_s=0.05).result == NotAcquired(True, store(world).get("k").revision)
@@ -79,6 +80,7 @@ def test_the_order_outlasts_a_change_of_leader(world):
     assert (first.is_there, second.is_there) == (True, False)
 
 
+@pytest.mark.thorough
 def test_many_dead_waiters_delay_a_lock_by_one_grace(world):
     wait(world, "holder")
     for number in range(5):
@@ -90,6 +92,7 @@ def test_many_dead_waiters_delay_a_lock_by_one_grace(world):
     assert not store(world).queues
 
 
+@pytest.mark.thorough
 def test_a_dead_waiter_is_removed_although_the_lock_stays_held():
     world = world_of(1)
     elect(world)
@@ -175,6 +178,7 @@ def begin(world, command):
     return ask(leader, lambda: leader.node.propose(command, 5.0))
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(
     "release",
     [
@@ -204,6 +208,7 @@ def test_what_releases_nothing_costs_the_waiter_no_entry(world, command):
     assert (first.is_there, store(world).applied_index) == (False, index + 1)
 
 
+@pytest.mark.thorough
 def test_a_waiter_keeps_its_place_if_the_release_fails_after_all(world):
     holder, first, second = [wait(world, ticket) for ticket in ("holder", "first", "second")]
     fence = Fence("k", holder.result.create_revision)
@@ -232,6 +237,7 @@ def test_a_release_gives_nothing_to_a_waiter_that_is_leaving(world):
     assert isinstance(first.result, NotAcquired) and isinstance(second.result, Acquired)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("comes_back", ["never", "at once", "later"])
 def test_a_waiter_that_goes_during_the_release_delays_the_lock_like_any_dead_waiter(world, comes_back):
     wait(world, "holder")

@@ -125,6 +125,7 @@ class SlowLine(Protocol):
             self.reader.transport.loseConnection()
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_heartbeats_overtake_a_large_value_on_a_slow_link():
     one, other = await TcpNode("n1").listen(), await TcpNode("n2").listen()

@@ -6,6 +6,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from minicloud.config import load_settings
 from minicloud.service import logs
 from minicloud.service.command import take_over_logging
@@ -32,6 +34,7 @@ def test_lines_wait_for_a_blocked_reader_and_those_beyond_the_limit_are_counted(
         assert json.loads(reader.readline())["message"] == "später"
 
 
+@pytest.mark.thorough
 def test_a_process_ends_although_its_log_is_blocked():
     script = (
         "import sys; from minicloud.service import logs; logs.EXIT_WAIT_S = 0.1\n"

@@ -54,6 +54,7 @@ def test_a_change_is_noticed_although_size_and_time_are_the_same(file: Path) -> 
     assert node.redacted == ["old-value", "new-value"]
 
 
+@pytest.mark.thorough
 def test_each_token_gives_a_secret_if_none_is_set(file: Path) -> None:
     node = Watched(auth_token_file=file)
     file.write_text("a\nb\n")

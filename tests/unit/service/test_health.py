@@ -40,6 +40,7 @@ def test_a_node_that_responds_is_healthy_although_a_proxy_is_set(server: str, mo
     assert main([f"{server}/200"]) == 0
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("path", ["503", "204"])
 def test_any_other_status_is_printed(server: str, path: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([f"{server}/{path}"]) == 1

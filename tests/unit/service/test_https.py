@@ -91,6 +91,7 @@ def test_a_key_with_a_passphrase_is_rejected_without_a_prompt(tmp_path: Path) ->
     assert "without a passphrase" in error_of(TlsSettings(cert=cert, key=key))
 
 
+@pytest.mark.thorough
 def test_an_aborted_handshake_leaves_no_garbage(tmp_path: Path) -> None:
     cert, key = Authority(tmp_path).issue("node1")
     factory = TLSMemoryBIOFactory(server_tls(TlsSettings(cert=cert, key=key)), False, Factory.forProtocol(Protocol))

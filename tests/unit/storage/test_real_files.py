@@ -111,6 +111,7 @@ def test_only_the_owner_can_read_the_data_folder(tmp_path):
         assert stat.S_IMODE(path.stat().st_mode) == (0o700 if path.is_dir() else 0o600), path
 
 
+@pytest.mark.thorough
 def test_a_second_process_cannot_open_the_same_folder(tmp_path):
     storage = open_storage(RealFiles(tmp_path / "n1"))
     other = child(tmp_path / "n1")
@@ -121,6 +122,7 @@ def test_a_second_process_cannot_open_the_same_folder(tmp_path):
     storage.close()
 
 
+@pytest.mark.thorough
 def test_a_killed_process_releases_the_lock(tmp_path):
     other = child(tmp_path / "n1")
     try:

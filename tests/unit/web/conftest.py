@@ -51,7 +51,7 @@ def scripted():
     return ScriptedWorld()
 
 
-@pytest.fixture(params=["leader", "follower"])
+@pytest.fixture(params=[pytest.param("leader", marks=pytest.mark.thorough), "follower"])
 def node(request):
-    """The role of the node that gets the request."""
+    """The role of the node that gets the request. The quick tests ask only the follower, which involves the leader, too."""
     return request.param

@@ -141,6 +141,7 @@ def test_a_node_that_is_cut_off_does_not_claim_that_a_key_is_unchanged(world):
     assert Poll(world, f"wait=1s&after={revision - 1}&stale", node="follower").response().body == b"old"
 
 
+@pytest.mark.thorough(but_first=3)
 @pytest.mark.parametrize(
     "target", ["/kv/k?wait={}s&after={}", "/kv/k?wait={}s&min_revision={}", "/v1/kv/k?wait={}s&index={}"]
 )

@@ -15,6 +15,8 @@ from urllib3 import HTTPResponse
 
 from tests.support.documented import description
 
+pytestmark = pytest.mark.thorough
+
 TOKEN = "s3cret"
 CHECKS = {
     # A description cannot say which parameters exclude each other.
@@ -53,9 +55,8 @@ class MemoryAdapter(BaseAdapter):
         pass
 
 
-@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("label", OPERATIONS)
-def test_schemathesis_finds_nothing(make_world, label, node, thorough):
+def test_schemathesis_finds_nothing(make_world, label, node):
     operation = OPERATIONS[label]
     # Most random timeouts are too long, and a short wait is enough.
     names = {"timeout", "wait"} if label == "POST /locks/{key}" else {"timeout"}
@@ -66,7 +67,7 @@ def test_schemathesis_finds_nothing(make_world, label, node, thorough):
     session.mount("http://", MemoryAdapter(world))
     server = f"http://{world.member(node).http_addr}"
 
-    @settings(derandomize=True, max_examples=100 if thorough else 10)
+    @settings(derandomize=True, max_examples=100)
     @given(valid | invalid)
     def check(case):
         response = case.call_and_validate(server, session, {"Authorization": f"Bearer {TOKEN}"})

@@ -23,6 +23,7 @@ def bench(cloudctl: Cloudctl, *arguments: str, **more: Any) -> Any:
     return cloudctl("bench", *arguments, "--duration", "0.5", "--keys", "5", "--connections", "2", **more)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
 def test_the_result_is_complete_and_the_keys_are_deleted(store: Store, cloudctl: Cloudctl, workload: str) -> None:
     done = bench(cloudctl, workload, "-o", "json")
@@ -54,6 +55,7 @@ def test_all_keys_are_below_bench_and_have_the_requested_size(store: Store, clou
     assert {len(value) for value in store.keys.values()} == {7}
 
 
+@pytest.mark.thorough
 def test_two_runs_never_share_a_key(store: Store, cloudctl: Cloudctl) -> None:
     first, second = (json.loads(bench(cloudctl, "put", "--keep", "-o", "json").out)["prefix"] for _ in range(2))
     assert first != second
@@ -91,6 +93,7 @@ def test_bench_ends_at_once_if_it_is_not_allowed_to_write(network: Network, clou
     assert bench(cloudctl, "put", "-s", "127.0.0.1:1").status == 5
 
 
+@pytest.mark.thorough
 def test_the_number_of_undeleted_keys_is_shown(store: Store, cloudctl: Cloudctl) -> None:
     store.fails = lambda method: method == "DELETE"
     done = bench(cloudctl, "put")

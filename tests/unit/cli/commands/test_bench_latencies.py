@@ -96,7 +96,7 @@ def test_the_scripted_delays_have_distinct_percentiles(percent: float, put_ms: i
     assert (exact(DELAYS_MS["PUT"], percent), exact(DELAYS_MS["GET"], percent)) == (put_ms, get_ms)
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("connections", [1, 4])
 def test_the_latencies_of_reads_are_exact(store: SlowStore, cloudctl: Cloudctl, connections: int) -> None:
     result = run_bench(cloudctl, "get", connections)
@@ -108,6 +108,7 @@ def test_the_latencies_of_reads_are_exact(store: SlowStore, cloudctl: Cloudctl, 
     assert result["seconds"] == pytest.approx(SECONDS, abs=0.1)
 
 
+@pytest.mark.thorough
 def test_the_latencies_of_writes_do_not_include_the_first_test_write(store: SlowStore, cloudctl: Cloudctl) -> None:
     assert_is_exact(run_bench(cloudctl, "put", 4), store.taken_ms["PUT"][1:])
 

@@ -250,6 +250,7 @@ SETTINGS = ["JSON settings", "edited JSON", "YAML", "YAML between markers", "TOM
 UNCHANGED = document({"revision": 9, "written": 0, "deleted": 0, "changes": [], "plan": "p"})
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("name", SETTINGS)
 def test_apply_sends_the_same_keys_however_the_file_was_saved(run, network: Network, name: str) -> None:
     network.serve(SERVER, always=UNCHANGED)

@@ -173,6 +173,7 @@ def test_a_request_without_a_whole_response_may_have_arrived_and_is_not_repeated
     assert (len(server.requests), server.connections) == (1, 1)
 
 
+@pytest.mark.thorough(but_first=1)
 def test_a_late_response_is_not_taken_for_that_of_the_next_request(serve: Serve, transport: SocketTransport) -> None:
     server = serve(OK[:-1], OK)
     assert send(transport, server, silence_s=0.2) == FailedAttempt(server.url, "no response within 0.2 s")
@@ -276,6 +277,7 @@ def test_a_body_that_cannot_be_inflated_is_no_response(
     assert isinstance(send(transport, serve(response)), FailedAttempt)
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize(("kind", "transport_type"), [(Client, SocketTransport), (AsyncClient, AsyncioTransport)])
 def test_a_slow_connection_gets_the_time_that_the_caller_allows(
     serve: Serve, kind: Any, transport_type: Any, monkeypatch: pytest.MonkeyPatch
@@ -320,6 +322,7 @@ def test_only_a_trusted_server_gets_requests_over_tls(serve: Serve, tmp_path: Pa
     assert b"\r\nAuthorization: Bearer secret\r\n" in server.requests[0]
 
 
+@pytest.mark.thorough
 def test_the_client_imports_neither_httpx_nor_twisted(serve: Serve) -> None:
     program = "import sys; from minicloud import Client; Client(sys.argv[1]).get('k'); print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", program, serve(OK).url], text=True, timeout=TIMEOUT_S)

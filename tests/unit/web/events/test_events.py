@@ -110,6 +110,7 @@ def test_the_stream_begins_with_one_event_of_each_kind(stage):
     assert stage.watch().names() == ["cluster", "rates", "changes", "news"]
 
 
+@pytest.mark.thorough
 def test_there_is_a_cluster_event_at_least_every_second(stage):
     page = stage.watch()
     stage.pass_time(2.0)  # the status of the other members no longer changes
@@ -285,6 +286,7 @@ def test_nothing_is_sent_while_a_client_does_not_read(stage):
     assert page.body == received
 
 
+@pytest.mark.thorough
 def test_a_client_that_reads_again_gets_the_newest_cluster_and_all_samples_and_changes(stage):
     page = stage.watch()
     page.stop_reading()
@@ -304,6 +306,7 @@ def test_a_client_that_reads_again_gets_the_newest_cluster_and_all_samples_and_c
     assert page.fresh("rates") != []
 
 
+@pytest.mark.thorough
 def test_a_client_that_does_not_read_for_a_long_time_is_disconnected(stage):
     page = stage.watch()
     page.stop_reading()
@@ -409,6 +412,7 @@ def test_the_number_of_streams_is_limited(stage):
     assert "200 OK" in stage.watch().head
 
 
+@pytest.mark.thorough
 def test_an_aborted_stream_does_not_count(stage):
     pages = [stage.watch() for _ in range(MAX_STREAMS)]
     for page in pages:

@@ -47,6 +47,7 @@ def served():
     pytest_twisted.blockon(ensureDeferred(served.stop()))
 
 
+@pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_a_client_receives_changes_and_the_end(served):
     response = await treq.get(served.url("/events"), unbuffered=True, persistent=False)

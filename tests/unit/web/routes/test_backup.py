@@ -72,7 +72,7 @@ def test_a_restore_brings_back_what_the_backup_has_and_nothing_else(world, node)
     assert world.ask("GET", "/kv/kept?format=json").json["create_revision"] == response.json["revision"]
 
 
-@pytest.mark.thorough(but_first=1)
+@pytest.mark.thorough
 def test_many_keys_are_restored_through_any_node(world, node):
     world.fill(MANY)
     backup = download(world, node)
@@ -167,6 +167,7 @@ def test_an_unknown_outcome_is_told_and_the_staged_keys_are_dropped(scripted):
     assert isinstance(scripted.leader.calls[-1][1], Abandon)
 
 
+@pytest.mark.thorough
 def test_a_restore_that_was_overtaken_by_another_one_says_so(world):
     world.fill(MANY)
     backup = download(world)

@@ -45,6 +45,7 @@ def test_only_the_value_changes(world, create):
     assert (after.extras, after.ttl_ms, after.ttl_revision) == (before.extras, before.ttl_ms, before.ttl_revision)
 
 
+@pytest.mark.thorough
 def test_the_timer_goes_on(world):
     world.ask("PUT", "/kv/k?ttl=3s", body=b"old")
     world.pass_time(2.0)

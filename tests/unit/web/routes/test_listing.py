@@ -285,6 +285,7 @@ def test_a_cursor_is_valid_on_every_node_and_with_other_parameters(world):
     assert keys_of(page(world, "other", cursor=cursor, start="c")) == ["c", "d"]
 
 
+@pytest.mark.thorough
 def test_a_cursor_needs_no_encoding_and_can_be_empty(world):
     world.fill(ODD_KEYS)
     for limit in range(1, len(ODD_KEYS)):
@@ -304,12 +305,14 @@ def large(scripted):
     return scripted
 
 
+@pytest.mark.thorough
 def test_a_page_of_large_values_has_fewer_items(large):
     response = large.ask("GET", "/kv?limit=1000")
     assert keys_of(response.json) == ["k0"]
     assert walk(large, limit=1000) == ([f"k{n}" for n in range(10)], 10)
 
 
+@pytest.mark.thorough
 def test_a_page_with_several_items_does_not_exceed_the_maximum_size(scripted):
     sizes = [0, 1, 500_000, 1_000_000, 900_000, 2 * 1024 * 1024, 700_000, 3 * 1024 * 1024, 10, 1_048_000, 1_048_500, 9]
     for n, size in enumerate(sizes):
@@ -324,6 +327,7 @@ def test_a_page_with_several_items_does_not_exceed_the_maximum_size(scripted):
     assert keys == sorted(scripted.cluster.records)
 
 
+@pytest.mark.thorough
 def test_the_size_of_a_page_includes_escapes(scripted):
     for n in range(3):
         scripted.cluster.put(f"k{n}", b"\0" * 300_000, revision=n)

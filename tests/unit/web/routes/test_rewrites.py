@@ -72,6 +72,7 @@ def test_a_prefix_goes_back_in_one_revision_as_the_dry_run_has_shown(world, acci
     assert state(world) == {"app/added": b"new", "app/changed": b"new", "app/same": b"v", "other": b"new"}
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
     "meanwhile",
     [
@@ -91,6 +92,7 @@ def test_an_undo_writes_what_was_shown_or_nothing(world, accident, meanwhile):
     assert state(world) == before
 
 
+@pytest.mark.thorough
 def test_an_age_means_the_moment_of_the_dry_run(world):
     world.put("app/k", b"old")
     world.pass_time(2.0)
@@ -101,6 +103,7 @@ def test_an_age_means_the_moment_of_the_dry_run(world):
     assert world.value("app/k") == b"old"
 
 
+@pytest.mark.thorough(but_first=1)
 @pytest.mark.parametrize("later", [Put("b", b"x"), Delete("b"), Put("b", b"x", ttl_ms=60_000)])
 def test_a_revision_is_not_undone_if_one_of_its_keys_has_changed_since(world, later):
     world.fill(["a", "b"])
@@ -161,6 +164,7 @@ def test_a_retry_of_a_request_that_had_nothing_to_change_leaves_newer_writes(wor
     assert world.value("app/a") == b"newer"
 
 
+@pytest.mark.thorough
 def test_a_retry_of_a_stopped_undo_goes_on_to_the_same_moment(world, monkeypatch):
     monkeypatch.setattr(plans, "MAX_EDITS", 1)
     world.fill(["app/a", "app/b"])
@@ -247,6 +251,7 @@ def test_a_prefix_becomes_equal_to_the_values(world, node):
     assert (counts(apply(world, values)), world.revision()) == ((0, 0), before + 1)
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("keeps_past", [True, False])
 @pytest.mark.parametrize(
     "meanwhile", [Put("app/same", b"v"), Put("app/unseen", b"x"), Delete("app/same"), Delete("app/removed")]

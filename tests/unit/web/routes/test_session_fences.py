@@ -20,6 +20,7 @@ def passes(world, fence):
     return world.ask("PUT", f"/kv/report?fence=leader:{fence}", body=b"").code == 200
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize("behavior", ["release", "delete"])
 @pytest.mark.parametrize("loss", ["/v1/session/destroy/{}", "/v1/kv/leader?release={}"])
 @pytest.mark.parametrize("overwrite", ["/v1/kv/leader", "/kv/leader"])
