@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
-from minicloud.client import ForeignRedirect, OutcomeUnknown, Unavailable
+from minicloud.client import ForeignRedirect, OutcomeUnknown, TwistedClient, Unavailable
 from minicloud.client.routing import SILENCE_S, UNREACHABLE_S
+from minicloud.client.shortcuts import FIRST_REST_S
 from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.scripted_servers import (
     NO_LEADER,
@@ -227,3 +228,59 @@ def test_forwarding_stays_within_the_timeout(network: Network) -> None:
     network.silent.add(LEADER)
     with pytest.raises(OutcomeUnknown, match="no response within"):
         network.result(network.client(A, timeout_s=CONNECT_TIMEOUT_S + 1.0).put("k", b"v"), within_s=3.1)
+
+
+# A follower that forwards unasked
+
+
+def forwarded_to(leader: str) -> Responder:
+    def respond(request: Any) -> bytes | int:
+        request.setHeader("Minicloud-Forwarded-To", f"http://{leader}")
+        return DONE(request)
+
+    return respond
+
+
+def write(network: Network, client: TwistedClient, count: int) -> list[str]:
+    """Write some keys, and return the servers that got a request."""
+    network.seen.clear()
+    for _ in range(count):
+        network.result(client.put("k", b"v"))
+    return [seen.server for seen in network.seen]
+
+
+def test_writes_go_to_the_leader_that_a_follower_names_and_reads_stay(network: Network) -> None:
+    network.serve(A, forwarded_to(C), found(b"v", 12))
+    network.serve(C, always=DONE)
+    client = network.client(A, B, C, token="secret")
+    assert write(network, client, 2) == [A, C]
+    assert network.result(client.get("k")).value == b"v"
+    assert write(network, client, 2) == [C, C]
+
+
+def test_writes_follow_a_change_of_the_leader(network: Network) -> None:
+    network.serve(A, forwarded_to(B))
+    network.serve(B, DONE, forwarded_to(C))
+    network.serve(C, always=DONE)
+    assert write(network, network.client(A, B, C), 5) == [A, B, B, C, C]
+
+
+@pytest.mark.parametrize("named", [LEADER, "not an address"])
+def test_a_leader_that_is_not_one_of_the_servers_gets_nothing(network: Network, named: str) -> None:
+    network.serve(A, always=forwarded_to(named))
+    write(network, network.client(A, B, token="secret"), 3)
+    assert set(network.dialled) == {A}
+
+
+@pytest.mark.parametrize("fault", ["refuses", "drops", "is silent"])
+def test_writes_go_back_to_the_follower_in_time_if_the_leader_cannot_be_reached(network: Network, fault: str) -> None:
+    network.serve(A, always=forwarded_to(B))
+    if fault == "drops":
+        network.silent.add(B)
+    elif fault == "is silent":
+        network.serve(B, always=silence)
+    client = network.client(A, B, timeout_s=1.0)
+    for pause_s, trials in [(0, 1), (FIRST_REST_S, 2), (FIRST_REST_S, 2), (FIRST_REST_S, 3)]:
+        network.advance(pause_s)
+        assert write(network, client, 4).count(A) == 4
+        assert network.dialled.count(B) == trials

@@ -267,5 +267,7 @@ def test_it_leaves_a_failed_server_although_other_calls_prefer_it(network: Netwo
 
 def test_streams_that_bring_nothing_are_opened_at_a_falling_rate(network: Network) -> None:
     network.serve(A, always=stream(b"retry: 1000\nid: 7\n\n"))
-    assert network.result(network.client(A).watch(after=7).poll(5)) is None
+    events = network.client(A).watch(after=7)
+    assert network.result(events.poll(5)) is None
+    network.result(events.aclose())
     assert len(network.seen) < 12

@@ -142,3 +142,12 @@ def test_a_node_that_lacks_a_parameter_is_told_by_a_field_and_not_by_its_words(n
     network.serve("a:1", problem(400, "bad_parameter", "other words", unknown_parameter="later"))
     with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.9"):
         network.result(network.client("a:1")._send(request))
+
+
+def test_a_client_with_a_token_has_only_its_first_write_forwarded(network, make_cluster) -> None:
+    make_cluster(auth_token="secret")
+    client = network.client(SECOND, THIRD, FIRST, token="secret")
+    for _ in range(10):
+        network.result(client.put("k", b"v"))
+    assert network.dialled.count(SECOND) == 1
+    assert THIRD not in network.dialled
