@@ -5,7 +5,7 @@ pytest loads this module in every run, so it imports nothing more until a test a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 import pytest
@@ -18,14 +18,42 @@ START_S = 60.0
 
 _POLL_S = 0.02
 
-_EMPTY = pytest.StashKey[Callable[[], object]]()
-"""Empties the store, while the node runs."""
+
+class _Cleaner:
+    """Puts a node back into its first state. ``empty_backup``: a backup of that state."""
+
+    def __init__(self, kv: Client, empty_backup: bytes) -> None:
+        self._kv = kv
+        self._empty_backup = empty_backup
+        self._rules = kv.history_rules().rules
+        self._clean_revision = self._revision()
+
+    def _revision(self) -> int:
+        return self._kv.page(limit=1, keys_only=True).revision
+
+    def clean(self) -> None:
+        """Undo all that tests have done. If they have done nothing, that takes one read."""
+        import io
+
+        if self._revision() == self._clean_revision:
+            return
+        rules = self._kv.history_rules().rules
+        for rule in set(rules) - set(self._rules):
+            self._kv.remove_history_rule(rule.prefix)
+        for rule in set(self._rules) - set(rules):
+            self._kv.set_history_rule(rule.prefix, versions=rule.versions, age=rule.age_s)
+        # A restore also drops the history, and ends leases and locks.
+        self._kv.restore(io.BytesIO(self._empty_backup))
+        self._clean_revision = self._revision()
+
+
+_CLEANER = pytest.StashKey[_Cleaner]()
+"""Exists while the node runs."""
 
 
 @pytest.fixture(scope="session")
 def minicloud_url(pytestconfig: pytest.Config) -> Iterator[str]:
     """The address of a real minicloud node. It starts once in each process of the test run, and is empty when a test begins."""
-    import io
     import os
     import tempfile
     import time
@@ -45,7 +73,8 @@ def minicloud_url(pytestconfig: pytest.Config) -> Iterator[str]:
         )
         stack.callback(node.wait, 0.0)
         kv = stack.enter_context(Client(node.url, timeout_s=START_S))
-        empty, until = b"", time.monotonic() + START_S
+        empty = b""
+        until = time.monotonic() + START_S
         while not empty:
             if (death := node.death()) or time.monotonic() > until:
                 log = node.log.read_text("utf-8", "replace")
@@ -53,28 +82,31 @@ def minicloud_url(pytestconfig: pytest.Config) -> Iterator[str]:
             time.sleep(_POLL_S)
             with suppress(Unavailable):
                 empty = b"".join(kv.backup())
-        # A restore also ends the leases and locks that the last test has left.
-        pytestconfig.stash[_EMPTY] = lambda: kv.restore(io.BytesIO(empty))
-        stack.callback(pytestconfig.stash.__delitem__, _EMPTY)
+        pytestconfig.stash[_CLEANER] = _Cleaner(kv, empty)
+        stack.callback(pytestconfig.stash.__delitem__, _CLEANER)
         yield node.url
 
 
 @pytest.fixture
-def minicloud(minicloud_url: str, pytestconfig: pytest.Config) -> Iterator[Client]:
+def minicloud(minicloud_url: str) -> Iterator[Client]:
     """A ``minicloud.Client`` on a real node with an empty store."""
     from minicloud.client import Client
 
-    if (
-        _EMPTY in pytestconfig.stash
-    ):  # Otherwise, the user has replaced ``minicloud_url``, and that store is not ours to empty.
-        pytestconfig.stash[_EMPTY]()
     with Client(minicloud_url) as client:
         yield client
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Empty the store for a test that asks only for the address."""
-    names = getattr(item, "fixturenames", ())
-    if "minicloud_url" in names and "minicloud" not in names and _EMPTY in item.config.stash:
-        item.config.stash[_EMPTY]()
+    """Empty the store before any fixture of a test runs. Any test may need that, because it can call ``getfixturevalue``."""
+    if _CLEANER not in item.config.stash:
+        return
+    from minicloud.client import ClientError
+
+    try:
+        item.config.stash[_CLEANER].clean()
+    except ClientError:
+        if "minicloud_url" in getattr(
+            item, "fixturenames", ()
+        ):  # A dead node must not fail the tests that never use it.
+            raise

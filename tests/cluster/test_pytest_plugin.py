@@ -26,6 +26,42 @@ def test_address(minicloud_url, number):
     Client(minicloud_url).put("k", "v", if_absent=True)
 """
 
+IN_ANY_WAY = """
+import pytest
+from minicloud import Client
+
+first_rules = []
+
+@pytest.fixture
+def app(minicloud_url):
+    with Client(minicloud_url) as kv:
+        rules = kv.history_rules().rules
+        first_rules.append(rules)
+        history = kv.history_page(prefix="")
+        assert (kv.count(), rules, history.versions) == (0, first_rules[0], ())
+        kv["app/theme"] = "light"
+        kv["app/theme"] = "dark"
+        assert len(list(kv.history("app/theme"))) == 2
+        yield
+        kv.forget("app/theme")
+        kv.set_history_rule("app/", versions=1, age=60)
+        if len(first_rules) % 2:
+            kv.remove_history_rule("")
+        else:
+            kv.set_history_rule("", versions=3, age=60)
+
+def test_client_first(minicloud, app):
+    assert "app/theme" in minicloud
+
+def test_application_first(app, minicloud):
+    assert "app/theme" in minicloud
+
+@pytest.mark.parametrize("number", range(2))
+def test_by_name(request, number):
+    request.getfixturevalue("app")
+    assert "app/theme" in request.getfixturevalue("minicloud")
+"""
+
 UNRELATED = """
 import sys
 
@@ -56,6 +92,11 @@ def test_each_test_gets_an_empty_store_on_a_node_that_leaves_nothing_behind(tmp_
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", port)).close()
     assert list(temporary.iterdir()) == []
+
+
+@pytest.mark.thorough
+def test_keys_history_and_rules_are_reset_once_for_each_test_however_it_reaches_the_node(tmp_path):
+    run_tests(tmp_path, IN_ANY_WAY)
 
 
 def test_other_test_runs_import_no_client_and_no_node(tmp_path):
