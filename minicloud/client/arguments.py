@@ -5,8 +5,8 @@ from __future__ import annotations
 import inspect
 import os
 import re
-from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from collections.abc import Callable, Mapping
+from datetime import UTC, date, datetime, time, timedelta
 from math import inf, isnan
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar
 
@@ -15,7 +15,7 @@ from minicloud.client.errors import LeaseLost
 from minicloud.durations import format_ttl, parse_seconds
 from minicloud.inputs.client_folder import folder_in_environment
 from minicloud.inputs.secret_lines import first_of
-from minicloud.limits import MAX_TOKEN_BYTES, is_token
+from minicloud.limits import MAX_TOKEN_BYTES, MAX_VALUE_BYTES_LIMIT, is_token
 
 Duration: TypeAlias = float | timedelta | str
 """Seconds, a timedelta, or a text such as ``"30s"``."""
@@ -108,6 +108,42 @@ def value_bytes(value: bytes | str) -> bytes:
     if not isinstance(value, bytes):
         raise TypeError(f"a value must be bytes or str, not {type(value).__name__}")
     return value
+
+
+def settings_of(values: Mapping[Any, object]) -> dict[str, bytes]:
+    """Return the keys and values for a mapping that may be nested, as for a file of settings. Raises ValueError and TypeError."""
+    from minicloud.inputs.nested import flat_settings  # Imported late, because msgspec loads slowly.
+
+    try:
+        return dict(flat_settings(_as_parsed(values), MAX_VALUE_BYTES_LIMIT))
+    except RecursionError:
+        raise ValueError("the settings are nested too deeply, or contain themselves") from None
+
+
+def _as_parsed(value: object) -> Any:
+    """Return a value in the types that the readers of files produce."""
+    if value is None or isinstance(value, bytes | bool | int | float):
+        return value
+    if isinstance(value, str):
+        return str.__str__(value)  # The member of an enumeration stands for its value, not for its name.
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, list | tuple):
+        return [_as_parsed(item) for item in value]
+    if not isinstance(value, Mapping):
+        raise TypeError(f"a setting must be text, bytes, a number, a list or a mapping, not {type(value).__name__}")
+    parsed = {_setting_name(name): _as_parsed(item) for name, item in value.items()}
+    if len(parsed) < len(value):
+        raise ValueError("two settings have the same name, one as a number and one as text")
+    return parsed
+
+
+def _setting_name(name: object) -> str:
+    if isinstance(name, str):
+        return str.__str__(name)
+    if type(name) is not int:
+        raise TypeError(f"the name of a setting must be text or a whole number, not {type(name).__name__}")
+    return str(name)
 
 
 def check_token(token: str) -> None:

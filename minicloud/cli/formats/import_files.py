@@ -18,6 +18,7 @@ from minicloud import backups
 from minicloud.durations import format_ttl
 from minicloud.inputs import entries, env_text, json_text, toml_text, yaml_text
 from minicloud.inputs.entries import ImportedKey, check_key
+from minicloud.inputs.nested import flat_settings
 from minicloud.inputs.text import BadInput, TextFile, decode
 from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 
@@ -336,43 +337,8 @@ def _each(items: Iterable[tuple[int, Any]], read: Callable[[Any], ImportedKey]) 
 def _settings(document: dict[str, Any]) -> _Entries:
     """Yield a key for each value. The names of nested objects are joined by slashes."""
     _check_size(document)
-    seen: set[str] = set()
-    for key, value in _flatten(document, ""):
-        if key in seen:
-            raise BadInput(f"two settings have the key {json_text.describe(key)}")
-        # A longer key is never stored. If --only skips it, remembering it would only fill the memory.
-        if len(key) <= entries.MAX_KEY_BYTES:
-            seen.add(key)
-        try:
-            data = _stored_value(value)
-        except BadInput as error:
-            raise BadInput(f"{json_text.describe(key)}: {error.reason}") from None
+    for key, data in flat_settings(document, MAX_VALUE_BYTES_LIMIT):
         yield 0, ImportedKey(key, data)
-
-
-def _stored_value(value: Any) -> bytes:
-    """Return the bytes for a setting: text as it is, nothing for null, and JSON for a list. Raises BadInput."""
-    if value is None:
-        return b""
-    if isinstance(value, bytes):
-        return value
-    text = json_text.as_text(value)
-    if text is not None:
-        return entries.to_bytes(text)
-    data = bytearray()
-    for piece in json_text.dump_in_pieces(value):
-        data += entries.to_bytes(piece)
-        if len(data) > MAX_VALUE_BYTES_LIMIT:
-            raise BadInput(f"a value has at most {MAX_VALUE_BYTES_LIMIT} bytes, and this list has more")
-    return bytes(data)
-
-
-def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:
-    for name, value in document.items():
-        if isinstance(value, dict) and value:
-            yield from _flatten(value, f"{path}{name}/")
-        else:
-            yield path + name, value
 
 
 def _check_size(document: dict[str, Any]) -> None:

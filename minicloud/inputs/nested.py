@@ -1,0 +1,53 @@
+"""Turns nested settings into keys and values: ``{"db": {"port": 5432}}`` becomes the key ``db/port`` with the value ``5432``.
+
+The files of ``cloudctl`` and the mappings of the Python clients follow the same rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from minicloud.inputs import entries, json_text
+from minicloud.inputs.text import BadInput
+
+
+def flat_settings(document: dict[str, Any], max_value_bytes: int) -> Iterator[tuple[str, bytes]]:
+    """Yield a key for each value. The names of nested objects are joined by slashes. Raises BadInput."""
+    seen: set[str] = set()
+    for key, value in _flatten(document, ""):
+        if key in seen:
+            raise BadInput(f"two settings have the key {json_text.describe(key)}")
+        # A longer key is never stored. If --only skips it, remembering it would only fill the memory.
+        if len(key) <= entries.MAX_KEY_BYTES:
+            seen.add(key)
+        try:
+            data = _stored_value(value, max_value_bytes)
+        except BadInput as error:
+            raise BadInput(f"{json_text.describe(key)}: {error.reason}") from None
+        yield key, data
+
+
+def _flatten(document: dict[str, Any], path: str) -> Iterator[tuple[str, Any]]:
+    for name, value in document.items():
+        if isinstance(value, dict) and value:
+            yield from _flatten(value, f"{path}{name}/")
+        else:
+            yield path + name, value
+
+
+def _stored_value(value: Any, max_value_bytes: int) -> bytes:
+    """Return the bytes for a setting: text as it is, nothing for null, and JSON for a list. Raises BadInput."""
+    if value is None:
+        return b""
+    if isinstance(value, bytes):
+        return value
+    text = json_text.as_text(value)
+    if text is not None:
+        return entries.to_bytes(text)
+    data = bytearray()
+    for piece in json_text.dump_in_pieces(value):
+        data += entries.to_bytes(piece)
+        if len(data) > max_value_bytes:
+            raise BadInput(f"a value has at most {max_value_bytes} bytes, and this list has more")
+    return bytes(data)
