@@ -43,6 +43,8 @@ ELSEWHERE = {
     "production": "tests/shipped/guides/test_production.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
+    "web-service": "tests/shipped/guides/test_python_programs.py",
+    "gunicorn": "tests/shipped/guides/test_python_programs.py",
     "private-ca": "tests/shipped/guides/test_python_programs.py",
     "fixture": "tests/cluster/test_pytest_plugin.py",
     "cron-job": "tests/shipped/guides/test_python_programs.py",

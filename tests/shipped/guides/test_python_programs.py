@@ -1,12 +1,17 @@
 """The programs of the client's guide that run until they are stopped, each as several processes, with real nodes."""
 
 import os
+import shlex
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TextIO
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
@@ -16,6 +21,7 @@ from tests.support.certificates import Authority
 from tests.support.cloudctl_cluster import Cluster
 from tests.support.cluster import TIMEOUT_S, cluster_in, nodes_in, wait_for
 from tests.support.document import examples
+from tests.support.ports import free_ports
 from tests.support.processes import environment
 
 PROGRAMS = {
@@ -69,6 +75,55 @@ def test_ten_processes_follow_a_feature_flag_although_the_leader_dies(cluster: C
         cluster.kill(cluster.leader())
         kv["flags/dark-mode"] = b"dim"
         assert lines(printed, 10) == ["dark mode: dim"] * 10
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")
+def test_each_worker_of_the_web_service_follows_its_settings(cluster: Cluster, kv: Client, tmp_path: Path) -> None:
+    def all_workers_say(greeting: str) -> set[str]:
+        """Wait until the latest answers of four workers have the greeting, and return these workers."""
+        latest: dict[str, str] = {}
+
+        def ask() -> bool:
+            with suppress(OSError), build_opener(ProxyHandler({})).open(url, timeout=TIMEOUT_S) as response:
+                said, _, worker = response.read().decode().strip().partition(" from worker ")
+                latest[worker] = said
+            return list(latest.values()) == [greeting] * 4
+
+        with ThreadPoolExecutor(8) as threads:  # A single visitor might always get the same worker.
+            wait_for(lambda: any([*threads.map(lambda _: ask(), range(16))]), f"four workers say {greeting}")
+        return set(latest)
+
+    (port,) = free_ports(1)
+    url = f"http://127.0.0.1:{port}/"
+    (tmp_path / "service.py").write_text(cluster.with_ports(PROGRAMS["web-service"]))
+    (command,) = (found.block.text for found in examples("docs/python.md") if found.block.mark == "gunicorn")
+    arguments = [sys.executable, "-m", *shlex.split(command.replace(":8000", f":{port}"))]
+    own_home = environment(HOME=str(tmp_path), XDG_RUNTIME_DIR=str(tmp_path))
+    with subprocess.Popen(arguments, cwd=tmp_path, env=own_home, stderr=subprocess.PIPE, text=True) as server:
+        try:
+            first_workers = all_workers_say("Hello")
+            cluster.kill(cluster.leader())
+            kv.apply("web/", {"page": {"greeting": "Welcome"}})
+            assert all_workers_say("Welcome") == first_workers
+            # Workers that are forked later follow, too.
+            server.send_signal(signal.SIGHUP)
+            for worker in first_workers:
+                wait_for(partial(has_ended, int(worker)), "an old worker ends")
+            kv["web/page/greeting"] = "Goodbye"
+            assert all_workers_say("Goodbye").isdisjoint(first_workers)
+        finally:
+            server.terminate()
+            _, log = server.communicate(timeout=TIMEOUT_S)
+    assert "Traceback" not in log
+
+
+def has_ended(process_id: int) -> bool:
+    try:
+        os.kill(process_id, 0)
+    except ProcessLookupError:
+        return True
+    return False
 
 
 @pytest.mark.thorough
