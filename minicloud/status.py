@@ -63,6 +63,8 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """Time until the first of them is due for renewal; negative if it is. None without TLS."""
     refused_files: list[str] = []
     """The settings whose files have changed, but cannot be used. The node keeps what it loaded before."""
+    set_aside_folders: list[str] = []
+    """The folders in ``data_dir`` into which this node has moved damaged files before it rebuilt itself."""
     store_bytes: int = 0
     """Size of this node's store, including the overhead of each key."""
     max_store_bytes: int | None = None

@@ -24,6 +24,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from minicloud.status import RaftStatusDocument
+from minicloud.storage.files import is_set_aside
 from minicloud.web.settings import MAX_FORWARDS
 
 resource: ModuleType | None
@@ -227,12 +228,16 @@ class ResourceMeter:
         self._data_dir = data_dir
         self._now = now
         self._measured_s: float | None = None
+        self._set_aside: list[str] = []
 
     def describe(self, status: RaftStatusDocument) -> None:
         """Fill in a recent measurement. What cannot be measured, for example for lack of file descriptors, is None."""
         if self._measured_s is None or self._now() >= self._measured_s + FRESH_S:
             self._measured_s = self._now()
             self._last = self._measure()
+            with suppress(OSError):
+                self._set_aside = sorted(filter(is_set_aside, os.listdir(self._data_dir)))
+        status.set_aside_folders = self._set_aside
         status.memory_bytes, status.data_dir_bytes, status.disk_free_bytes, status.disk_total_bytes = self._last
 
     def _measure(self) -> tuple[int | None, int | None, int | None, int | None]:

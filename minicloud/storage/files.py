@@ -119,6 +119,11 @@ class Files(Protocol):
         """
 
 
+def is_set_aside(name: str) -> bool:
+    """Return whether a name in the data folder is that of a folder for damaged data."""
+    return _ASIDE.fullmatch(name) is not None
+
+
 def plan_aside(names: Iterable[str]) -> tuple[str, list[str]]:
     """Return the name of the next folder for damaged data, and the names of the old ones to remove."""
     numbers = sorted(int(match[1]) for name in names if (match := _ASIDE.fullmatch(name)) is not None)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from minicloud.http.problems import Code
 from minicloud.kv.history.versions import Attribution
 from minicloud.limits import MAX_NOTE_CHARACTERS
-from minicloud.web.options import percent_decode
+from minicloud.web.options import OptionKind, matching, percent_decode
 from minicloud.web.routing import Header
 
 if TYPE_CHECKING:
@@ -26,6 +27,15 @@ NOTE = Header(
 # No token has a name with parentheses.
 _ADMINISTRATOR = Attribution("(admin)")
 _ANONYMOUS = Attribution("(anonymous)")
+
+_AUTHOR_PATTERN = r"[A-Za-z0-9._-]{1,64}|\(admin\)|\(anonymous\)"
+
+AUTHOR = OptionKind(
+    "the name of a token, (admin) or (anonymous)",
+    lambda text: text if re.fullmatch(_AUTHOR_PATTERN, text) else None,
+    matching(_AUTHOR_PATTERN, examples=["deploy"]),
+)
+"""The kind of a parameter that names an author."""
 
 
 def attribution_of(site: Site, request: KvRequest[Any]) -> Attribution:

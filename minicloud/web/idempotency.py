@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from functools import cached_property
 from hashlib import blake2b
 
 import msgspec
 
 from minicloud.http.problems import Code
 from minicloud.kv.commands import IdempotentRequest, RenewLease, RetryableCommand
+from minicloud.kv.outcomes import KeyReused, Outcome
+from minicloud.kv.store import Store
+from minicloud.web.problems import rejected
 from minicloud.web.request import KvRequest
 from minicloud.web.routing import Header
 
@@ -37,6 +41,79 @@ def only_once(
     idempotency_key = request.headers.get(b"idempotency-key")
     if idempotency_key is None or isinstance(command, RenewLease):
         return command
+    fingerprint = _new_fingerprint()
+    fingerprint.update(_encode_command(command))
+    return IdempotentRequest(_request_id(request, idempotency_key, number), fingerprint.digest(), command)
+
+
+def was_applied(store: Store, command: RetryableCommand | RenewLease | IdempotentRequest) -> bool:
+    """Return whether a result of :func:`only_once` is a retry, of which the store will only repeat the outcome."""
+    return isinstance(command, IdempotentRequest) and store.outcomes.get(command.id) is not None
+
+
+class NumberedCommands:
+    """Like :func:`only_once`, for a request whose commands differ between its attempts.
+
+    A retry is then recognised by its body, and by ``described``: the rest of what the client asks for.
+    """
+
+    def __init__(self, request: KvRequest, described: bytes) -> None:
+        self._request = request
+        self._described = described
+        self._key = request.headers.get(b"idempotency-key")
+
+    @property
+    def has_key(self) -> bool:
+        """Whether the request has an ``Idempotency-Key``. Otherwise, nothing is remembered."""
+        return self._key is not None
+
+    @cached_property
+    def _fingerprint(self) -> bytes:
+        fingerprint = _new_fingerprint()
+        fingerprint.update(self._described)
+        fingerprint.update(self._request.body)
+        return fingerprint.digest()
+
+    def wrap(self, command: RetryableCommand, number: int) -> RetryableCommand | IdempotentRequest:
+        """Return the command to propose. The store applies only the first command that it gets with this number.
+
+        The number 0 stands for the whole request, so each attempt gets the outcome of the first. Any other number stands for this very
+        command: if another attempt has used the number for a different one, the outcome is KeyReused.
+        """
+        if self._key is None:
+            return command
+        fingerprint = self._fingerprint
+        if number:
+            of_command = _new_fingerprint()
+            of_command.update(_encode_command(command))
+            fingerprint += of_command.digest()
+        return IdempotentRequest(_request_id(self._request, self._key, number), fingerprint, command)
+
+    def earlier_outcome(self, store: Store, number: int) -> Outcome | None:
+        """Return the outcome of the command with this number; None if there was none. Raises Problem (422)."""
+        if self._key is None:
+            return None
+        request_id = _request_id(self._request, self._key, number)
+        earlier = store.outcomes.get(request_id)
+        if earlier is None:
+            return None
+        if earlier.id != request_id or not earlier.fingerprint.startswith(self._fingerprint):
+            raise rejected(KeyReused(earlier.revision))
+        return earlier.outcome
+
+
+def key_of_part(request: KvRequest, number: int) -> bytes | None:
+    """Return the ``Idempotency-Key`` for a part of a request that may be forwarded as a request of its own."""
+    idempotency_key = request.headers.get(b"idempotency-key")
+    if idempotency_key is None or not number:
+        return idempotency_key
+    digest = _new_fingerprint()
+    digest.update(idempotency_key)
+    return b"minicloud-part:%b:%d" % (digest.hexdigest().encode("ascii"), number)
+
+
+def _request_id(request: KvRequest, idempotency_key: bytes, number: int) -> str:
+    """Return the name under which the store remembers an outcome. Raises Problem (400)."""
     text = idempotency_key.decode("latin-1")
     if not (0 < len(text) <= _MAX_KEY_BYTES and text.isascii() and text.isprintable()):
         raise Code.BAD_REQUEST("Idempotency-Key: expected 1 to 128 printable ASCII characters.")
@@ -44,6 +121,4 @@ def only_once(
     suffix = f"\n{number}" if number else ""
     # Each token has its own idempotency keys, or it could fetch another's outcome. A client's key cannot contain a tab.
     owner = "" if request.token is None else f"{request.token.owner_id}\t"
-    fingerprint = _new_fingerprint()
-    fingerprint.update(_encode_command(command))
-    return IdempotentRequest(owner + text + suffix, fingerprint.digest(), command)
+    return owner + text + suffix

@@ -90,6 +90,21 @@ MAX_CLOCK_SKEW_S = 5.0
 MAX_SHOWN_GROUPS = 20
 """How many groups ``GET /history-rules`` lists."""
 
+MAX_GAPS = 100
+"""How many keys with lost versions the first page of a history names."""
+
+MAX_NAMED_KEYS = 1000
+"""How many keys a response names that an undo cannot take back. They take a megabyte at most."""
+
+KEYS_IN_DETAIL = 3
+"""How many of them the sentence of an error names."""
+
+MAX_PLANS = 5
+"""How often a partial undo plans, if keys keep changing between its plan and its write."""
+
+SET_ASIDE_TIMEOUT_S = 1.0
+"""How long ``POST /forget`` waits for a member to name the folders that it has set aside. A healthy member responds at once."""
+
 MAX_LARGE_APPLIES = 3
 """Limit on concurrent applies that take more than FREE_SEARCH_STEPS. The largest needs about 50 MB."""
 

@@ -20,7 +20,8 @@ CHANGE_PROBLEMS = (*CLUSTER_PROBLEMS, *_WRITE_PROBLEMS, Code.OUTCOME_UNKNOWN)
 """The errors of any write or membership change."""
 
 
-_OBSTACLES = {"changed": "has changed since", "expires": "has a TTL or a lease", "held": "is a lock or is held"}
+OBSTACLES = {"changed": "has changed since", "expires": "has a TTL or a lease", "held": "is a lock or is held"}
+"""Why a key cannot be rewritten, by the reason in a Conflict."""
 
 
 def token_gone(token: Token) -> Problem:
@@ -59,7 +60,7 @@ def rejected(outcome: outcomes.Outcome | outcomes.ResultsTooLarge) -> Problem:
             return Code.TOO_MANY(f"The limit of {limit} {outcome.what} is reached; nothing was changed.", limit=limit)
         case outcomes.Conflict(key=key):
             what = f"The key {key!r}" if key else "One of the keys"
-            detail = f"{what} {_OBSTACLES[outcome.reason]}; nothing was changed."
+            detail = f"{what} {OBSTACLES[outcome.reason]}; nothing was changed."
             return Code.CONFLICT(detail, key=key or None, current_revision=outcome.current_revision)
         case outcomes.RestoreLost():
             detail = "A newer restore replaced this one, or no data arrived for too long; nothing was changed."

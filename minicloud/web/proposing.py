@@ -14,7 +14,7 @@ from minicloud.http.messages import UNCANCELLABLE, Response, Result
 from minicloud.http.problems import Code
 from minicloud.kv.commands import Fence, RenewLease, RetryableCommand
 from minicloud.kv.outcomes import Outcome
-from minicloud.node.errors import NodeError
+from minicloud.node.errors import NodeError, NotLeader
 from minicloud.web.attributions import attribution_of
 from minicloud.web.idempotency import only_once
 from minicloud.web.options import (
@@ -25,6 +25,7 @@ from minicloud.web.options import (
     matching,
     option,
 )
+from minicloud.web.reading import confirmed
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import authorize
 from minicloud.web.site import Site
@@ -77,6 +78,15 @@ def on_leader(
         return done.addErrback(site.forwarder.try_leader, request)
 
     return respond
+
+
+async def catch_up_as_leader(site: Site, timeout_s: float) -> None:
+    """For a write that reads the store first: return when the store is current. Raises NotLeader if another node leads."""
+    if (leader := site.forwarder.other_leader()) is not None:
+        raise NotLeader(leader)
+    # If this process was just paused, the request may be old and could take back newer writes.
+    site.node.check_age()
+    await confirmed(site.node, timeout_s)
 
 
 def propose(site: Site, request: KvRequest[LeaderOptions], command: _Command, respond: _Respond[_Command]) -> Result:

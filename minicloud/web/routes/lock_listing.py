@@ -10,7 +10,7 @@ import msgspec
 from attrs import frozen
 
 from minicloud.durations import format_ttl
-from minicloud.http.messages import NO_STORE, Response, Result, json_response
+from minicloud.http.messages import Result, json_line
 from minicloud.kv.owners import Owners
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import extras_of, fence_of
@@ -19,7 +19,7 @@ from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
 from minicloud.web.options import PART_OF_KEY, ReadOptions, integer, option
-from minicloud.web.reading import read
+from minicloud.web.reading import lazy_json, read
 from minicloud.web.request import KvRequest
 from minicloud.web.rights import check_read
 from minicloud.web.routing import Access, route
@@ -79,30 +79,36 @@ def _reads_prefix(token: Token, request: KvRequest[ListLocksOptions]) -> None:
 @route("GET", "/locks", Access.READER, options=ListLocksOptions, returns=LocksDocument, rights=_reads_prefix)
 def list_locks(site: Site, request: KvRequest[ListLocksOptions]) -> Result:
     """List the locks that were taken through /locks or with a session, and their waiters."""
-    return read(site.node, request, request.options, partial(_page, site.node, request.options))
+    build = partial(_page, site.node, request.options)
+    return read(site.node, request, request.options, partial(lazy_json, build))
 
 
-def _page(node: Node, options: ListLocksOptions, header_lines: bytes) -> Response:
-    queues, wanted = node.store.queues, options.limit + 1
+def _page(node: Node, options: ListLocksOptions) -> bytes:
+    queues = node.store.queues
+    wanted = options.limit + 1
     held = [key for key, _ in islice(queues.held.items(KeyRange(options.prefix, after=options.cursor)), wanted)]
     awaited = [key for key in queues.locks if key.startswith(options.prefix) and key > options.cursor]
-    keys, owners = nsmallest(wanted, {*held, *awaited}), Owners(node.store)
+    keys = nsmallest(wanted, {*held, *awaited})
+    owners = Owners(node.store)
     shown = [_document(node, owners, key) for key in keys[: options.limit]]
     document = LocksDocument(shown, node.store.revision, shown[-1].key if len(keys) == wanted else None)
-    return json_response(document, header_lines=NO_STORE + header_lines)
+    return json_line(document)
 
 
 def _document(node: Node, owners: Owners, key: str) -> ListedLockDocument:
     store = node.store
-    waiters, record = store.queues.waiters(key), store.get(key)
+    waiters = store.queues.waiters(key)
+    record = store.get(key)
     first = [WaiterDocument(owners.name_of(each.owner)) for each in islice(waiters, MAX_SHOWN_WAITERS)]
     shown = ListedLockDocument(key, len(waiters), first)
     if record is not None:
         shown.holder = record.value[:MAX_HOLDER_BYTES].decode("utf-8", "replace")
         shown.fence = None if (number := fence_of(record)) is None else f"{key}:{number}"
-        left_s, lease = node.expires_in(key, record), store.leases.get(extras_of(record).lease)
+        left_s = node.expires_in(key, record)
+        lease = store.leases.get(extras_of(record).lease)
         if lease is not None:
             left_s = node.ends_in(lease) if left_s is None else left_s
-            shown.lease, shown.owner = lease.id, owners.name_of(lease.owner)
+            shown.lease = lease.id
+            shown.owner = owners.name_of(lease.owner)
         shown.expires_in = None if left_s is None else format_ttl(left_s)
     return shown

@@ -49,3 +49,9 @@ def test_memory_grows_with_what_the_process_holds(tmp_path: Path) -> None:
 def test_a_folder_that_is_gone_has_unknown_sizes(tmp_path: Path) -> None:
     found = read(ResourceMeter(tmp_path / "gone", float))
     assert (found.data_dir_bytes, found.disk_free_bytes, found.disk_total_bytes) == (None, None, None)
+
+
+def test_the_folders_that_a_rebuild_has_set_aside_are_named(tmp_path: Path) -> None:
+    for name in ("damaged-2", "log", "damaged-1", "damaged-notes"):
+        (tmp_path / name).mkdir()
+    assert read(ResourceMeter(tmp_path, float)).set_aside_folders == ["damaged-1", "damaged-2"]

@@ -82,6 +82,7 @@ def test_raft_status_of_the_leader(world):
         "certificate_expires_in_seconds",
         "certificate_renew_in_seconds",
         "refused_files",
+        "set_aside_folders",
         "store_bytes",
         "max_store_bytes",
         "keeps_history",

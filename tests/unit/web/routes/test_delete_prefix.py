@@ -16,7 +16,7 @@ def world(make_world):
 def test_all_keys_with_the_prefix_are_deleted(world, node):
     world.fill(["a", "a/1", "a/2", "b"])
     response = world.ask("DELETE", "/kv?prefix=a/", node=node)
-    assert (response.code, response.json) == (200, {"deleted": 2, "revision": world.revision()})
+    assert response.json == {"deleted": 2, "revision": world.revision(), "revisions": [world.revision()]}
     assert [world.value(key) for key in ("a", "a/1", "a/2", "b")] == [b"v", None, None, b"v"]
     assert world.ask("DELETE", "/kv?prefix=a/", node=node).json["deleted"] == 0
 

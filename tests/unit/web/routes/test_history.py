@@ -37,6 +37,7 @@ def test_the_history_of_a_key_says_who_changed_it_when_and_why(node):
     third = world.ask("DELETE", "/kv/db", app).json["revision"]
     gone, binary, text = world.ask("GET", "/history/db", app, node=node).json["versions"]
     assert text.pop("time") < binary.pop("time") <= gone.pop("time") <= time_text(int(world.node().wall_s() * 1000))
+    assert [version.pop("keys_in_revision") for version in (gone, binary, text)] == [1, 1, 1]
     assert gone == {"key": "db", "revision": third, "by": "app", "note": None, "kind": "delete", "value": None}
     assert binary.pop("value_base64") == "/w=="
     assert binary == {"key": "db", "revision": second, "by": "app", "note": "größer <b>", "kind": "put"}

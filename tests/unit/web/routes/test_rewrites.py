@@ -8,13 +8,16 @@ from minicloud.kv.commands import Delete, Edit, Put, Rewrite
 from minicloud.kv.history import plans
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
+from minicloud.node.errors import NotLeader
+from minicloud.web.options import parse_options
+from minicloud.web.routes.undo import UndoOptions
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
 
 
 @pytest.fixture
 def world():
-    """A cluster of its own, because a reused one would have a past."""
+    """A cluster of its own, because a reused one would have a history."""
     return RealWorld(new_cluster())
 
 
@@ -122,11 +125,11 @@ def test_keys_that_expire_are_never_touched(world, accident):
     assert world.value("app/changed") == world.value("app/session") == b"brief"
 
 
-def test_nothing_is_undone_if_the_past_of_one_key_is_missing(world, accident):
+def test_nothing_is_undone_if_the_history_of_one_key_is_missing(world, accident):
     world.ask("POST", "/forget?key=app/changed")
     before, response = state(world), undo(world, f"prefix=app/&at={accident}")
     assert (response.problem, response.json["key"]) == ("not_kept", "app/changed")
-    assert undo(world, "key=app/changed").problem == undo(world, "revision=999").problem == "not_kept"
+    assert undo(world, "key=app/changed").problem == undo(world, "revision=1").problem == "not_kept"
     assert state(world) == before
 
 
@@ -165,20 +168,53 @@ def test_a_retry_of_a_request_that_had_nothing_to_change_leaves_newer_writes(wor
 
 
 @pytest.mark.thorough
-def test_a_retry_of_a_stopped_undo_goes_on_to_the_same_moment(world, monkeypatch):
+@pytest.mark.parametrize("form", ["prefix=app/&at=1s", "by=(anonymous)&since=1s", "revision={}", "revision={}&partial"])
+def test_a_retry_of_a_stopped_undo_goes_on_to_the_same_moment_and_counts_all(world, monkeypatch, form):
     monkeypatch.setattr(plans, "MAX_EDITS", 1)
-    world.fill(["app/a", "app/b"])
+    monkeypatch.setattr(plans, "LARGE_PLAN_EDITS", 1)
+    world.fill(["app/a", "app/b", "app/c"])
     world.pass_time(2.0)
-    world.ask("DELETE", "/kv?prefix=app/")
+    query = form.format(world.ask("DELETE", "/kv?prefix=app/").json["revision"])
     once, steps = {"Idempotency-Key": "once"}, plans.EditPlan.steps
+
+    def only_the_first(plan):
+        yield next(steps(plan))
+        raise NotLeader(None)
+
     with monkeypatch.context() as patch:
-        patch.setattr(plans.EditPlan, "steps", lambda plan: [next(steps(plan))])
-        undo(world, "prefix=app/&at=1s", once)
-    assert state(world) == {"app/a": b"v"}
+        patch.setattr(plans.EditPlan, "steps", only_the_first)
+        stopped = undo(world, query, once)
+    assert (stopped.code, stopped.json["written"], state(world)) == (503, 1, {"app/a": b"v"})
     world.pass_time(2.0)
     assert undo(world, "prefix=app/&at=2s", once).problem == "idempotency_key_reused"
-    assert counts(undo(world, "prefix=app/&at=1s", once)) == (1, 0)
-    assert state(world) == {"app/a": b"v", "app/b": b"v"}
+    done = undo(world, query, once)
+    assert (counts(done), done.json.get("left_out", [])) == ((3, 0), [])
+    assert done.json["revisions"] == [world.node().store.get(f"app/{name}").revision for name in "abc"]
+    assert undo(world, query, once).json == done.json
+
+
+@pytest.mark.thorough
+def test_two_attempts_at_once_write_each_key_once(world, monkeypatch):
+    monkeypatch.setattr(plans, "MAX_EDITS", 2)
+    monkeypatch.setattr(plans, "LARGE_PLAN_EDITS", 2)
+    keys = [f"app/{number}" for number in range(7)]
+    world.fill(keys)
+    at = world.revision()
+    world.ask("DELETE", "/kv?prefix=app/")
+    attempts = [world.connect(), world.connect()]
+    for attempt in attempts:
+        attempt.request("POST", f"/undo?prefix=app/&at={at}", {"Idempotency-Key": "once"})
+        world.pass_time(0.005)
+    first, second = (attempt.response() for attempt in attempts)
+    assert (counts(first), first.json) == ((7, 0), second.json)
+    assert state(world) == dict.fromkeys(keys, b"v")
+
+
+def test_a_retry_is_recognised_by_a_leader_of_the_release_before():
+    """That leader computes the fingerprint from this tuple, too."""
+    options = parse_options(UndoOptions, b"prefix=app/&at=10m&if_plan=9-4-ab&timeout=3s")
+    assert options.wish() == (0.0, False, False, None, False, (9, 4, "ab"), "", None, "app/", (None, 600000, 0))
+    assert parse_options(UndoOptions, b"prefix=app/&at=10m&if_plan=9-4-ab&partial").wish() != options.wish()
 
 
 def test_an_undo_and_an_apply_honour_a_fence(world, accident):

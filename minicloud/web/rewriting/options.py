@@ -1,0 +1,82 @@
+"""The parameters of a rewrite."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, ClassVar
+
+from attrs import Attribute, astuple, evolve, frozen
+
+from minicloud.http.messages import Response
+from minicloud.http.problems import Code
+from minicloud.kv.tokens import Token
+from minicloud.web.moments import HISTORY_PROBLEMS
+from minicloud.web.options import FLAG, OptionKind, matching, option
+from minicloud.web.proposing import WriteOptions, begin_write
+from minicloud.web.request import KvRequest
+from minicloud.web.rights import check_read, check_write
+from minicloud.web.site import Site
+
+
+@frozen
+class ShownPlan:
+    """The ``plan`` that a dry run returns, such as ``57-41-9f3a``. The node keeps nothing else of a dry run."""
+
+    revision: int
+    """The store's revision at the dry run."""
+    at: int
+    """The revision to which an undo goes back. An age such as ``10m`` would mean a later one by the time of the write."""
+    digest: str
+    """See ``EditPlan.digest``."""
+
+    def __str__(self) -> str:
+        return f"{self.revision}-{self.at}-{self.digest}"
+
+
+_SHOWN_PLAN = re.compile(r"([0-9]{1,18})-([0-9]{1,18})-([0-9a-f]{0,64})")
+
+
+def _shown_plan(text: str) -> ShownPlan | None:
+    found = _SHOWN_PLAN.fullmatch(text)
+    return None if found is None else ShownPlan(int(found[1]), int(found[2]), found[3])
+
+
+_PLAN = OptionKind("the plan of a dry run", _shown_plan, matching(_SHOWN_PLAN.pattern))
+
+
+@frozen
+class RewriteOptions(WriteOptions):
+    """The options that an undo and an apply share."""
+
+    problems: ClassVar = (*WriteOptions.problems, *HISTORY_PROBLEMS, Code.CONFLICT, Code.TOO_MANY, Code.READ_TIMEOUT)
+
+    later_options: ClassVar[tuple[str, ...]] = ()
+    """The options that nodes of format 6 do not have."""
+
+    dry_run: bool = option(FLAG, "Change nothing. Return the changes, and their `plan`.", False)
+    if_plan: ShownPlan | None = option(_PLAN, "Only if the changes are still those of this `plan`.", None)
+
+    def check_right(self, token: Token, name: str, is_prefix: bool) -> None:
+        """Check the right to a key, or to all keys with a prefix. A dry run only reads them."""
+        if self.dry_run:
+            check_read(token, name, is_prefix)
+        else:
+            check_write(token, name, is_prefix)
+        if self.fence is not None:
+            check_read(token, self.fence.key)
+
+    def wish(self) -> tuple[object, ...]:
+        """Return what the client asks for, without how the request travels. It is the same for each retry.
+
+        A retry may reach a leader of another release. So one of the ``later_options`` counts only if it is given.
+        """
+
+        def counts(field: Attribute[Any], value: object) -> bool:
+            return field.name not in self.later_options or value != field.default
+
+        return astuple(evolve(self, timeout_s=0.0, forward=False, redirect=False), filter=counts)
+
+
+def begin_rewrite(site: Site, request: KvRequest[RewriteOptions]) -> Response | None:
+    """Like ``begin_write``, but every node serves a dry run itself."""
+    return None if request.options.dry_run else begin_write(site, request)

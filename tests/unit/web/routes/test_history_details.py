@@ -1,0 +1,91 @@
+"""What ``/history`` says beyond the versions, and what ``/forget`` reports."""
+
+import pytest
+
+from tests.support.world import RealWorld, new_cluster
+from tests.unit.web.credentials import BEARER, TOKEN, new_token
+
+pytestmark = pytest.mark.thorough
+
+
+@pytest.fixture
+def world():
+    return RealWorld(new_cluster())
+
+
+def test_the_history_is_filtered_by_author_and_by_revision(node):
+    world = RealWorld(new_cluster(), auth_token=TOKEN)
+    script = new_token(world, "script")
+    revisions = [world.put("k", b"%d" % number, headers=who) for number, who in enumerate([script, BEARER, script])]
+
+    def listed(query):
+        return [each["revision"] for each in world.ask("GET", f"/history{query}", BEARER, node=node).json["versions"]]
+
+    assert listed("?by=script") == listed("/k?by=script") == [revisions[2], revisions[0]]
+    assert listed("?by=(admin)") == [revisions[1]]
+    assert listed(f"?before={revisions[2]}") == [revisions[1], revisions[0]]
+    assert listed(f"?before={revisions[1]}&revision={revisions[1]}") == listed("?before=0") == []
+    assert world.ask("GET", "/history?by=", BEARER).problem == "bad_parameter"
+
+
+def test_each_version_can_have_the_value_that_it_replaced(world):
+    world.put("k", b"\xff")
+    world.put("k", b"two")
+    world.ask("DELETE", "/kv/k")
+    deleted, changed, created = world.ask("GET", "/history/k?previous").json["versions"]
+    assert (deleted["previous_kind"], deleted["previous_value"]) == ("put", "two")
+    assert (changed["previous_value_base64"], created["previous_kind"]) == ("/w==", "absent")
+    short = world.ask("GET", "/history/k?previous&keys_only").json["versions"][0]
+    assert (short["previous_size_bytes"], "previous_value" in short) == (3, False)
+    world.ask("PUT", "/history-rules?prefix=&versions=1")
+    assert world.ask("GET", "/history/k?previous").json["versions"][-1]["previous_kind"] == "unknown"
+
+
+def test_the_first_page_says_which_keys_have_lost_versions(world):
+    world.ask("PUT", "/history-rules?prefix=&versions=1")
+    world.put("whole")
+    revisions = [world.put("cut", value) for value in (b"1", b"2", b"3")]
+    first = world.ask("GET", "/history?limit=1").json
+    assert [(gap["key"], gap["kind"], gap["revision"]) for gap in first["gaps"]] == [("cut", "older", revisions[1])]
+    assert (first["gap_count"], first["keeps_history"]) == (1, True)
+    assert "gaps" not in world.ask("GET", f"/history?cursor={first['next_cursor']}").json
+    assert world.ask("GET", f"/history?since={revisions[1]}").json["gaps"] == []
+
+
+def test_a_cluster_without_a_rule_says_that_it_keeps_no_history(world):
+    world.ask("DELETE", "/history-rules?prefix=")
+    first = world.put("k", b"1")
+    world.put("k", b"2")
+    assert world.ask("GET", "/history/k").json["keeps_history"] is False
+    assert world.ask("GET", f"/kv/k?at={first}").json["keeps_history"] is False
+
+
+@pytest.mark.parametrize("query", ["since=1769860800", "revision=1769860800", "since=2999-01-01T00:00:00Z"])
+def test_a_moment_in_the_future_is_an_error_unless_the_node_may_lag(world, query):
+    assert world.ask("GET", f"/history?{query}").problem == "bad_parameter"
+    assert world.ask("GET", f"/history?{query}&stale").json["versions"] == []
+
+
+def test_forget_says_what_it_has_removed_and_what_stays(world, node):
+    world.put("secrets/db", b"hunter2", headers={"Minicloud-Note": "oops"})
+    world.put("secrets/db", b"safe")
+
+    def forget(query, headers=()):
+        found = world.ask("POST", f"/forget?forward&{query}", headers, node=node).json
+        return [found[name] for name in ("removed_versions", "removed_notes", "current_keys", "keys_below")]
+
+    assert forget("key=secrets/") == [0, 0, 0, 1]
+    assert forget("prefix=secrets/", {"Idempotency-Key": "once"}) == [1, 1, 1, 0]
+    assert forget("prefix=secrets/", {"Idempotency-Key": "once"}) == [None, None, 1, 0]
+    assert forget("key=secrets/db") == [0, 0, 1, 0]
+
+
+def test_forget_names_the_folders_that_it_does_not_reach(world, monkeypatch):
+    site = world.servers[world.id_of("follower")].application
+    status = site.raft_status()
+    status.set_aside_folders = ["damaged-1"]
+    monkeypatch.setattr(site, "raft_status", lambda: status)
+    del world.network.servers[world.member("other").http_addr]
+    found = world.ask("POST", "/forget?key=k").json
+    assert found["set_aside"] == [{"node_id": world.id_of("follower"), "path": "damaged-1"}]
+    assert found["unreached"] == [world.id_of("other")]
