@@ -1,0 +1,429 @@
+"""For every route of both APIs: its largest legal request, and one just beyond the limit.
+
+No request may stall a node. ``python -m tests.bench routes`` sends each one, alone and a hundred at once, and measures the nodes.
+``tests/unit/web/test_route_table.py`` fails if a route is missing here. A route with several costly forms has a row for each.
+
+The rows run in order on one cluster. Its store has the keys under ``big/``, and whatever a row's ``prepare`` adds.
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from attrs import evolve, frozen
+
+from minicloud.consul.transactions import MAX_STEPS
+from minicloud.http.limits import MAX_BODY_BYTES, MAX_HEAD_BYTES
+from minicloud.kv.commands import MAX_EDITS, MAX_OPERATIONS
+from minicloud.kv.history.versions import MAX_VERSIONS
+from minicloud.kv.keys import MAX_KEY_BYTES
+from minicloud.kv.operations import MAX_RESULT_BYTES
+from minicloud.limits import DEFAULT_MAX_VALUE_BYTES, MAX_APPLY_BYTES, MAX_APPLY_KEYS, MAX_PAGE_ITEMS
+from minicloud.revision_lists import MAX_REVISIONS, format_revisions
+from minicloud.web.limits import MAX_TRANSACTION_BYTES
+from minicloud.wire.limits import MAX_NAME_CHARACTERS, MAX_PREFIXES
+
+if TYPE_CHECKING:
+    from tests.bench.route_stage import Stage
+
+JSON = (("Content-Type", "application/json"),)
+NDJSON = (("Content-Type", "application/x-ndjson"),)
+
+LONGEST_KEY = "k" * MAX_KEY_BYTES
+LARGEST_VALUE = b"\x01" * DEFAULT_MAX_VALUE_BYTES
+"""JSON needs six characters for each of its bytes."""
+
+OTHER_HEAD_BYTES = 300
+"""Room in a request's head for the lines that every request has."""
+
+
+@frozen
+class Ask:
+    """A request, without its method."""
+
+    target: str
+    body: bytes = b""
+    headers: tuple[tuple[str, str], ...] = ()
+    until: bytes = b""
+    """For a stream without an end: read until this text arrives."""
+    statuses: tuple[int, ...] = (200,)
+    """The right responses if it is sent alone."""
+
+    def refused(self, *statuses: int) -> Ask:
+        """Return the same request with other ``statuses``."""
+        return evolve(self, statuses=statuses)
+
+
+MakeAsk = Callable[["Stage"], Ask]
+
+
+@frozen
+class Row:
+    """One costly form of a route."""
+
+    route: str
+    """Its method and its path, as they are declared."""
+    what: str
+    """Says what ``largest`` is."""
+    largest: MakeAsk
+    beyond: MakeAsk
+    prepare: Callable[[Stage], object] = lambda stage: None
+    """Runs before each measurement, and is not measured."""
+
+    @property
+    def method(self) -> str:
+        """The method of both requests."""
+        return self.route.split()[0]
+
+
+# Kinds of rows
+
+
+def with_head_of(ask: Ask, size_bytes: int) -> Ask:
+    """Return a request whose head has about this size."""
+    return evolve(ask, headers=(*ask.headers, ("X-Padding", "x" * (size_bytes - len(ask.target)))))
+
+
+def only_head(
+    route: str, what: str, ask: str | MakeAsk = "", prepare: Callable[[Stage], object] = lambda stage: None
+) -> Row:
+    """Return the row of a route whose only limit is that on the head of all requests."""
+
+    def make(stage: Stage) -> Ask:
+        return Ask(ask or route.split()[1]) if isinstance(ask, str) else ask(stage)
+
+    return Row(
+        route,
+        what,
+        lambda stage: with_head_of(make(stage), MAX_HEAD_BYTES - OTHER_HEAD_BYTES),
+        lambda stage: with_head_of(make(stage), MAX_HEAD_BYTES).refused(431),
+        prepare,
+    )
+
+
+def small_json(route: str, what: str, document: Callable[[Stage], object], *statuses: int) -> Row:
+    """Return the row of a route with a JSON body of at most MAX_BODY_BYTES."""
+
+    def padded(stage: Stage, size_bytes: int) -> Ask:
+        return Ask(route.split()[1], json.dumps(document(stage)).encode().ljust(size_bytes), JSON, statuses=statuses)
+
+    return Row(
+        route,
+        what,
+        lambda stage: padded(stage, MAX_BODY_BYTES),
+        lambda stage: padded(stage, MAX_BODY_BYTES + 1).refused(413),
+    )
+
+
+def page(route: str, what: str, target: str, prepare: Callable[[Stage], object] = lambda stage: None) -> Row:
+    """Return the row of a route with a ``limit``. ``target`` may have ``{at}``, a revision at which the store was full."""
+
+    def ask(stage: Stage, limit: int) -> Ask:
+        return Ask(f"{target.format(at=stage.full_at)}&limit={limit}")
+
+    return Row(
+        route,
+        what,
+        lambda stage: ask(stage, MAX_PAGE_ITEMS),
+        lambda stage: ask(stage, MAX_PAGE_ITEMS + 1).refused(400),
+        prepare,
+    )
+
+
+def with_key(route: str, what: str, target: str, prepare: Callable[[Stage], object] = lambda stage: None) -> Row:
+    """Return the row of a route that names a key, at the place of ``{}`` in ``target``."""
+    return Row(
+        route,
+        what,
+        lambda stage: Ask(target.format(LONGEST_KEY)),
+        lambda stage: Ask(target.format(LONGEST_KEY + "k")).refused(400),
+        prepare,
+    )
+
+
+def with_value(route: str, target: str, prepare: Callable[[Stage], object] = lambda stage: None) -> Row:
+    """Return the row of a route whose body is a value."""
+    return Row(
+        route,
+        "the longest key and value",
+        lambda stage: Ask(target, LARGEST_VALUE),
+        lambda stage: Ask(target, LARGEST_VALUE + b"x").refused(413),
+        prepare,
+    )
+
+
+def of_all_keys(
+    route: str, what: str, ask: Ask, prepare: Callable[[Stage], object] = lambda stage: stage.fill()
+) -> Row:
+    """Return the row of a route for all keys with the prefix ``big/``. Only the length of a prefix has a limit."""
+    too_long = evolve(ask, target=ask.target.replace("big/", LONGEST_KEY + "k"), statuses=(400,))
+    return Row(route, what, lambda stage: ask, lambda stage: too_long, prepare)
+
+
+# Bodies
+
+
+def as_json(target: str, document: object) -> Ask:
+    """Return a request with a JSON body."""
+    return Ask(target, json.dumps(document, separators=(",", ":")).encode(), JSON)
+
+
+def apply_of(stage: Stage, count: int, changed: int, query: str = "") -> Ask:
+    """Return an apply of so many keys, of which the first get new values."""
+    values = {f"{number:07}": "new" if number < changed else stage.VALUE for number in range(count)}
+    return as_json(f"/apply?prefix=big/{query}", {"values": values})
+
+
+def full_of(target: str, beginning: bytes, item: bytes, end: bytes, size_bytes: int) -> Ask:
+    """Return a request whose body has as many short items as fit."""
+    count = (size_bytes - len(beginning) - len(end)) // (len(item) + 1)
+    return Ask(target, beginning + b",".join([item] * count) + end, JSON)
+
+
+def transaction(operations: int) -> Ask:
+    """Return a transaction that fills its body with so many conditions and operations."""
+    value = "v" * (MAX_TRANSACTION_BYTES // MAX_OPERATIONS - 200)
+    keys = [f"txn/{number}" for number in range(operations)]
+    conditions = [{"key": f"absent/{key}", "exists": False} for key in keys]
+    puts = [{"put": {"key": key, "value": value}} for key in keys]
+    return as_json("/txn", {"if": conditions, "then": puts, "else": [{"get": {"key": key}} for key in keys]})
+
+
+def large_reads(count: int) -> Ask:
+    """Return a transaction that reads the largest value so many times."""
+    return as_json("/txn", {"then": [{"get": {"key": LONGEST_KEY}}] * count})
+
+
+def consul_transaction(steps: int) -> Ask:
+    """Return a transaction of Consul's API that fills its body with so many operations."""
+    value = b64encode(b"v" * (MAX_TRANSACTION_BYTES // (MAX_STEPS + 1) * 3 // 4 - 100)).decode()
+    return as_json("/v1/txn", [{"KV": {"Verb": "set", "Key": f"txn/{n}", "Value": value}} for n in range(steps)])
+
+
+def token(name: str, prefixes: int) -> dict[str, object]:
+    """Return the body of a token with so many of the longest prefixes."""
+    return {"name": name, "prefixes": [f"{number:02}".ljust(MAX_KEY_BYTES, "p") for number in range(prefixes)]}
+
+
+def too_long_line() -> bytes:
+    """Return a line of an import whose value is a byte too long."""
+    return json.dumps({"key": "k", "value": "v" * (DEFAULT_MAX_VALUE_BYTES + 1)}).encode()
+
+
+def revisions(numbers: Iterable[int]) -> Ask:
+    """Return an undo of some revisions."""
+    return Ask(f"/undo?revisions={format_revisions(numbers)}")
+
+
+# The table
+
+_MOST_READS = MAX_RESULT_BYTES // DEFAULT_MAX_VALUE_BYTES
+
+PAGES = [
+    only_head("GET /", "a redirect", lambda stage: Ask("/", statuses=(302,))),
+    only_head("GET /dashboard", "the page"),
+    only_head("GET /static/{name}", "a script", "/static/api.js"),
+    only_head("GET /docs", "a redirect", lambda stage: Ask("/docs", statuses=(302,))),
+    only_head("GET /docs/{name}", "the longest guide", "/docs/http.md"),
+    only_head("GET /openapi.json", "the description"),
+    only_head("GET /metrics", "all metrics"),
+    only_head("GET /events", "all samples", "/events?format=json"),
+    only_head("GET /events", "a stream", lambda stage: Ask("/events", until=b"event: cluster")),
+    only_head("GET /debug", "the report"),
+    *(
+        only_head(f"GET {path}", "the longest head")
+        for path in (
+            "/livez",
+            "/health",
+            "/readyz",
+            "/rights",
+            "/raft/status",
+            "/raft/config",
+            "/cluster/members",
+            "/cluster/status",
+            "/v1/status/leader",
+            "/v1/status/peers",
+            "/v1/agent/self",
+        )
+    ),
+]
+
+MEMBERS = [
+    small_json("POST /raft/join", "a member joins again", lambda stage: stage.leader_as_member(), 204),
+    small_json("POST /raft/remove", "an unknown member", lambda stage: {"node_id": "nobody"}, 404),
+    small_json("POST /raft/transfer", "to the leader itself", lambda stage: {"node_id": stage.leader.name}, 204),
+    small_json("POST /cluster/dismiss", "an unknown cluster", lambda stage: {"cluster_id": "none"}, 404),
+]
+
+LISTINGS = [
+    page("GET /kv", "a page", "/kv?prefix=big/", lambda stage: stage.fill()),
+    page("GET /kv", "a search", "/kv?prefix=big/&contains=absent"),
+    page("GET /kv", "a page of a moment", "/kv?prefix=big/&at={at}"),
+    page("GET /kv", "the folders of a moment", "/kv?delimiter=/&at={at}"),
+    of_all_keys("GET /kv", "an export", Ask("/kv?prefix=big/", headers=(("Accept", "application/x-ndjson"),))),
+    only_head(
+        "GET /kv",
+        "an export of a moment",
+        lambda stage: Ask(f"/kv?prefix=big/&at={stage.full_at}", headers=(("Accept", "application/x-ndjson"),)),
+    ),
+    of_all_keys("GET /watch", "all current keys", Ask("/watch?prefix=big/&initial", until=b"event: synced")),
+    of_all_keys("GET /v1/kv/{key}", "all keys", Ask("/v1/kv/big/?recurse")),
+    of_all_keys("GET /v1/kv/{key}", "all names", Ask("/v1/kv/big/?keys")),
+    only_head("GET /raft/backup", "all keys"),
+    page("GET /history", "the newest of all keys", "/history?previous"),
+    page("GET /history", "an author without changes", "/history?by=nobody&since=1h"),
+    only_head("GET /history-rules", "the rules"),
+]
+
+MANY_KEYS = [
+    Row(
+        "POST /apply",
+        "one change among all keys",
+        lambda stage: apply_of(stage, stage.keys, changed=1),
+        lambda stage: apply_of(stage, MAX_APPLY_KEYS + 1, changed=1).refused(409),
+        lambda stage: stage.fill_anew(),
+    ),
+    Row(
+        "POST /apply",
+        "the most changes",
+        lambda stage: apply_of(stage, stage.keys, changed=MAX_EDITS),
+        lambda stage: apply_of(stage, max(stage.keys, MAX_EDITS + 1), changed=MAX_EDITS + 1).refused(409),
+        lambda stage: stage.fill_anew(),
+    ),
+    Row(
+        "POST /apply",
+        "a dry run of the most changes",
+        lambda stage: apply_of(stage, stage.keys, changed=MAX_EDITS, query="&dry_run"),
+        lambda stage: full_of("/apply?prefix=big/&dry_run", b'{"values":{', b'"":0', b"}}", MAX_APPLY_BYTES).refused(
+            409
+        ),
+        lambda stage: stage.fill_anew(),
+    ),
+    of_all_keys("DELETE /kv", "all keys", Ask("/kv?prefix=big/&timeout=5m")),
+    of_all_keys("DELETE /v1/kv/{key}", "all keys", Ask("/v1/kv/big/?recurse")),
+    only_head(
+        "POST /undo",
+        "all keys return to a moment",
+        lambda stage: Ask(f"/undo?prefix=big/&at={stage.full_at}"),
+        lambda stage: stage.delete_all(),
+    ),
+    Row(
+        "POST /undo",
+        "the revisions that deleted all keys",
+        lambda stage: revisions(stage.deleted_in),
+        lambda stage: revisions(range(1, MAX_REVISIONS + 2)).refused(400),
+        lambda stage: stage.delete_all(),
+    ),
+    only_head(
+        "POST /undo",
+        "the author who deleted all keys",
+        lambda stage: Ask(f"/undo?by=(admin)&since={stage.full_at}&partial"),
+        lambda stage: stage.delete_all(),
+    ),
+    Row(
+        "POST /kv",
+        "an import of all keys",
+        lambda stage: Ask("/kv", stage.lines, NDJSON),
+        lambda stage: Ask("/kv", too_long_line(), NDJSON).refused(400),
+    ),
+    Row(
+        "PUT /history-rules",
+        "a new rule for all keys",
+        lambda stage: Ask(f"/history-rules?prefix=big/&versions={MAX_VERSIONS}"),
+        lambda stage: Ask(f"/history-rules?prefix=big/&versions={MAX_VERSIONS + 1}").refused(400),
+        lambda stage: stage.send("DELETE", "/history-rules?prefix=big/"),
+    ),
+    of_all_keys(
+        "DELETE /history-rules",
+        "the rule of all keys",
+        Ask("/history-rules?prefix=big/"),
+        lambda stage: stage.send("PUT", "/history-rules?prefix=big/"),
+    ),
+    of_all_keys("POST /forget", "all keys", Ask("/forget?prefix=big/"), lambda stage: stage.delete_all()),
+    Row(
+        "POST /raft/restore",
+        "a backup of all keys",
+        # Of several restores at once, only the newest counts.
+        lambda stage: Ask("/raft/restore", stage.backup(), NDJSON),
+        lambda stage: Ask("/raft/restore", stage.backup()[:-100], NDJSON).refused(400),
+        lambda stage: stage.fill(),
+    ),
+]
+
+LARGE_VALUES = [
+    with_value("PUT /kv/{key}", f"/kv/{LONGEST_KEY}"),
+    with_value("PUT /v1/kv/{key}", f"/v1/kv/{LONGEST_KEY}"),
+    with_key("GET /kv/{key}", "the longest value as JSON", "/kv/{}?format=json", lambda stage: stage.put_largest()),
+    with_key("GET /v1/kv/{key}", "the longest value", "/v1/kv/{}"),
+    with_key("GET /history/{key}", "versions of the longest value", "/history/{}?previous"),
+    Row(
+        "POST /txn",
+        "the most reads",
+        lambda stage: large_reads(_MOST_READS),
+        lambda stage: large_reads(_MOST_READS + 1).refused(409),
+    ),
+    with_key("DELETE /kv/{key}", "the longest key and value", "/kv/{}", lambda stage: stage.put_largest()),
+    with_key("POST /kv/{key}", "the longest key", f"/kv/{{}}?add={2**55}", lambda stage: stage.delete_largest()),
+    with_value("POST /locks/{key}", f"/locks/{LONGEST_KEY}?ttl=1h&mode=try", lambda stage: stage.delete_largest()),
+    with_key("DELETE /locks/{key}", "the longest key", "/locks/{}?ticket=" + "t" * 32),
+    Row(
+        "POST /txn",
+        "the most operations and bytes",
+        lambda stage: transaction(MAX_OPERATIONS),
+        lambda stage: full_of("/txn", b'{"then":[', b"{}", b"]}", MAX_TRANSACTION_BYTES).refused(400),
+    ),
+    Row(
+        "PUT /v1/txn",
+        "the most operations and bytes",
+        lambda stage: consul_transaction(MAX_STEPS),
+        lambda stage: full_of("/v1/txn", b"[", b"{}", b"]", MAX_TRANSACTION_BYTES).refused(413),
+    ),
+]
+
+LEASES = [
+    Row(
+        "POST /leases",
+        "the longest name",
+        lambda stage: Ask("/leases?ttl=1h&name=" + "n" * MAX_NAME_CHARACTERS),
+        lambda stage: Ask("/leases?ttl=1h&name=" + "n" * (MAX_NAME_CHARACTERS + 1)).refused(400),
+    ),
+    small_json("PUT /v1/session/create", "the longest body", lambda stage: {"Name": "n" * 60_000}, 200),
+    *(
+        only_head(route, "a session with the most keys", ask, lambda stage: stage.fill_session())
+        for route, ask in {
+            "GET /leases/{lease}": lambda stage: Ask(f"/leases/{stage.session}"),
+            "PUT /leases/{lease}": lambda stage: Ask(f"/leases/{stage.session}"),
+            "GET /v1/session/info/{id}": lambda stage: Ask(f"/v1/session/info/{stage.session}"),
+            "PUT /v1/session/renew/{id}": lambda stage: Ask(f"/v1/session/renew/{stage.session}"),
+            "DELETE /leases/{lease}": lambda stage: Ask(f"/leases/{stage.session}"),
+            "PUT /v1/session/destroy/{id}": lambda stage: Ask(f"/v1/session/destroy/{stage.session}"),
+        }.items()
+    ),
+    page("GET /locks", "a page", "/locks?prefix=held/", lambda stage: stage.fill_session()),
+    page("GET /leases", "a page", "/leases?owner=owner", lambda stage: stage.fill_leases()),
+    only_head("GET /v1/session/list", "more than a page"),
+    only_head("GET /v1/session/node/{name}", "a search", lambda stage: Ask(f"/v1/session/node/{stage.leader.name}")),
+    only_head("DELETE /leases", "more than a page", "/leases?owner=owner", lambda stage: stage.fill_leases()),
+]
+
+TOKENS = [
+    Row(
+        "POST /tokens",
+        "the most and longest prefixes",
+        lambda stage: as_json("/tokens", token("largest", MAX_PREFIXES)),
+        lambda stage: as_json("/tokens", token("largest", MAX_PREFIXES + 1)).refused(400),
+        lambda stage: stage.send("DELETE", "/tokens/largest", may_fail=True),
+    ),
+    only_head(
+        "DELETE /tokens/{name}",
+        "the largest token",
+        "/tokens/largest",
+        lambda stage: stage.create_token(token("largest", MAX_PREFIXES)),
+    ),
+    only_head("GET /tokens", "the most and largest tokens", prepare=lambda stage: stage.fill_tokens()),
+]
+
+TABLE = [*PAGES, *MEMBERS, *LISTINGS, *MANY_KEYS, *LARGE_VALUES, *LEASES, *TOKENS]
