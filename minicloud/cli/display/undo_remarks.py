@@ -42,7 +42,7 @@ def left_out_lines(planned: RewriteResult, limit: int | None) -> list[str]:
     if len(planned.skipped) > len(skipped):
         lines.append(f"! ... and {len(planned.skipped) - len(skipped)} more are left alone")
     named = planned.left_out[:limit]
-    lines += [f"! {printable(each.key)} is left out: {reason_of(each)}" for each in named]
+    lines += map(_left_out_line, named)
     if planned.left_out_count > len(named):
         lines.append(f"! ... and {planned.left_out_count - len(named)} more are left out")
     if planned.left_out_count > len(planned.left_out):
@@ -52,6 +52,21 @@ def left_out_lines(planned: RewriteResult, limit: int | None) -> list[str]:
     if planned.incomplete:
         lines.append("! Further keys may be missing: the history has lost deleted keys, with their names")
     return lines
+
+
+def write_newly_left_out(planned: RewriteResult, done: RewriteResult, limit: int | None) -> None:
+    """Name the keys that a partial undo has shown as changes, but then left out, because they have changed meanwhile."""
+    shown = {each.key for each in planned.left_out}
+    named = [each for each in done.left_out if each.key not in shown][:limit]
+    for each in named:
+        write_message(_left_out_line(each))
+    unnamed = done.left_out_count - planned.left_out_count - len(named)
+    if unnamed > 0:
+        write_message(f"! ... and {unnamed} more are left out. To list them, repeat the undo with --dry-run")
+
+
+def _left_out_line(left_out: LeftOutKey) -> str:
+    return f"! {printable(left_out.key)} is left out: {reason_of(left_out)}"
 
 
 def left_out_fields(planned: RewriteResult) -> dict[str, Any]:

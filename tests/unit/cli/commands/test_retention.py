@@ -1,0 +1,90 @@
+"""``forget`` and ``history-rule``, mostly with the real routes on a simulated cluster."""
+
+import json
+
+import pytest
+from click.shell_completion import ShellComplete
+
+from minicloud.cli.command import cli
+from minicloud.cli.commands.retention import DEFAULT_AGE_S, DEFAULT_VERSIONS
+from minicloud.kv.history.versions import DEFAULT_RULE
+from tests.support.scripted_servers import document
+from tests.unit.cli.in_process import SERVER
+from tests.unit.cli.real_routes import simulated_cluster
+
+
+@pytest.fixture
+def world(network, monkeypatch):
+    return simulated_cluster(network, monkeypatch)
+
+
+def test_rules_are_set_listed_and_removed(cloudctl, world):
+    assert cloudctl("history-rule", "set", "logs/", "--versions", "0").status == 0
+    assert cloudctl("history-rule", "set", "--age", "2d").status == 0
+    assert cloudctl("history-rule", "list").out.decode().splitlines()[1:] == [
+        "(all keys)\t10\t2d 0h",
+        "logs/\t0\t30d 0h",
+    ]
+    for prefix in ("logs/", ""):
+        assert b"rule removed" in cloudctl("history-rule", "remove", prefix).out
+    assert "keeps no history" in cloudctl("history-rule", "list").err
+
+
+def test_the_defaults_are_those_of_the_store():
+    assert (DEFAULT_RULE.versions, DEFAULT_RULE.age_ms) == (DEFAULT_VERSIONS, DEFAULT_AGE_S * 1000)
+
+
+@pytest.mark.thorough
+def test_one_limit_keeps_the_other_and_no_limit_resets_both(cloudctl, world):
+    def set_rule(prefix, *options):
+        cloudctl("history-rule", "set", prefix, *options)
+        rules = json.loads(cloudctl("history-rule", "list", "-o", "json").out)["rules"]
+        return next((rule["versions"], rule["age"]) for rule in rules if rule["prefix"] == prefix)
+
+    assert set_rule("config/", "--versions", "100", "--age", "1h") == (100, "3600s")
+    assert set_rule("config/", "--age", "2h") == (100, "7200s")
+    assert set_rule("config/", "--versions", "200") == (200, "7200s")
+    assert set_rule("config/db/", "--age", "1w") == (200, "604800s"), "these keys had 200 versions, too"
+    assert set_rule("config/") == (10, "2592000s")
+    assert set_rule("logs/", "--versions", "0") == (0, "2592000s")
+    assert set_rule("logs/audit/", "--age", "1h") == (10, "3600s")
+    done = cloudctl("history-rule", "set", "config/db/", "--age", "2d")
+    assert (done.out, done.err) == (
+        b"config/db/: rule set\n",
+        "Each of these keys keeps up to 200 earlier versions, for 2d 0h.\n",
+    )
+    suggested = ShellComplete(cli, {}, "cloudctl", "").get_completions(["history-rule", "remove"], "lo")
+    assert [each.value for each in suggested] == ["logs/", "logs/audit/"]
+
+
+@pytest.mark.thorough
+def test_forget_says_what_it_has_removed_and_what_is_left(cloudctl, world):
+    for key in ("gone", "secrets/db", "current"):
+        world.put(key, b"hunter2")
+    cloudctl("delete", "gone")
+    cloudctl("delete", "secrets/db")
+
+    done = cloudctl("forget", "gone")
+    assert done.out.startswith(b"gone: earlier values forgotten, revision ")
+    assert done.err.startswith("Removed: 1 earlier version and 0 notes.\n") and "'gone'" not in done.err
+    mistyped = cloudctl("forget", "secret/db")
+    assert b"forgotten" not in mistyped.out and "Warning: nothing was removed" in mistyped.err
+    assert "cloudctl forget --prefix secrets/" in cloudctl("forget", "secrets/").err
+    assert "Warning: 'current' still has a current value" in cloudctl("forget", "current").err
+    assert json.loads(cloudctl("forget", "--prefix", "secrets/", "-o", "json").out)["removed_versions"] == 1
+
+
+def test_forget_names_the_folders_that_it_cannot_clear(cloudctl, network):
+    counts = {"revision": 9, "changed": True, "removed_versions": 1, "removed_notes": 0, "current_keys": 0}
+    folders = {"set_aside": [{"node_id": "node2", "path": "damaged-1"}], "unreached": ["node3"]}
+    network.serve(SERVER, document(counts | folders))
+    done = cloudctl("forget", "k")
+    assert "Warning: node2 has set old files aside in damaged-1" in done.err
+    assert "Warning: node3 could not be asked" in done.err
+
+
+def test_forget_does_not_invent_what_an_old_node_has_not_told(cloudctl, network):
+    network.serve(SERVER, document({"revision": 9, "changed": True}))
+    done = cloudctl("forget", "k")
+    assert (done.status, done.out) == (0, b"k: earlier values forgotten, revision 9\n")
+    assert "not known how much" in done.err

@@ -1,0 +1,212 @@
+"""``undo``, and the preview that it shares with ``apply``, with the real routes on a simulated cluster."""
+
+import json
+import re
+
+import click
+import pytest
+
+from minicloud.cli.display import output
+from minicloud.kv.commands import Put
+from tests.unit.cli.real_routes import simulated_cluster, token_file
+
+
+@pytest.fixture
+def world(network, monkeypatch):
+    return simulated_cluster(network, monkeypatch)
+
+
+def values(cloudctl):
+    return dict(line.split("\t") for line in cloudctl("list", "--values").out.decode().splitlines())
+
+
+def named_command(message):
+    """Return the arguments of the one command that a message tells the user to run."""
+    (command,) = re.findall(r"^  cloudctl (undo .*)$", message, re.MULTILINE)
+    return command.split()
+
+
+@pytest.mark.parametrize(
+    ("answer", "meanwhile", "status", "value"),
+    [(True, None, 0, b"a\nb\n"), (False, None, 1, b"a\nc\n"), (True, b"x", 4, b"x")],
+)
+def test_an_undo_asks_and_writes_only_what_it_has_shown(cloudctl, world, monkeypatch, answer, meanwhile, status, value):
+    def confirm(question, err):
+        if meanwhile:
+            world.apply(Put("app/k", meanwhile))
+        return answer
+
+    at = str(world.put("app/k", b"a\nb\n"))
+    world.put("app/k", b"a\nc\n")
+    assert cloudctl("undo", "app/k").status == 2  # nobody can be asked
+    assert cloudctl("undo", "app/k", "--dry-run").out.split()[-2:] == [b"-c", b"+b"]
+    monkeypatch.setattr(output, "is_interactive", lambda: True)
+    monkeypatch.setattr(click, "confirm", confirm)
+    result = cloudctl("undo", "--prefix", "app/", "--at", at)
+    assert (result.status, world.value("app/k")) == (status, value) and "~ app/k" in result.err
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "",
+        "k --revision 1",
+        "--prefix a",
+        "--revision 1 --at 1",
+        "--revision 0",
+        "--revision 9-7",
+        "--revision 1-9999",
+        "--by ann",
+        "--by= --since 1h",
+        "--prefix a --since 1h",
+        "k --by ann --since 1h",
+        "--by ann --since 1h --at 1h",
+    ],
+)
+def test_wrong_arguments_are_usage_errors(cloudctl, arguments):
+    assert cloudctl("undo", *arguments.split()).status == 2
+
+
+@pytest.mark.thorough
+def test_a_counter_that_goes_on_counting_does_not_block_a_partial_undo(cloudctl, world, monkeypatch):
+    def count_and_confirm(question, err):
+        world.apply(Put("shop/orders", b"2"))
+        return True
+
+    world.put("shop/orders", b"70")
+    world.put("shop/setting", b"good")
+    deleted = cloudctl("delete", "--prefix", "shop/").out.split()[-1].decode()
+    counted = world.put("shop/orders", b"1")
+
+    refused = cloudctl("undo", "--revision", deleted, "--yes")
+    assert (refused.status, world.value("shop/setting")) == (4, None)
+    assert f"! shop/orders: (anonymous) changed it in revision {counted}" in refused.err and "--partial" in refused.err
+    planned = json.loads(cloudctl("undo", "--revision", deleted, "--partial", "--dry-run", "-o", "json").out)
+    assert [(each["key"], each["reason"]) for each in planned["left_out"]] == [("shop/orders", "changed")]
+
+    monkeypatch.setattr(output, "is_interactive", lambda: True)
+    monkeypatch.setattr(click, "confirm", count_and_confirm)
+    done = cloudctl("undo", "--revision", deleted, "--partial")
+    assert (done.status, values(cloudctl)) == (0, {"shop/orders": "2", "shop/setting": "good"})
+    assert "! shop/orders is left out: " in done.err and "Left out: 1 key" in done.err
+
+
+@pytest.mark.thorough
+def test_a_partial_undo_that_can_take_back_nothing_is_no_success(cloudctl, world):
+    first = str(world.put("k", b"1"))
+    world.put("k", b"2")
+    for option in ("--yes", "--dry-run"):
+        done = cloudctl("undo", "--revision", first, "--partial", option)
+        assert done.status == 4 and "Nothing can be taken back." in done.out.decode() + done.err
+    assert cloudctl("undo", "k", "--at", "0s", "--partial", "--yes").out == b"Nothing to change.\n"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("changed", "status"), [(["app/a"], 0), (["app/a", "app/b"], 4)])
+def test_a_partial_undo_names_the_keys_that_change_during_the_question(cloudctl, world, monkeypatch, changed, status):
+    def change_and_confirm(question, err):
+        world.apply(*(Put(key, b"meanwhile") for key in changed))
+        return True
+
+    world.put("app/a", b"good")
+    at = str(world.put("app/b", b"good"))
+    cloudctl("delete", "--prefix", "app/")
+    monkeypatch.setattr(output, "is_interactive", lambda: True)
+    monkeypatch.setattr(click, "confirm", change_and_confirm)
+    done = cloudctl("undo", "--prefix", "app/", "--at", at, "--partial")
+    assert (done.status, re.findall(r"! (\S+) is left out", done.err)) == (status, changed)
+    assert values(cloudctl) == {"app/b": "good"} | dict.fromkeys(changed, "meanwhile")
+
+
+@pytest.mark.thorough
+def test_an_undo_by_author_spares_the_colleagues(cloudctl, network, monkeypatch, tmp_path):
+    simulated_cluster(network, monkeypatch, with_tokens=True)
+    script = ("--token-file", token_file(cloudctl, tmp_path, "script"))
+    for key in ("app/a", "app/repaired", "other/c"):
+        cloudctl("put", key, "good")
+        cloudctl("put", key, "bad", *script)
+    cloudctl("put", "app/repaired", "by hand")
+    cloudctl("put", "app/new", "by hand")
+    undo = ("undo", "--since", "10min", "--prefix", "app/", "--yes", "--by")
+
+    mistyped = cloudctl(*undo, "scirpt")
+    assert mistyped.out == b"Nothing to change.\n" and "but by '(admin)', 'script'" in mistyped.err
+    assert cloudctl(*undo, "script").status == 4
+    done = cloudctl(*undo, "script", "--partial", "-o", "json")
+    assert (done.status, json.loads(done.out)["left_out"][0]["by"]) == (0, "(admin)")
+    assert values(cloudctl) == {"app/a": "good", "app/new": "by hand", "app/repaired": "by hand", "other/c": "bad"}
+
+
+@pytest.mark.thorough
+def test_a_large_import_and_a_large_delete_name_the_command_that_takes_them_back(
+    cloudctl, world, monkeypatch, tmp_path
+):
+    monkeypatch.setattr("minicloud.cli.commands.transfers.CHUNK_BYTES", 100_000)
+    (tmp_path / "keys.env").write_text("".join(f"users/{number}=1\n" for number in range(10_001)))
+    imported = cloudctl("import", str(tmp_path / "keys.env"))
+    assert "and 10001 deleted" in cloudctl(*named_command(imported.err), "--dry-run").err
+    deleted = cloudctl("delete", "--prefix", "users/")
+    assert "This took 2 revisions" in deleted.err
+
+    world.put("users/7", b"later")
+    assert cloudctl(*named_command(deleted.err), "--yes").status == 4
+    done = cloudctl(*named_command(deleted.err), "--yes", "--partial")
+    assert done.out.startswith(b"10000 keys written") and world.value("users/7") == b"later"
+    assert "... and 9800 more" in done.err and "add --full" in done.err
+
+
+@pytest.mark.thorough
+def test_an_import_that_stops_names_what_it_has_written(cloudctl, world, monkeypatch, tmp_path):
+    monkeypatch.setattr("minicloud.cli.commands.transfers.CHUNK_BYTES", 1)
+    monkeypatch.setattr("minicloud.cli.commands.transfers._check_largest", lambda client, prepared: None)
+    (tmp_path / "keys.env").write_text(f"a=1\nb=2\nc={'x' * (2**20 + 1)}\n")
+    failed = cloudctl("import", str(tmp_path / "keys.env"))
+    assert (failed.status, values(cloudctl)) == (1, {"a": "1", "b": "2"})
+    assert (cloudctl(*named_command(failed.err), "--yes").status, values(cloudctl)) == (0, {})
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("options", ["--yes", "--yes -o json", "--check", "--check -o json"])
+def test_hidden_values_stay_out_of_a_log(cloudctl, world, tmp_path, options):
+    world.put("app/PASSWORD", b"secret-old")
+    world.put("app/GONE", b"secret-\xff")
+    (tmp_path / "app.env").write_text("PASSWORD=secret-new\nNEW=secret-added\n")
+    applied = cloudctl("apply", str(tmp_path / "app.env"), "--prefix", "app/", "--hide-values", *options.split())
+    undone = cloudctl("undo", "app/PASSWORD", "--hide-values", *options.replace("check", "dry-run").split())
+    for done in (applied, undone):
+        log = done.out.decode() + done.err
+        assert "app/PASSWORD" in log and not re.search("secret|c2VjcmV0", log)
+
+
+@pytest.mark.thorough
+def test_values_that_do_not_fit_into_a_dry_run_are_fetched(cloudctl, world, tmp_path):
+    start = "x" * 900_000
+    world.put("app/a", f"{start} old a".encode())
+    world.put("app/b", f"{start} old b".encode())
+    (tmp_path / "app.env").write_text(f"a={start} new a\nb={start} new b\n")
+    applied = cloudctl("apply", str(tmp_path / "app.env"), "--prefix", "app/", "--yes")
+    undone = cloudctl("undo", "--revision", applied.out.split()[-1].decode(), "--yes")
+    for done in (applied, undone):
+        assert all(f"x {words}" in done.err for words in ("old a", "new a", "old b", "new b"))
+
+
+@pytest.mark.thorough
+def test_a_shortened_preview_says_how_to_see_all(cloudctl, world, monkeypatch, tmp_path):
+    monkeypatch.setattr("minicloud.cli.review.MAX_SHOWN_CHANGES", 1)
+    (tmp_path / "app.env").write_text("a=1\nb=2\n")
+    apply = ("apply", str(tmp_path / "app.env"), "--prefix", "app/")
+    assert cloudctl(*apply).err.startswith(
+        "+ app/a = 1\n... and 1 more\nThis is shortened. To see all of it, add --full."
+    )
+    assert cloudctl(*apply, "--full", "--yes").err == "+ app/a = 1\n+ app/b = 2\n"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("no_color", ["", "1"])
+def test_a_preview_has_colours_on_a_terminal(cloudctl, world, terminal, monkeypatch, no_color):
+    monkeypatch.setenv("NO_COLOR", no_color)
+    world.put("k", b"old")
+    world.put("k", b"new")
+    cloudctl("undo", "k", "--dry-run", on=terminal)
+    assert click.unstyle(terminal.getvalue()) == "~ k: new -> old\n"
+    assert ("\x1b[" in terminal.getvalue()) == (not no_color)
