@@ -61,6 +61,8 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     """Time until the first of this node's certificates expires; negative if it has. None without TLS."""
     certificate_renew_in_seconds: int | None = None
     """Time until the first of them is due for renewal; negative if it is. None without TLS."""
+    certificate_flaws: list[str] = []
+    """A sentence for each certificate in use that lacks this node's advertised host, or is not valid yet."""
     refused_files: list[str] = []
     """The settings whose files have changed, but cannot be used. The node keeps what it loaded before."""
     set_aside_folders: list[str] = []

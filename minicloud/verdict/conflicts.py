@@ -102,7 +102,9 @@ def _own_certificates(nodes: Sequence[Observed]) -> Iterator[Verdict]:
     """A node knows that its certificate is wrong, but it can tell only an observer that accepts the certificate."""
     texts = []
     for node in nodes:
-        if node.certificate_refusal:
+        if node.status.certificate_flaws:
+            texts.append(f"{node.node_id} says: {' '.join(node.status.certificate_flaws)}")
+        elif node.certificate_refusal:
             texts.append(f"{node.node_id} cannot be asked: {node.certificate_refusal}.")
     if texts:
         step = (

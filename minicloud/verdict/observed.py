@@ -53,6 +53,7 @@ class ReportedStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     certificate_expires_in_seconds: Whole | None = None
     certificate_renew_in_seconds: Whole | None = None
+    certificate_flaws: list[str] = []
     refused_files: list[str] = []
 
     def failed_peers(self, *causes: str) -> list[str]:

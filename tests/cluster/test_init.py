@@ -1,6 +1,7 @@
 """The folders of ``cloudctl init`` make a cluster, without an edit."""
 
 import shutil
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,10 @@ from tests.support.processes import CLOUDCTL, NODE, begin, run
 def test_copied_folders_form_a_cluster_that_grows_and_takes_new_certificates(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    port, made, machines, nodes = free_range(), tmp_path / "made", tmp_path / "other places", []
+    port = free_range()
+    made = tmp_path / "made"
+    machines = tmp_path / "other places"
+    nodes = []
 
     def cloudctl(*words: str) -> str:
         done = run(tmp_path, CLOUDCTL, *words)
@@ -56,3 +60,31 @@ def test_copied_folders_form_a_cluster_that_grows_and_takes_new_certificates(
         for node in nodes:
             node.kill()
             node.wait()
+
+
+@pytest.mark.thorough
+def test_a_node_that_was_moved_by_hand_says_that_its_certificate_is_wrong_until_it_is_renewed(tmp_path: Path) -> None:
+    port = free_range()
+    first = f"https://127.0.0.1:{port}"
+    second = f"https://127.0.0.1:{port + 1}"
+    nodes = [f"--node=node1=127.0.0.1:{port}", f"--node=node2=127.0.0.1:{port + 1}"]
+    assert run(tmp_path, CLOUDCTL, "init", ".", *nodes).returncode == 0
+    config = tmp_path / "node2/node.yaml"
+    config.write_text(config.read_text().replace('advertise_addr: "127.0.0.1', 'advertise_addr: "localhost'))
+
+    def verdict(*servers: str) -> str:
+        return run(tmp_path, CLOUDCTL, "status", "--client", "client", "-s", ",".join(servers), "-o", "table").stderr
+
+    with ExitStack() as running:
+        for name in ("node1", "node2"):
+            log = tmp_path / f"{name}.log"
+            node = begin([*NODE, "--config", f"{name}/node.yaml"], tmp_path, log, log)
+            running.callback(node.wait)
+            running.callback(node.kill)
+        refused = "Wrong certificate. node2 cannot be asked: its TLS certificate is not valid for this host name"
+        wait_for(lambda: refused in verdict(first), "cloudctl refuses the certificate")
+        assert "node2 says: The certificate in tls.cert does not name localhost" in verdict(first, second)
+        assert "does not name localhost, the host of advertise_addr" in (tmp_path / "node2.log").read_text()
+
+        assert run(tmp_path, CLOUDCTL, "init", ".", "--renew").returncode == 0
+        wait_for(lambda: "2 of 2 voters" in (shown := verdict(first)) and "certificate" not in shown, "it is mended")

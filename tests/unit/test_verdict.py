@@ -121,6 +121,7 @@ def test_causes_come_before_effects_and_outages_before_warnings() -> None:
         ({"failed_links": {"n3": "tls"}}, "wrong_certificate", "bad"),
         ({"failed_links": {"n3": "wrong_certificate"}}, "wrong_certificate", "bad"),
         ({"problem": "Not trusted.", "problem_code": "cannot_join"}, "no_cluster", "bad"),
+        ({"certificate_flaws": ["It does not name 10.0.0.7."]}, "wrong_certificate", "warn"),
         ({"refused_files": []}, "healthy", "ok"),
         ({"refused_files": ["auth_token_file"]}, "refused_file", "warn"),
         ({"problem": "Full.", "problem_code": "disk_full"}, "disk_full", "bad"),
