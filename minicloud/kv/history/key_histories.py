@@ -35,7 +35,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from minicloud.kv.history.groups import RetentionGroup, RetentionGroups
-from minicloud.kv.history.repeats import Repeats, drop_repeats, repeats_of, with_a_kept_repeat
+from minicloud.kv.history.repeats import ONLY_KEPT_REPEATS, Repeats, drop_repeats, repeats_of
 from minicloud.kv.history.versions import DroppedRepeats, RevisionTime, Version
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
@@ -84,7 +84,7 @@ class KeyHistory(Struct, frozen=True, gc=False):
         return () if self.repeats is None else self.repeats.dropped
 
 
-class Kept(NamedTuple):
+class Kept(Struct, frozen=True, gc=False):
     """What a key history says, without its bookkeeping."""
 
     versions: tuple[Version, ...]
@@ -116,59 +116,67 @@ class KeyHistories:
         history = self.by_key.seek(key)
         if history is not None:
             self.set(key, history, Kept((*history.versions, version), history.is_whole, history.dropped_repeats))
-            return
-        if old is None:
+        elif old is None:
             self.set(key, None, Kept((version,), is_whole=True))
-            return
-        group = self.groups.of(key)
-        if group.versions:
-            first = Version.of(old)
-            self.link(key, group, version.revision, (first, version), first.is_creation)
+        elif (group := self.groups.of(key)).versions:
+            self.begin(key, group, Version.of(old), version)
         else:
             _note_loss(group, version, is_whole=False)
 
-    def overwrite(self, key: str, version: Version) -> bool:
-        """Like :meth:`add`, but leave the key where it is in its queue. Return False, and do nothing, if it has no earlier version yet.
+    def begin(self, key: str, group: RetentionGroup, first: Version, second: Version) -> None:
+        """Give a key its first history: the value of its record, and the version that replaces it.
 
-        The version must be a value without a note and flags that replaces another value without flags. No purge may be pending, so
-        that the key is in the group of its rule.
+        This is :meth:`link` for two versions, in half the time. One entry may delete ten thousand keys.
+        """
+        versions = (first, second)
+        size_bytes = size_of(key, versions)
+        repeats = ONLY_KEPT_REPEATS if second.value == first.value and second.flags == first.flags else None
+        is_whole = first.create_revision == first.revision
+        self.by_key.put(key, KeyHistory(versions, group, second.revision, is_whole, size_bytes, repeats))
+        group.queue.put(_name_in_queue(_AGEING, second.revision, key), key)
+        group.bytes_used += size_bytes
+        self.bytes_used += size_bytes
 
-        Nearly all writes come here. The first three cases are shortcuts for the last one, and take a third of its time.
+    def append(self, key: str, version: Version) -> int | None:
+        """Like :meth:`add`, but leave the key where it is in its queue. Return by how many bytes the history has grown.
+
+        Return None, and do nothing, if the key has no earlier version yet. No purge may be pending, so that the key is in the group of
+        its rule. Nearly all writes come here. The first three cases are shortcuts for the last one, and take a third of its time.
         """
         block = self.by_key.block_of(key)
         history = block.get(key)
         if history is None:
-            return False
+            return None
         versions = history.versions
         count = len(versions)
         if count < 2:
-            return False
+            return None
         group = history.group
         repeats = history.repeats
-        is_whole = history.is_whole
         previous = versions[-1]
-        is_repeat = version.value == previous.value
-        has_room = count <= group.versions
+        is_repeat = version.value == previous.value and version.flags == previous.flags
+        steady_from = 0 if repeats is None else repeats.steady_from
 
-        if not has_room and repeats is None and not is_repeat:
-            # The oldest version goes. The previous value now counts, because the store no longer has it.
+        if steady_from and is_repeat and count > group.versions and version.by == previous.by and not version.note:
+            # One more repeat of the same author takes the place of the oldest, which has the same size.
+            versions = versions[:steady_from] + versions[steady_from + 1 :] + (version,)
+            block[key] = KeyHistory(versions, group, history.queued_at, history.is_whole, history.size_bytes, repeats)
+            return 0
+        is_whole = history.is_whole
+        if repeats is None and not is_repeat and count > group.versions:
+            # The oldest version goes. The previous value counts from now on, because the store no longer has it.
             oldest = versions[0]
             growth = len(previous.value or b"") - len(oldest.value or b"")
-            if oldest.note:
-                growth -= _text_bytes(oldest.note)
+            if oldest.note or version.note:
+                growth += _text_bytes(version.note) - _text_bytes(oldest.note)
             versions = versions[1:] + (version,)  # noqa: RUF005 - faster than unpacking
             is_whole = False
-        elif has_room and (repeats is None or not repeats.steady_from):
+        elif not steady_from and count <= group.versions and not version.note:
             # Nothing goes.
             growth = VERSION_OVERHEAD_BYTES + len(previous.value or b"")
             versions += (version,)
-            if is_repeat:
-                repeats = with_a_kept_repeat(repeats)
-        elif not has_room and is_repeat and repeats is not None and repeats.steady_from and version.by == previous.by:
-            # One more repeat of the same author takes the place of the oldest.
-            growth = 0
-            position = repeats.steady_from
-            versions = versions[:position] + versions[position + 1 :] + (version,)
+            if is_repeat and repeats is None:
+                repeats = ONLY_KEPT_REPEATS
         else:
             kept = self._within_rule(group, Kept((*versions, version), is_whole, history.dropped_repeats))
             versions = kept.versions
@@ -180,7 +188,7 @@ class KeyHistories:
         if growth:
             group.bytes_used += growth
             self.bytes_used += growth
-        return True
+        return growth
 
     def set(self, key: str, old: KeyHistory | None, kept: Kept) -> None:
         """Replace the history of a key by as many of these versions as its rule keeps."""
@@ -195,10 +203,12 @@ class KeyHistories:
 
     def _within_rule(self, group: RetentionGroup, kept: Kept) -> Kept:
         """Drop the versions that are too many for a group's rule."""
-        versions, is_whole, dropped_repeats = kept
-        most = group.versions + 1  # the rule counts only the earlier ones
+        most = group.versions + 1  # The rule counts only the earlier ones.
+        versions = kept.versions
         if len(versions) <= most:
             return kept
+        is_whole = kept.is_whole
+        dropped_repeats = kept.dropped_repeats
         if self.drops_repeats_first and group.versions:
             versions, dropped_repeats = drop_repeats(versions, dropped_repeats, len(versions) - most)
             if versions[-1].repeats(versions[-2]):
@@ -223,13 +233,13 @@ class KeyHistories:
         size_bytes = size_of(key, versions)
         history = KeyHistory(versions, group, queued_at, is_whole, size_bytes, repeats_of(versions, dropped_repeats))
         self.by_key.put(key, history)
-        group.queue.put(_name_in_queue(key, history), key)
+        group.queue.put(_name_in_queue(_part_of_queue(history), history.queued_at, key), key)
         group.bytes_used += size_bytes
         self.bytes_used += size_bytes
 
     def _unlink(self, key: str, history: KeyHistory) -> None:
         """Take a key history out of its queue and of the counts."""
-        history.group.queue.remove(_name_in_queue(key, history))
+        history.group.queue.remove(_name_in_queue(_part_of_queue(history), history.queued_at, key))
         history.group.bytes_used -= history.size_bytes
         self.bytes_used -= history.size_bytes
 
@@ -346,12 +356,15 @@ def _due_revision(versions: tuple[Version, ...]) -> int:
     return versions[1].revision
 
 
-def _name_in_queue(key: str, history: KeyHistory) -> str:
-    """Return the text by which a queue sorts a key history: its part, ``queued_at`` and the key, as in ``a0000000000000006app/db``."""
+def _part_of_queue(history: KeyHistory) -> str:
     first = history.versions[0]
     is_resting = len(history.versions) == 1 and first.value is not None and bool(first.note)
-    part = _RESTING if is_resting else _AGEING
-    return f"{part}{history.queued_at:016x}{key}"
+    return _RESTING if is_resting else _AGEING
+
+
+def _name_in_queue(part: str, queued_at: int, key: str) -> str:
+    """Return the text by which a queue sorts a key, such as ``a0000000000000006app/db``."""
+    return f"{part}{queued_at:016x}{key}"
 
 
 def _head_of_queue(group: RetentionGroup, part: str) -> list[_Queued]:

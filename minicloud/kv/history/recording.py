@@ -252,11 +252,25 @@ class StoreHistory:
             if self._note or histories.by_key.get(key) is not None:  # Otherwise, the record tells it all.
                 self.change(revision, key, old, new)
             return
+        if self._note or self.purges:
+            self.change(revision, key, old, new)
+            return
         version = Version(revision, new.time_ms, new.value, new.create_revision, new.version, self._stamp_by)
-        if self._note or self.purges or not histories.overwrite(key, version):
-            self._record(revision, key, old, new)
+        growth = histories.append(key, version)
+        if growth == 0:
+            return
+        if growth is None:
+            self._add_first_overwrite(key, old, version)
         if histories.bytes_used > self.limit_bytes:
             self._shrink(MIN_STEP_VERSIONS)
+
+    def _add_first_overwrite(self, key: str, old: Record, version: Version) -> None:
+        """Add the value that replaces a permanent record, for a key that has no earlier version yet."""
+        histories = self.key_histories
+        if histories.by_key.seek(key) is not None:
+            histories.add(key, old, version)
+        elif (group := histories.groups.of(key)).versions:  # Otherwise, the record tells that the time before it is unknown.
+            histories.begin(key, group, Version.of(old), version)
 
     def begin_together(self) -> None:
         """Call this before an entry that may change several keys. Its records get an Author of their own, which will count them."""
@@ -271,19 +285,19 @@ class StoreHistory:
         deleted = self._absence(revision, "delete")  # All deleted keys share one version.
         histories = self.key_histories
         # Before format 7, each key moves in its queue. That takes part in deciding which versions a later entry drops.
-        may_overwrite = self.format >= REPEATS_FORMAT and not self._note and not self.purges
+        may_append = self.format >= REPEATS_FORMAT and not self.purges
         for change in changes:
             key = change.key
-            old = change.old
             new = change.new
             if new is None:
-                histories.add(key, old, deleted)
+                if not may_append or histories.append(key, deleted) is None:
+                    histories.add(key, change.old, deleted)
                 continue
-            if new.author is not None:
-                new.author.keys = key_count  # A released key has another author than the entry.
-            is_plain = type(old) is Record and type(new) is Record and not old.ttl_ms and not new.ttl_ms
-            if not (may_overwrite and is_plain and histories.overwrite(key, Version.of(new))):
-                self._record(revision, key, old, new)
+            if new.author is not self.author and new.author is not None:
+                new.author.keys = key_count  # It is a released key, see ``author_of_released``.
+            elif may_append and is_permanent(new) and histories.append(key, Version.of(new, self._note)) is not None:
+                continue
+            self._record(revision, key, change.old, new)
         self._follow_stamp()
         self._shrink(min(MIN_STEP_VERSIONS + len(changes), MAX_DELETED_KEYS))
 

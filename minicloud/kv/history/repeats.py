@@ -35,8 +35,12 @@ class Repeats(Struct, frozen=True, gc=False):
     """The position of the first kept repeat, if dropping it needs no change of ``dropped``; otherwise 0.
 
     That is so if all versions from there on are repeats without a note, by the author of the newest dropped one. It follows from the
-    versions, and only saves ``KeyHistories.overwrite`` from looking at them.
+    versions, and only saves ``KeyHistories.append`` from looking at them.
     """
+
+
+ONLY_KEPT_REPEATS = Repeats(dropped=())
+"""For a key history that has repeats, and has dropped none."""
 
 
 def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...]) -> Repeats | None:
@@ -45,21 +49,13 @@ def repeats_of(versions: tuple[Version, ...], dropped: tuple[DroppedRepeats, ...
         dropped = tuple(each for each in dropped if each.after >= versions[0].revision)
     first = first_repeat(versions)
     if not dropped:
-        return _ONLY_KEPT_REPEATS if first else None
+        return ONLY_KEPT_REPEATS if first else None
     if not first or dropped[-1].after != versions[first - 1].revision:
         return Repeats(dropped)
     original = versions[first - 1]
     author = dropped[-1].by
     is_steady = all(each.by == author and not each.note and each.repeats(original) for each in versions[first:])
     return Repeats(dropped, steady_from=first if is_steady else 0)
-
-
-_ONLY_KEPT_REPEATS = Repeats(dropped=())
-
-
-def with_a_kept_repeat(repeats: Repeats | None) -> Repeats:
-    """Return what :func:`repeats_of` would, after a repeat was added to versions that are not steady."""
-    return repeats or _ONLY_KEPT_REPEATS
 
 
 def first_repeat(versions: tuple[Version, ...]) -> int:
