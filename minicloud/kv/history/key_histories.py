@@ -137,58 +137,18 @@ class KeyHistories:
         group.bytes_used += size_bytes
         self.bytes_used += size_bytes
 
-    def append(self, key: str, version: Version) -> int | None:
-        """Like :meth:`add`, but leave the key where it is in its queue. Return by how many bytes the history has grown.
+    def append(self, key: str, history: KeyHistory, version: Version) -> None:
+        """Like :meth:`add`, but leave the key where it is in its queue.
 
-        Return None, and do nothing, if the key has no earlier version yet. No purge may be pending, so that the key is in the group of
-        its rule. Nearly all writes come here. The first three cases are shortcuts for the last one, and take a third of its time.
+        The key must have an earlier version, so that its part of the queue stays. No purge may be pending, so that its group stays.
         """
-        block = self.by_key.block_of(key)
-        history = block.get(key)
-        if history is None:
-            return None
-        versions = history.versions
-        count = len(versions)
-        if count < 2:
-            return None
         group = history.group
-        repeats = history.repeats
-        previous = versions[-1]
-        is_repeat = version.value == previous.value and version.flags == previous.flags
-        steady_from = 0 if repeats is None else repeats.steady_from
-
-        if steady_from and is_repeat and count > group.versions and version.by == previous.by and not version.note:
-            # One more repeat of the same author takes the place of the oldest, which has the same size.
-            versions = versions[:steady_from] + versions[steady_from + 1 :] + (version,)
-            block[key] = KeyHistory(versions, group, history.queued_at, history.is_whole, history.size_bytes, repeats)
-            return 0
-        is_whole = history.is_whole
-        if repeats is None and not is_repeat and count > group.versions:
-            # The oldest version goes. The previous value counts from now on, because the store no longer has it.
-            oldest = versions[0]
-            growth = len(previous.value or b"") - len(oldest.value or b"")
-            if oldest.note or version.note:
-                growth += _text_bytes(version.note) - _text_bytes(oldest.note)
-            versions = versions[1:] + (version,)  # noqa: RUF005 - faster than unpacking
-            is_whole = False
-        elif not steady_from and count <= group.versions and not version.note:
-            # Nothing goes.
-            growth = VERSION_OVERHEAD_BYTES + len(previous.value or b"")
-            versions += (version,)
-            if is_repeat and repeats is None:
-                repeats = ONLY_KEPT_REPEATS
-        else:
-            kept = self._within_rule(group, Kept((*versions, version), is_whole, history.dropped_repeats))
-            versions = kept.versions
-            is_whole = kept.is_whole
-            repeats = repeats_of(versions, kept.dropped_repeats)
-            growth = size_of(key, versions) - history.size_bytes
-
-        block[key] = KeyHistory(versions, group, history.queued_at, is_whole, history.size_bytes + growth, repeats)
-        if growth:
-            group.bytes_used += growth
-            self.bytes_used += growth
-        return growth
+        kept = self._within_rule(group, Kept((*history.versions, version), history.is_whole, history.dropped_repeats))
+        size_bytes = size_of(key, kept.versions)
+        repeats = repeats_of(kept.versions, kept.dropped_repeats)
+        self.by_key.put(key, KeyHistory(kept.versions, group, history.queued_at, kept.is_whole, size_bytes, repeats))
+        group.bytes_used += size_bytes - history.size_bytes
+        self.bytes_used += size_bytes - history.size_bytes
 
     def set(self, key: str, old: KeyHistory | None, kept: Kept) -> None:
         """Replace the history of a key by as many of these versions as its rule keeps."""
@@ -317,15 +277,15 @@ class KeyHistories:
 
 def size_of(key: str, versions: tuple[Version, ...]) -> int:
     """Return the memory that a key history needs, in bytes. The current value is not included, because the store counts it."""
-    size_bytes = KEY_HISTORY_OVERHEAD_BYTES + 2 * _text_bytes(key) + VERSION_OVERHEAD_BYTES * len(versions)
+    size_bytes = KEY_HISTORY_OVERHEAD_BYTES + 2 * text_bytes(key) + VERSION_OVERHEAD_BYTES * len(versions)
     for version in versions:
         size_bytes += len(version.value or b"")
         if version.note:
-            size_bytes += _text_bytes(version.note)
+            size_bytes += text_bytes(version.note)
     return size_bytes - len(versions[-1].value or b"")
 
 
-def _text_bytes(text: str) -> int:
+def text_bytes(text: str) -> int:
     """Return the most memory that Python needs for the characters of a string."""
     return len(text) if text.isascii() else 4 * len(text)
 

@@ -43,8 +43,16 @@ from minicloud.kv.commands import (
 )
 from minicloud.kv.history.age_clock import AgeClock
 from minicloud.kv.history.groups import MAX_RULES, RetentionGroups
-from minicloud.kv.history.key_histories import Kept, KeyHistories, KeyHistory, is_ageing
+from minicloud.kv.history.key_histories import (
+    VERSION_OVERHEAD_BYTES,
+    Kept,
+    KeyHistories,
+    KeyHistory,
+    is_ageing,
+    text_bytes,
+)
 from minicloud.kv.history.read_ahead import ReadAheads
+from minicloud.kv.history.repeats import ONLY_KEPT_REPEATS
 from minicloud.kv.history.versions import (
     DEFAULT_RULE,
     Forgetting,
@@ -245,32 +253,84 @@ class StoreHistory:
         self._record(revision, key, old, new)
         self._shrink(MIN_STEP_VERSIONS)
 
-    def put(self, revision: int, key: str, old: Record | None, new: Record) -> None:
-        """Like :meth:`change`, but faster. Neither record may have a ttl or extras."""
-        histories = self.key_histories
-        if old is None:
-            if self._note or histories.by_key.get(key) is not None:  # Otherwise, the record tells it all.
-                self.change(revision, key, old, new)
-            return
-        if self._note or self.purges:
-            self.change(revision, key, old, new)
-            return
-        version = Version(revision, new.time_ms, new.value, new.create_revision, new.version, self._stamp_by)
-        growth = histories.append(key, version)
-        if growth == 0:
-            return
-        if growth is None:
-            self._add_first_overwrite(key, old, version)
-        if histories.bytes_used > self.limit_bytes:
-            self._shrink(MIN_STEP_VERSIONS)
+    def create(self, revision: int, key: str, new: Record) -> None:
+        """Like :meth:`change`, but faster, for a new key without a ttl or extras."""
+        if self._note or self.key_histories.by_key.get(key) is not None:  # Otherwise, the record tells it all.
+            self.change(revision, key, None, new)
 
-    def _add_first_overwrite(self, key: str, old: Record, version: Version) -> None:
-        """Add the value that replaces a permanent record, for a key that has no earlier version yet."""
+    def put(self, revision: int, key: str, old: Record | None, new: Record, key_count: int = 0) -> None:  # noqa: C901
+        """Like :meth:`change`, but faster, for a value without a ttl or extras. The key stays where it is in its queue.
+
+        Nearly all writes come here. The three commented cases are shortcuts for ``KeyHistories.append``, which takes three times as
+        long. They are written out here, because one more call adds 5 % to the store's cost of a write.
+
+        Args:
+            revision: that of the log entry.
+            key: the key.
+            old: its record before the entry.
+            new: its record now.
+            key_count: ``Version.keys`` if the entry may change several keys, and then the caller makes room. Otherwise 0.
+        """
         histories = self.key_histories
-        if histories.by_key.seek(key) is not None:
-            histories.add(key, old, version)
-        elif (group := histories.groups.of(key)).versions:  # Otherwise, the record tells that the time before it is unknown.
-            histories.begin(key, group, Version.of(old), version)
+        block = histories.by_key.block_of(key)
+        history = block.get(key)
+        note = self._note
+        if history is None or (count := len(history.versions)) < 2 or self.purges or (note and not key_count):
+            self._record(revision, key, old, new)
+            if histories.bytes_used > self.limit_bytes and not key_count:
+                self._shrink(MIN_STEP_VERSIONS)
+            return
+        value = new.value
+        by = self._stamp_by
+        version = Version(revision, new.time_ms, value, new.create_revision, new.version, by, key_count or 1, note)
+        versions = history.versions
+        group = history.group
+        repeats = history.repeats
+        previous = versions[-1]
+        is_repeat = value == previous.value and not previous.flags
+        if repeats is not None and (first := repeats.steady_from):
+            if is_repeat and count > group.versions and by == previous.by and not note:
+                # One more repeat of the same author takes the place of the oldest, which has the same size.
+                versions = versions[:first] + versions[first + 1 :] + (version,)
+                block[key] = KeyHistory(
+                    versions, group, history.queued_at, history.is_whole, history.size_bytes, repeats
+                )
+            else:
+                self._append(key, history, version, makes_room=not key_count)
+            return
+        if count <= group.versions:
+            # Nothing goes. The previous value counts from now on, because the store no longer has it.
+            growth = VERSION_OVERHEAD_BYTES + len(previous.value or b"")
+            if note:
+                growth += text_bytes(note)
+            if is_repeat and repeats is None:
+                repeats = ONLY_KEPT_REPEATS
+            versions += (version,)
+            is_whole = history.is_whole
+        elif repeats is None and not is_repeat:
+            # The oldest version goes.
+            oldest = versions[0]
+            growth = len(previous.value or b"") - len(oldest.value or b"")
+            if note or oldest.note:
+                growth += text_bytes(note) - text_bytes(oldest.note)
+            versions = versions[1:] + (version,)  # noqa: RUF005 - faster than unpacking
+            is_whole = False
+        else:
+            self._append(key, history, version, makes_room=not key_count)
+            return
+        block[key] = KeyHistory(versions, group, history.queued_at, is_whole, history.size_bytes + growth, repeats)
+        if growth:
+            group.bytes_used += growth
+            histories.bytes_used += growth
+            if histories.bytes_used > self.limit_bytes and not key_count:
+                self._shrink(MIN_STEP_VERSIONS)
+
+    def _append(self, key: str, history: KeyHistory, version: Version, makes_room: bool) -> None:
+        """The general case of :meth:`put`. As there, a write that leaves the size as it is makes no room."""
+        before_bytes = self.bytes_used
+        self.key_histories.append(key, history, version)
+        if makes_room and self.bytes_used != before_bytes:
+            self._shrink(MIN_STEP_VERSIONS)
 
     def begin_together(self) -> None:
         """Call this before an entry that may change several keys. Its records get an Author of their own, which will count them."""
@@ -285,19 +345,17 @@ class StoreHistory:
         deleted = self._absence(revision, "delete")  # All deleted keys share one version.
         histories = self.key_histories
         # Before format 7, each key moves in its queue. That takes part in deciding which versions a later entry drops.
-        may_append = self.format >= REPEATS_FORMAT and not self.purges
+        may_stay_in_queue = self.format >= REPEATS_FORMAT
         for change in changes:
-            key = change.key
             new = change.new
             if new is None:
-                if not may_append or histories.append(key, deleted) is None:
-                    histories.add(key, change.old, deleted)
-                continue
-            if new.author is not self.author and new.author is not None:
-                new.author.keys = key_count  # It is a released key, see ``author_of_released``.
-            elif may_append and is_permanent(new) and histories.append(key, Version.of(new, self._note)) is not None:
-                continue
-            self._record(revision, key, change.old, new)
+                histories.add(change.key, change.old, deleted)
+            elif may_stay_in_queue and type(new) is Record and not new.ttl_ms and new.author is self.author:
+                self.put(revision, change.key, change.old, new, key_count)
+            else:
+                if new.author is not None:
+                    new.author.keys = key_count  # A released key has an Author of its own.
+                self._record(revision, change.key, change.old, new)
         self._follow_stamp()
         self._shrink(min(MIN_STEP_VERSIONS + len(changes), MAX_DELETED_KEYS))
 
@@ -309,21 +367,26 @@ class StoreHistory:
 
     def _record(self, revision: int, key: str, old: Record | None, new: Record | None) -> None:
         """Add the version for any change of a key, if it needs one."""
-        if not is_permanent(old):
+        if old is not None and not is_permanent(old):
             old = None
+        histories = self.key_histories
         if new is None or not is_permanent(new):
             if old is not None:
-                self.key_histories.add(key, old, self._absence(revision, "delete" if new is None else "expiring"))
+                histories.add(key, old, self._absence(revision, "delete" if new is None else "expiring"))
             return
         is_by_caller = new.author is None or new.author.name == self._stamp_by
         note = self._note if is_by_caller else ""
-        if self.key_histories.by_key.seek(key) is None:
-            is_creation = new.create_revision == revision
-            if not is_creation and not self.groups.of(key).versions:
-                return  # The record tells that the time before it is unknown.
-            if is_creation and old is None and not note:
+        if histories.by_key.seek(key) is None:
+            if new.create_revision != revision:
+                group = histories.groups.of(key)
+                if not group.versions:
+                    return  # The record tells that the time before it is unknown.
+                if old is not None:
+                    histories.begin(key, group, Version.of(old), Version.of(new, note))
+                    return
+            elif old is None and not note:
                 return  # The record tells it all.
-        self.key_histories.add(key, old, Version.of(new, note))
+        histories.add(key, old, Version.of(new, note))
 
     def _absence(self, revision: int, kind: VersionKind) -> Version:
         """Return the version of a key that has no permanent value any longer."""

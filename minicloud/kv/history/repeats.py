@@ -35,7 +35,7 @@ class Repeats(Struct, frozen=True, gc=False):
     """The position of the first kept repeat, if dropping it needs no change of ``dropped``; otherwise 0.
 
     That is so if all versions from there on are repeats without a note, by the author of the newest dropped one. It follows from the
-    versions, and only saves ``KeyHistories.append`` from looking at them.
+    versions, and only saves ``StoreHistory.put`` from looking at them.
     """
 
 

@@ -8,10 +8,11 @@ from msgspec.structs import replace
 
 from minicloud.kv import rewrites
 from minicloud.kv.builder import StoreBuilder
+from minicloud.kv.history import key_histories, repeats, undo
 from minicloud.kv.history.age_clock import AgeClock
 from minicloud.kv.history.reads import KnownKey
 from minicloud.kv.history.recording import StoreHistory
-from minicloud.kv.history.versions import SavedKeyHistories
+from minicloud.kv.history.versions import DroppedRepeats, SavedKeyHistories
 from minicloud.kv.store import Store
 from minicloud.node.stamps import Stamps
 from tests.sim.planted import patcher as patchers
@@ -71,3 +72,39 @@ def undo_deletes_nothing(patcher: Patcher) -> None:
         )
 
     patcher.set(Store, "_rewrite", rewrite)
+
+
+@bug("Repeats count against a rule like any version, so they push different values out.")
+def repeats_push_out_values(patcher: Patcher) -> None:
+    patcher.set(key_histories, "drop_repeats", lambda versions, dropped, count: (versions, dropped))
+
+
+@bug("Dropped repeats all count as writes of the author whose value they repeated.")
+def dropped_repeats_hide_authors(patcher: Patcher) -> None:
+    def remember(earlier, original, repeat):
+        return DroppedRepeats(original.revision, repeat.revision, repeat.time_ms, original.by)
+
+    patcher.set(repeats, "_remember", remember)
+
+
+@bug("An undo by author also takes back what others have written since.")
+def undo_by_ignores_others(patcher: Patcher) -> None:
+    original = undo._SelectiveUndo.take_back
+
+    def take_back(selective, known, writes):
+        is_by_author = selective.is_selected(writes[0]._replace(revision=0))
+        original(selective, known, writes[:1] if is_by_author else writes)
+
+    patcher.set(undo._SelectiveUndo, "take_back", take_back)
+
+
+@bug("A partial undo does not name the keys that it leaves out because they have changed.")
+def partial_undo_hides_keys(patcher: Patcher) -> None:
+    original = undo._SelectiveUndo.finish
+
+    def finish(selective):
+        plan = original(selective)
+        plan.left_out = [each for each in plan.left_out if each.reason != "changed"]
+        return plan
+
+    patcher.set(undo._SelectiveUndo, "finish", finish)
