@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from minicloud.kv.commands import MAX_DELETED_KEYS, GrantLease, Session
 from minicloud.kv.outcomes import NoLease, TooMany
-from minicloud.kv.records import Hold, RecordExtras
+from minicloud.kv.records import Hold, RecordExtras, text_bytes
 
 MAX_LEASES = 100_000
 """Limit on the leases. A snapshot begins with a copy of them, which takes about 2 ms."""
@@ -53,12 +53,12 @@ class Delay(Struct, frozen=True, gc=False, tag="delay", forbid_unknown_fields=Tr
 def lease_bytes(lease: Lease | GrantLease) -> int:
     """Return how much of the store's limit a lease takes."""
     session = lease.session
-    texts = [lease.name, lease.owner_name] + ([] if session is None else [session.ttl, session.node, *session.checks])
-    return PART_BYTES * (1 + bool(lease.ttl_ms) + (session is not None)) + sum(map(_text_bytes, texts))
-
-
-def _text_bytes(text: str) -> int:
-    return len(text) if text.isascii() else 4 * len(text)  # Python gives each character the room of the widest
+    size_bytes = PART_BYTES + text_bytes(lease.name) + text_bytes(lease.owner_name)
+    if lease.ttl_ms:
+        size_bytes += PART_BYTES
+    if session is not None:
+        size_bytes += PART_BYTES + sum(map(text_bytes, (session.ttl, session.node, *session.checks)))
+    return size_bytes
 
 
 class Leases:
@@ -115,17 +115,21 @@ class Leases:
 
     def first_to_end(self, leases: Iterable[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
         """Return as many of ``Expire.leases`` as have MAX_DELETED_KEYS keys. The smallest come first, so large ones delay no other."""
-        chosen, keys = [], 0
-        for lease in sorted(leases, key=lambda lease: self.count_keys(lease[0])):
-            if keys < MAX_DELETED_KEYS:
-                keys += self.count_keys(lease[0])
-                chosen.append(lease)
+        chosen = []
+        key_count = 0
+        for lease_id, ttl_revision in sorted(leases, key=lambda pair: self.count_keys(pair[0])):
+            if key_count >= MAX_DELETED_KEYS:
+                break
+            key_count += self.count_keys(lease_id)
+            chosen.append((lease_id, ttl_revision))
         return tuple(chosen)
 
     def hold_of(self, lease_id: int) -> Hold:
         """Return ``RecordExtras.hold`` for the keys of a live lease."""
         session = self._live[lease_id].session
-        return "" if session is None else "release" if session.releases else "delete"
+        if session is None:
+            return ""
+        return "release" if session.releases else "delete"
 
     def fences(self, extras: RecordExtras) -> bool:
         """Return whether a key with these extras gets ``held_since``."""
@@ -164,7 +168,8 @@ class Leases:
         """Restart the ttl of a lease."""
         if lease_id not in self._live:
             return NoLease(lease_id)
-        lease = self._live[lease_id] = replace(self._live[lease_id], ttl_revision=revision)
+        lease = replace(self._live[lease_id], ttl_revision=revision)
+        self._live[lease_id] = lease
         return lease
 
     def move(self, key: str, old_id: int, new_id: int) -> None:
@@ -179,10 +184,10 @@ class Leases:
     def end(self, revision: int, lease_id: int, keys: Sequence[str]) -> None:
         """End a lease that had those keys until now, or end the delay of one that has ended before."""
         lease = self._live.pop(lease_id, None) or self._ended.pop(lease_id)
-        self._count(lease.owner, -lease_bytes(lease), -(not lease.has_ended))
+        self._count(lease.owner, -lease_bytes(lease), leases=0 if lease.has_ended else -1)
         if lease.has_ended:
             for key in self._delayed_keys.pop(lease_id):
-                self._count(lease.owner, -PART_BYTES - _text_bytes(key))
+                self._count(lease.owner, -PART_BYTES - text_bytes(key))
                 if self._delays.get(key) == Delay(key, lease_id):
                     del self._delays[key]
             return
@@ -213,12 +218,13 @@ class Leases:
         if self.timed(lease.id) is not None:
             raise ValueError(f"lease {lease.id} occurs twice")
         if lease.has_ended:
-            self._ended[lease.id], self._delayed_keys[lease.id] = lease, []
+            self._ended[lease.id] = lease
+            self._delayed_keys[lease.id] = []
         else:
             self._live[lease.id] = lease
             if lease.owner_name:
                 self.names[lease.owner] = lease.owner_name
-        self._count(lease.owner, lease_bytes(lease), not lease.has_ended)
+        self._count(lease.owner, lease_bytes(lease), leases=0 if lease.has_ended else 1)
 
     def load_delay(self, delay: Delay) -> None:
         """Add a delay. Raises ValueError unless its lease was added as ended."""
@@ -226,4 +232,4 @@ class Leases:
             raise ValueError(f"a delay belongs to the unknown lease {delay.lease}")
         self._delayed_keys[delay.lease].append(delay.key)
         self._delays[delay.key] = delay
-        self._count(self._ended[delay.lease].owner, PART_BYTES + _text_bytes(delay.key))
+        self._count(self._ended[delay.lease].owner, PART_BYTES + text_bytes(delay.key))

@@ -90,7 +90,8 @@ def _holds(condition: Condition, record: Record | None) -> bool:
 
 def merged(changes: list[Change]) -> list[Change]:
     """Merge the changes of one log entry into one change per key. Omit a key if its changes cancel out."""
-    first, last = {change.key: change for change in reversed(changes)}, {change.key: change for change in changes}
+    first = {change.key: change for change in reversed(changes)}
+    last = {change.key: change for change in changes}
     kept = [change for key, change in last.items() if _revision(change.record) != first[key].previous_revision]
     return [
         Change(change.revision, number, change.key, change.kind, change.record, first[change.key].previous_revision)

@@ -1,4 +1,4 @@
-"""The owners of leases and of places in the queues of locks, as people name them.
+"""The owners of leases and of waiters for locks, as people name them.
 
 An owner is a number, see ``Token.owner_id``; 0 is the administrator. It goes by the name of its token. Once that is revoked, another token
 may get the name, so the number follows it: ``shop:17``.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from minicloud.kv.store import Store
 
 UNKNOWN_NAME = "token"
-"""For a revoked token whose leases do not record its name. Those of version 0.3 do not."""
+"""For a revoked token whose leases do not record its name. Leases from before format 6 do not."""
 
 
 class Owners:
@@ -18,7 +18,7 @@ class Owners:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._names = {token.owner_id: token.name for token in store.tokens}
-        """A token that replaces another comes later."""
+        """By owner. A token that replaces another has the same owner and is newer, so its name wins."""
 
     def name_of(self, owner: int) -> str | None:
         """Return the name of an owner; None for the administrator."""

@@ -4,7 +4,7 @@ A lock is a key with a ttl. When it is free, only the first waiter can acquire i
 take it. So a waiter that has died never holds the lock, and :mod:`minicloud.node.waiters` removes it from the queue. Waiting itself
 costs no log entries.
 
-A plain conditional Put ignores the queue. Clients of version 0.2 lock that way, and still exclude those that queue.
+A plain conditional Put ignores the queue. Clients that lock that way still exclude those that queue.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MAX_WAITERS = 10_000
 
 
 class Waiter(Struct, frozen=True, gc=False, tag="waiter", omit_defaults=True, forbid_unknown_fields=True):
-    """A place in the queue of a lock."""
+    """A client in the queue of a lock."""
 
     key: str
     ticket: str
@@ -76,7 +76,7 @@ class Queues:
         return ticket in self._by_key.get(key, ())
 
     def add(self, waiter: Waiter) -> TooMany | None:
-        """Add a waiter at the end of its queue, unless it has a place already."""
+        """Add a waiter at the end of its queue, unless it is there already."""
         if not self.has(waiter.key, waiter.ticket):
             if self._count >= MAX_WAITERS:
                 return TooMany("waiters", MAX_WAITERS)

@@ -124,6 +124,11 @@ def with_extras(record: Record, extras: RecordExtras) -> Record:
     return Record(*fields) if extras == NO_EXTRAS else ExtraRecord(*fields, extras)
 
 
+def text_bytes(text: str) -> int:
+    """Return the most memory that the characters of a string need. Python gives each character the room of the widest."""
+    return len(text) if text.isascii() else 4 * len(text)
+
+
 ChangeKind: TypeAlias = Literal["put", "delete", "expire"]
 
 

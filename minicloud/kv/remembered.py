@@ -61,6 +61,11 @@ def owner_of(request_id: str) -> str:
     return request_id[: request_id.find("\t") + 1]
 
 
+def _series_of(request_id: str) -> tuple[str]:
+    """Return the name under which the outcome of an id's series is kept. It is a tuple, so that no id can equal it."""
+    return (request_id[:-_NUMBER_DIGITS],)
+
+
 def result_bytes_of(outcome: Outcome) -> int:
     """See ``RememberedOutcome.result_bytes``."""
     if not isinstance(outcome, TransactionDone):
@@ -79,7 +84,7 @@ class RememberedOutcomes:
     counts: Counter[str] = field(factory=Counter)
     """The number of outcomes for each :func:`owner_of` that has any."""
     _in_order: dict[str | tuple[str], RememberedOutcome] = field(factory=dict)
-    """By id. The outcome of a series is under its name, in a tuple so that no id can equal it."""
+    """By id. The outcome of a series is under :func:`_series_of` instead."""
 
     def __len__(self) -> int:
         """Return the number of outcomes."""
@@ -91,12 +96,13 @@ class RememberedOutcomes:
 
     def get(self, request_id: str) -> RememberedOutcome | None:
         """Return the outcome of the request with that id, or of a later one in its series. If there is none, the request is new."""
+        # ``_series_of`` is written out here and in ``put``, which nearly each write of our clients calls.
         found = self._in_order.get(request_id) or self._in_order.get((request_id[:-_NUMBER_DIGITS],))
         return found if found is not None and found.id >= request_id else None
 
     def of_series(self, request_id: str) -> RememberedOutcome | None:
         """Return the one outcome of the series that an id belongs to, or None."""
-        return self._in_order.get((request_id[:-_NUMBER_DIGITS],))
+        return self._in_order.get(_series_of(request_id))
 
     @property
     def oldest_revision(self) -> int:
@@ -119,8 +125,8 @@ class RememberedOutcomes:
                 raise ValueError(
                     f"outcomes are not in order: entry {each.revision} follows entry {self.newest_revision}"
                 )
-            place = (each.id[:-_NUMBER_DIGITS],) if each.in_series else each.id
-            if (earlier := self._in_order.setdefault(place, each)) is not each:
+            name = _series_of(each.id) if each.in_series else each.id
+            if (earlier := self._in_order.setdefault(name, each)) is not each:
                 raise ValueError(f"entries {earlier.revision} and {each.revision} have the same request id")
             self.result_bytes += each.result_bytes
             self.counts[owner_of(each.id)] += 1
@@ -143,9 +149,9 @@ class RememberedOutcomes:
         """Forget the outcomes of entries up to that revision, but at most MAX_FORGOTTEN_OUTCOMES; return how many."""
         oldest = islice(self._in_order.items(), MAX_FORGOTTEN_OUTCOMES if through else 0)
         forgotten = list(takewhile(lambda item: item[1].revision <= through, oldest))
-        for place, each in forgotten:
-            del self._in_order[place]
+        for name, each in forgotten:
+            del self._in_order[name]
             self.result_bytes -= each.result_bytes
             self.counts[owner_of(each.id)] -= 1
-        self.counts = +self.counts
+        self.counts = Counter({owner: count for owner, count in self.counts.items() if count > 0})
         return len(forgotten)

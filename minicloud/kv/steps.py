@@ -68,7 +68,8 @@ class StepTaker:
         return "held" if extras_of(old).lease not in (0, step.session) or (old is not None and old.ttl_ms) else None
 
     def _carry_out(self, number: int, step: Step, old: Record | None) -> StepProblem | None:
-        verb, key = step.verb, step.key
+        verb = step.verb
+        key = step.key
         if verb in ("set", "cas", "lock", "unlock"):
             extras = self._extras_after(step, extras_of(old))
             if old is None or old.ttl_ms or old.value != step.value or replace(extras_of(old), held_since=0) != extras:
@@ -97,7 +98,7 @@ class StepTaker:
     def _extras_after(self, step: Step, old: RecordExtras) -> RecordExtras:
         """Locks are advisory: a plain write keeps the holder."""
         if step.verb == "lock":
-            lock_index = old.lock_index + (old.lease != step.session)
+            lock_index = old.lock_index if old.lease == step.session else old.lock_index + 1
             return RecordExtras(
                 step.session, self._leases.hold_of(step.session), flags=step.flags, lock_index=lock_index
             )

@@ -70,19 +70,29 @@ class Tokens:
         old = self.get(command.name)
         if isinstance(command, RevokeToken):
             if old is not None:
-                del self._by_name[old.name], self._by_digest[old.digest]
+                del self._by_name[old.name]
+                del self._by_digest[old.digest]
                 self.removals += 1
             return TokenDone(revision, changed=old is not None)
         if old is not None or command.digest in self._by_digest:
             return TokenDone(revision, changed=False)
         if len(self) >= MAX_TOKENS:
             return TooMany("tokens", MAX_TOKENS)
-        rights = command.read_only, command.prefixes
-        self.load(Token(command.name, command.digest, revision, *rights, command.ttl_ms, command.heir_of))
+        token = Token(
+            command.name,
+            command.digest,
+            create_revision=revision,
+            read_only=command.read_only,
+            prefixes=command.prefixes,
+            ttl_ms=command.ttl_ms,
+            heir_of=command.heir_of,
+        )
+        self.load(token)
         return TokenDone(revision, changed=True)
 
     def load(self, token: Token) -> None:
         """Add a token. Raises ValueError if its name or its hash is taken."""
         if token.name in self._by_name or token.digest in self._by_digest:
             raise ValueError(f"the token {token.name!r} occurs twice")
-        self._by_name[token.name] = self._by_digest[token.digest] = token
+        self._by_name[token.name] = token
+        self._by_digest[token.digest] = token

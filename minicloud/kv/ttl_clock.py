@@ -3,6 +3,9 @@
 Records do not store when their ttl began. The clock has a table of *starts* instead: a start ``(revision, ms)`` says that all ttls up
 to that ``ttl_revision`` began no later than at ``ms``. A key uses the first start that covers it. So dropping a start can only delay an
 expiry. Each snapshot drops the starts that no key uses.
+
+For example, the starts are (10, 500 ms) and (20, 1,500 ms). A ttl with ``ttl_revision`` 14 then counts from 1,500 ms. One with 25 has no
+start until the next checkpoint gives it one.
 """
 
 from __future__ import annotations
@@ -63,7 +66,8 @@ class TtlClock:
 
     def load(self, part: Checkpoint) -> None:
         """Take the next part of a snapshot."""
-        self.revision, self.now_ms = part.revision, part.now_ms
+        self.revision = part.revision
+        self.now_ms = part.now_ms
         for revision, start_ms in part.starts:
             if self.covered < revision < part.revision:
                 self._revisions.append(revision)
@@ -76,7 +80,8 @@ class TtlClock:
     def thin_out(self, revisions: array[int], starts_ms: array[int]) -> None:
         """Keep only these starts, and those after the last of them."""
         end = bisect_right(self._revisions, revisions[-1])
-        self._revisions[:end], self._starts_ms[:end] = revisions, starts_ms
+        self._revisions[:end] = revisions
+        self._starts_ms[:end] = starts_ms
 
 
 class FrozenClock:
@@ -84,8 +89,10 @@ class FrozenClock:
 
     def __init__(self, clock: TtlClock, revisions: array[int], starts_ms: array[int]) -> None:
         self._clock = clock
-        self._revision, self._now_ms = clock.revision, clock.now_ms
-        self._revisions, self._starts_ms = revisions, starts_ms
+        self._revision = clock.revision
+        self._now_ms = clock.now_ms
+        self._revisions = revisions
+        self._starts_ms = starts_ms
         self._is_used = bytearray(len(revisions) + 1)
         """For each start. The spare item is for the keys that have none yet."""
 
@@ -100,7 +107,8 @@ class FrozenClock:
             yield Checkpoint(self._revision, self._now_ms)
             return
         self._is_used[len(self._revisions) - 1] = True  # ``covered`` must not go back
-        kept_revisions, kept_ms = array("q"), array("q")
+        kept_revisions = array("q")
+        kept_ms = array("q")
         for begin in range(0, len(self._revisions), MAX_SLICE_STARTS):
             part = slice(begin, begin + MAX_SLICE_STARTS)
             revisions = list(compress(self._revisions[part], self._is_used[part]))

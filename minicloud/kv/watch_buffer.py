@@ -30,11 +30,11 @@ _ALL = 2**31
 
 
 class Position(NamedTuple):
-    """A place in the buffer, right after one Change. ``revision`` and ``number`` identify that change."""
+    """A point in the buffer, right after one Change. ``revision`` and ``number`` identify that change."""
 
     revision: int
     number: int = _ALL
-    """By default, the place is after all changes of the revision."""
+    """By default, the position is after all changes of the revision."""
 
     @property
     def ends_revision(self) -> bool:
@@ -65,9 +65,10 @@ class _Part:
     changes: list[Change] = field(factory=list)
     byte_size: int = 0
     forgets: list[Callable[[Change], bool]] = field(factory=list)
-    """Tell which of the values must be removed before anybody reads them."""
+    """For each Forget that this part has not carried out yet, a function that tells which changes lose their values."""
 
     def scrub(self) -> None:
+        """Remove the forgotten values. This must happen before anybody reads the changes."""
         while self.forgets:
             is_forgotten = self.forgets.pop()
             self.changes = [replace(each, record=None) if is_forgotten(each) else each for each in self.changes]
@@ -100,7 +101,8 @@ class WatchBuffer:
 
     def add(self, changes: list[Change]) -> None:
         """Add the next changes, and drop the oldest if there are too many."""
-        count, byte_size = len(changes), byte_size_of(changes)
+        count = len(changes)
+        byte_size = byte_size_of(changes)
         if count > 1 and not fits_part(count, byte_size):
             self.add(changes[: count // 2])
             self.add(changes[count // 2 :])
@@ -144,14 +146,14 @@ class WatchBuffer:
         mean that the buffer has ended.
         """
         assert self.covers(position), f"{position} is before {self.start}"
-        parts = self._parts
-        place = bisect_right(parts, position, key=_end_of)
-        if place == len(parts):
+        number = bisect_right(self._parts, position, key=_end_of)
+        if number == len(self._parts):
             return [], None
-        parts[place].scrub()
-        changes = parts[place].changes
-        found = keys.of(changes[bisect_right(changes, position, key=_position_of) :])
-        return found, None if place == len(parts) - 1 else _end_of(parts[place])
+        part = self._parts[number]
+        part.scrub()
+        first = bisect_right(part.changes, position, key=_position_of)
+        found = keys.of(part.changes[first:])
+        return found, None if part is self._parts[-1] else _end_of(part)
 
 
 def fits_part(count: int, byte_size: int) -> bool:

@@ -39,7 +39,7 @@ from minicloud.kv.history.repeats import ONLY_KEPT_REPEATS, Repeats, drop_repeat
 from minicloud.kv.history.versions import DroppedRepeats, RevisionTime, Version
 from minicloud.kv.ordered import OrderedRecords
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Record
+from minicloud.kv.records import Record, text_bytes
 
 VERSION_OVERHEAD_BYTES = 200
 """Memory that a version needs besides its value and its note, in bytes."""
@@ -285,13 +285,8 @@ def size_of(key: str, versions: tuple[Version, ...]) -> int:
     return size_bytes - len(versions[-1].value or b"")
 
 
-def text_bytes(text: str) -> int:
-    """Return the most memory that Python needs for the characters of a string."""
-    return len(text) if text.isascii() else 4 * len(text)
-
-
 def _record_tells_all(kept: Kept) -> bool:
-    """Return whether a reader learns the same from the key's record. A record that is no creation says that its past is unknown."""
+    """Return whether the key's record tells the same. Unless that is a creation, it says that earlier times are unknown."""
     last = kept.versions[-1]
     return len(kept.versions) == 1 and last.value is not None and not last.note and kept.is_whole == last.is_creation
 

@@ -49,7 +49,6 @@ from minicloud.kv.history.key_histories import (
     KeyHistories,
     KeyHistory,
     is_ageing,
-    text_bytes,
 )
 from minicloud.kv.history.read_ahead import ReadAheads
 from minicloud.kv.history.repeats import ONLY_KEPT_REPEATS
@@ -65,7 +64,7 @@ from minicloud.kv.history.versions import (
 )
 from minicloud.kv.outcomes import HistoryDone, TooMany
 from minicloud.kv.ranges import KeyRange
-from minicloud.kv.records import Author, Record, author_of, is_permanent
+from minicloud.kv.records import Author, Record, author_of, is_permanent, text_bytes
 from minicloud.kv.views import FrozenHistory
 
 MAX_HISTORY_BYTES = 256 * 1024 * 1024
@@ -290,7 +289,7 @@ class StoreHistory:
         is_repeat = value == previous.value and not previous.flags
         if repeats is not None and (first := repeats.steady_from):
             if is_repeat and count > group.versions and by == previous.by and not note:
-                # One more repeat of the same author takes the place of the oldest, which has the same size.
+                # One more repeat of the same author replaces the oldest, which has the same size.
                 versions = versions[:first] + versions[first + 1 :] + (version,)
                 block[key] = KeyHistory(
                     versions, group, history.queued_at, history.is_whole, history.size_bytes, repeats

@@ -33,12 +33,12 @@ from minicloud.kv.history import groups, key_histories, listing, recording, undo
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
-from minicloud.node.snapshots import RestoredStore, payloads_of
 from minicloud.raft.entries import Entry
 from minicloud.wire.entries import decode_entries, encode_entries
 from tests.sim.history_model import agrees, check_history
 from tests.sim.model import Model
 from tests.support.stores import finish, state_of
+from tests.unit.kv.history.stores import reloaded
 
 KEYS = ("a", "ab", "a/1", "a/2", "a/b/1", "ab/1", "b/1", "c/1", "/d/1")
 OFTEN_REPEATED = "a/2"
@@ -99,13 +99,6 @@ def commands(random, store):
             yield Rewrite(tuple(plan.edits), plan.guard)
         else:
             yield random.choice(rare) if draw < 0.4 else write(random)
-
-
-def reloaded(store):
-    restored = RestoredStore()
-    for payload in payloads_of(store.freeze()):
-        restored.add(payload)
-    return restored.finish(store.applied_index)
 
 
 @pytest.mark.parametrize(

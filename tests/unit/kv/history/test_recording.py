@@ -36,23 +36,7 @@ from minicloud.wire.handshake import HISTORY_FORMAT
 from minicloud.wire.limits import MAX_LINE_BYTES
 from tests.sim.history_model import listing_at
 from tests.support.stores import finish, state_of
-
-DAY_MS = 86_400_000
-
-
-def new_store(limit_bytes=0):
-    store = Store(applied_index=1)
-    store.history.enable()
-    run(store, CompactHistory(), limit_bytes=limit_bytes)
-    return store
-
-
-def run(store, command, time_ms=1, **stamp):
-    return store.apply(store.applied_index + 1, Stamped(command, time_ms, **stamp))
-
-
-def values(store, key):
-    return [version.value for version in versions_of(store, key)]
+from tests.unit.kv.history.stores import DAY_MS, new_store, run, values
 
 
 def churn(store, name, count=300):

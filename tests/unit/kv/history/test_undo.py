@@ -1,0 +1,210 @@
+"""What each kind of undo plans, and which keys it leaves out. ``test_model`` checks random plans against all true versions."""
+
+import pytest
+
+from minicloud.kv.commands import Acquire, CompactHistory, Delete, DeletePrefix, Put, PutMany, Rewrite, SetRule
+from minicloud.kv.history import plans, reads, undo
+from minicloud.kv.history.plans import LeftOut
+from minicloud.kv.history.versions import RevisionTime
+from minicloud.kv.outcomes import RewriteDone
+from tests.support.stores import finish
+from tests.unit.kv.history.stores import DAY_MS, new_store, put, run
+
+
+@pytest.fixture
+def store():
+    return new_store()
+
+
+def edits(plan):
+    return {edit.key: edit.value for edit in plan.edits}
+
+
+def reasons(plan):
+    return {each.key: each.reason for each in plan.left_out}
+
+
+def count(store, key, times=11, **stamp):
+    """Write so many different values that the key loses its earlier ones."""
+    return put(store, key, *(f"{store.revision}.{number}" for number in range(times)), **stamp)
+
+
+def undo_revisions(store, *revisions):
+    return finish(undo.undo_revisions(store, finish(undo.keys_of_revisions(store, revisions))))
+
+
+def undo_by(store, author, since, prefix=""):
+    return finish(undo.undo_by(store, author, prefix, since))
+
+
+# One key
+
+
+def test_a_key_returns_to_its_last_different_value(store):
+    good = put(store, "k", "older", "good")
+    put(store, "k", *["bad"] * 20)
+    plan = undo.undo_key(store, "k", None)
+    assert (edits(plan), plan.at) == ({"k": b"good"}, good)
+
+
+def test_a_key_that_never_had_another_value_is_deleted(store):
+    put(store, "k", "same", "same")
+    assert edits(undo.undo_key(store, "k", None)) == {"k": None}
+    assert undo.undo_key(store, "never", None) is None
+
+
+def test_a_key_is_left_out_if_its_value_is_lost_or_it_is_in_use(store):
+    first = put(store, "counter", "0")
+    count(store, "counter")
+    brief = run(store, Put("brief", b"", ttl_ms=5), by="ann").revision
+    run(store, Acquire("lock", b"", 5, "ticket"))
+    assert undo.undo_key(store, "counter", first).left_out == [LeftOut("counter", "unknown")]
+    assert undo.undo_key(store, "brief", None).left_out == [LeftOut("brief", "expires", brief, "ann")]
+    assert reasons(undo.undo_key(store, "lock", None)) == {"lock": "held"}
+
+
+# A wrong delete, while a counter goes on counting
+
+
+@pytest.fixture
+def deleted(store):
+    run(store, PutMany((("shop/a", b"1", 0), ("shop/b", b"2", 0), ("shop/orders", b"7", 0))))
+    revision = run(store, DeletePrefix("shop/")).revision
+    count(store, "shop/orders")
+    count(store, "other/counter", 12)
+    return revision
+
+
+def test_the_other_keys_of_a_revision_come_back(store, deleted):
+    plan = undo_revisions(store, deleted)
+    assert (edits(plan), reasons(plan)) == ({"shop/a": b"1", "shop/b": b"2"}, {"shop/orders": "unknown"})
+    assert plan.unknown_revisions == [deleted]
+
+
+def test_the_other_keys_of_a_prefix_come_back_although_the_counter_goes_on(store, deleted):
+    shown = finish(undo.undo_prefix(store, "shop/", deleted - 1))
+    count(store, "shop/orders")
+    plan = finish(undo.undo_prefix(store, "shop/", deleted - 1))
+    assert (edits(plan), reasons(plan)) == ({"shop/a": b"1", "shop/b": b"2"}, {"shop/orders": "unknown"})
+    assert (plan.digest, plan.newest) == (shown.digest, shown.newest)
+    count(store, "shop/orders")
+    assert isinstance(run(store, Rewrite(tuple(plan.edits), plan.guard)), RewriteDone)
+
+
+def test_a_missing_key_outside_the_folder_of_the_others_is_named(store):
+    revision = run(store, PutMany((("a/b/1", b"", 0), ("a/b/2", b"", 0), ("z", b"", 0)))).revision
+    count(store, "z")
+    assert reasons(undo_revisions(store, revision)) == {"z": "unknown"}
+
+
+def test_an_undo_says_that_keys_may_be_gone_without_a_name(store):
+    put(store, "a/kept", "1")
+    before = put(store, "a/lost", "1")
+    run(store, Delete("a/lost"))
+    run(store, CompactHistory(), limit_bytes=1)
+    put(store, "a/kept", "2", by="ann", limit_bytes=10**6)
+    for plan in (finish(undo.undo_prefix(store, "a/", before)), undo_by(store, "ann", before)):
+        assert (edits(plan), plan.incomplete, plan.is_complete) == ({"a/kept": b"1"}, True, False)
+
+
+# Several revisions
+
+
+def test_just_the_named_revisions_are_taken_back(store):
+    run(store, PutMany(tuple((key, b"old", 0) for key in "abcde")))
+    first = run(store, PutMany(tuple((key, b"1", 0) for key in "abc"))).revision
+    between = run(store, PutMany((("b", b"2", 0), ("e", b"2", 0))), by="bob").revision
+    second = run(store, PutMany(tuple((key, b"3", 0) for key in "abd"))).revision
+    later = put(store, "c", "4", by="eve")
+    plan = undo_revisions(store, first, second)
+    assert edits(plan) == {"a": b"old", "d": b"old"}
+    assert plan.left_out == [LeftOut("b", "changed", between, "bob"), LeftOut("c", "changed", later, "eve")]
+
+
+@pytest.mark.parametrize(("edits_in_a_step", "left_out"), [(3, {"a": "changed"}), (2, {})])
+def test_only_an_undo_in_steps_takes_a_key_with_its_old_value_for_done(store, monkeypatch, edits_in_a_step, left_out):
+    monkeypatch.setattr(plans, "MAX_EDITS", edits_in_a_step)
+    before = run(store, PutMany(tuple((key, b"old", 0) for key in "abc"))).revision
+    revision = run(store, DeletePrefix(""), by="cron").revision
+    put(store, "a", "old", by="ann")
+    for plan in (undo_revisions(store, revision), undo_by(store, "cron", before)):
+        assert (edits(plan), reasons(plan)) == ({"b": b"old", "c": b"old"}, left_out)
+
+
+def test_a_plan_in_several_steps_has_small_ones(store, monkeypatch):
+    monkeypatch.setattr(plans, "MAX_EDITS", 4)
+    monkeypatch.setattr(plans, "LARGE_PLAN_EDITS", 2)
+    for keys, sizes in (("abcd", [4]), ("efghi", [2, 2, 1])):
+        revision = run(store, PutMany(tuple((key, b"", 0) for key in keys))).revision
+        assert [len(step) for step in undo_revisions(store, revision).steps()] == sizes
+
+
+# By author
+
+
+def test_only_the_changes_of_one_author_are_taken_back(store):
+    put(store, "app/a", "x", by="ann")
+    since = put(store, "app/d", "x", by="cron")
+    put(store, "app/b", "x", by="ann")
+    for key in ("app/a", "app/b", "app/b", "app/c", "app/new", "outside"):
+        put(store, key, f"y{store.revision}", by="cron")
+    by_bob = put(store, "app/c", "z", by="bob")
+    put(store, "app/d", "y", by="bob")
+    count(store, "app/e", 12, by="bob")
+    plan = undo_by(store, "cron", since, "app/")
+    assert edits(plan) == {"app/a": b"x", "app/b": b"x", "app/new": None}
+    assert plan.left_out == [LeftOut("app/c", "changed", by_bob, "bob"), LeftOut("app/e", "unknown")]
+
+
+@pytest.mark.parametrize(
+    ("authors", "expected"),
+    [
+        ("cccccccc", "good"),
+        ("ccbccccc", "changed"),
+        ("cbbbbbbb", "changed"),
+        ("bbbbbbbb", "untouched"),
+        ("bbcbbbbb", "unknown"),
+        ("bcccccccc", "bad"),
+    ],
+)
+def test_dropped_repeats_hide_no_author(store, authors, expected):
+    run(store, SetRule("", 2, DAY_MS))
+    since = put(store, "k", "good", by="ann")
+    for author in authors:
+        put(store, "k", "bad", by=author)
+    plan = undo_by(store, "c", since)
+    assert edits(plan) == ({"k": b"good"} if expected == "good" else {})
+    assert reasons(plan) == ({"k": expected} if expected in ("changed", "unknown") else {})
+
+
+def test_repeats_before_the_moment_are_no_changes_after_it(store):
+    run(store, SetRule("", 1, DAY_MS))
+    for time_ms in range(10, 20):
+        put(store, "k", "usual", by="cron", time_ms=time_ms)
+    put(store, "k", "new", by="ann", time_ms=30)
+    assert undo_by(store, "cron", finish(reads.revision_before(store, "", 20))).is_complete
+    assert reasons(undo_by(store, "cron", finish(reads.revision_before(store, "", 19)))) == {"k": "changed"}
+
+
+# What errors and remarks say
+
+
+def test_the_earliest_known_moment_can_be_read_and_none_before_it(store):
+    put(store, "a/quiet", "1")
+    put(store, "a/counter", "0")
+    oldest = put(store, "a/counter", "1", time_ms=77)
+    count(store, "a/counter", 10, time_ms=78)
+    for name, is_prefix in (("a/counter", False), ("a/", True)):
+        assert finish(reads.earliest_known(store, name, is_prefix)) == RevisionTime(oldest, 77)
+    assert finish(reads.earliest_known(store, "a/quiet", False)).revision == 0
+    assert [finish(undo.undo_prefix(store, "a/", at)).is_complete for at in (oldest - 1, oldest)] == [False, True]
+
+
+def test_what_a_forget_would_remove_is_counted(store):
+    put(store, "a/gone", "1", "2", note="why")
+    run(store, Delete("a/gone"))
+    put(store, "a/current", "1")
+    assert finish(reads.forgettable(store, "a/", True)) == reads.Forgettable(
+        keys=2, current_keys=1, versions=2, notes=2
+    )
+    assert finish(reads.forgettable(store, "a/", False)) == reads.Forgettable()
