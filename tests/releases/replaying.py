@@ -1,8 +1,8 @@
 """Records how a release applies random entries of format 6, so that later releases can be held to it.
 
-``kept/format-6/replay.json.gz`` has several logs, and for each entry a digest of its outcome, of what watchers see, and of the store's whole
-snapshot. A snapshot has everything that decides how later entries are applied, so two releases with the same digests can be members of one
-cluster.
+``kept/format-6/replay.json.gz`` has several logs, and for each entry a digest of its outcome, of what watchers see, and of the store's
+whole snapshot. A snapshot has everything that decides how later entries are applied, so two releases with the same digests can be members
+of one cluster.
 
 Release 0.4 wrote that file: ``PYTHONPATH=SOURCE_OF_0.4 python -P tests/releases/replaying.py``. So this module imports only what 0.4 has.
 """

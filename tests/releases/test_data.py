@@ -16,6 +16,7 @@ from tests.support.with_token import with_token
 # ``kept/format-4`` is a folder in log format 4, with the keys that its node listed. Its snapshot and its log each have a restore
 # of another cluster's backup, and checkpoints of the TTLs. In ``kept/format-5``, each has leases, sessions, a queue, flags and a token.
 # In ``kept/format-6``, each has versions with notes, a rule, an undo, an apply, a Forget, owners and a replaced token.
+# In ``kept/format-7``, each has dropped repeats of two authors, a removed rule, a released key, and an import with an Idempotency-Key.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
@@ -45,7 +46,7 @@ def unpack(release, nodes):
 
 
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("release", [*reversed(RELEASES), "format-4", "format-5", "format-6"])
+@pytest.mark.parametrize("release", [*reversed(RELEASES), "format-4", "format-5", "format-6", "format-7"])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)
@@ -91,6 +92,35 @@ def test_history_rules_and_replaced_tokens_open_whole_and_a_forget_is_finished(r
             assert app.ask("GET", f"/kv/{part}/noted?at={written['revision']}").body == b"first"
             app.succeed("POST", f"/undo?key={part}/deleted")
             assert app.get(f"{part}/deleted") == b"1"
+        nodes.check_logs()
+
+
+@pytest.mark.thorough
+def test_the_history_of_format_7_opens_whole(tmp_path):
+    kept = json.loads((KEPT / "format-7" / "history.json").read_text(encoding="ascii"))
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-7", nodes)
+        node = nodes.add("node1", bootstrap=True, auth_token=ADMIN_TOKEN).start().wait_ready()
+        admin = with_token(node, ADMIN_TOKEN)
+        assert_has_history(admin, kept)
+        assert list(kept["parts"]) == ["snapshot", "log"]
+        for part, written in kept["parts"].items():
+            revision = written["revision"]
+            assert admin.ask("GET", f"/kv?prefix={part}/repeated/&at={revision}").status == 200
+            assert admin.ask("GET", f"/kv?prefix={part}/tmp/&at={revision}").status == 410
+            assert admin.json(f"/history/{part}/released")["versions"][0]["by"] == "bob"
+            undone = admin.succeed("POST", f"/undo?by=cron&since={revision}&prefix={part}/repeated/&partial").json()
+            assert [(each["key"], each["reason"]) for each in undone["left_out"]] == [
+                (f"{part}/repeated/shared", "changed")
+            ]
+            assert admin.get(f"{part}/repeated/alone") == b"good"
+
+            admin.put(f"{part}/imported-once", b"newer")
+            line = json.dumps({"key": f"{part}/imported-once", "value": "1"}).encode()
+            retry = admin.ask(
+                "POST", "/kv", line, Content_Type="application/x-ndjson", Idempotency_Key=f"import-{part}"
+            )
+            assert (retry.status, admin.get(f"{part}/imported-once")) == (200, b"newer")
         nodes.check_logs()
 
 

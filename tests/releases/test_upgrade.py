@@ -3,6 +3,9 @@
 import os
 import subprocess
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
@@ -10,7 +13,7 @@ from minicloud import __version__
 from minicloud.client import Client, ClientError, LockTaken
 from tests.releases.served import cluster_of
 from tests.releases.sources import RELEASES
-from tests.support.cluster import NAMES, wait_for
+from tests.support.cluster import NAMES, TIMEOUT_S, wait_for
 from tests.support.verdicts import expect_verdict, status
 from tests.support.writers import assert_nothing_lost, load_on
 
@@ -58,7 +61,7 @@ def test_an_upgrade_node_by_node_loses_no_write(release, source_of, tmp_path):
         assert_no_node_was_rebuilt(cluster)
 
 
-def test_an_upgraded_cluster_keeps_the_past_once_it_has_a_rule_and_undoes_a_delete(source_of, tmp_path):
+def test_an_upgraded_cluster_keeps_a_history_once_it_has_a_rule_and_undoes_a_delete(source_of, tmp_path):
     with cluster_of(tmp_path, PYTHONPATH=str(source_of("0.3")), **SNAPSHOTS) as cluster, load_on(cluster) as load:
         first = cluster.members["node1"]
         with Client([url_of(node) for node in cluster.up]) as kv:
@@ -77,6 +80,78 @@ def test_an_upgraded_cluster_keeps_the_past_once_it_has_a_rule_and_undoes_a_dele
             assert found == [("delete", "(anonymous)", "by mistake"), ("put", None, None)]
             kv.undo("app/old")
         assert [node.get("app/old") for node in cluster.up] == [b"written by 0.3"] * 3
+        assert_nothing_lost(cluster, load.finish().written)
+        assert_no_node_was_rebuilt(cluster)
+
+
+VERSIONS_OF_A_KEY = 40
+
+
+@contextmanager
+def overwriting(cluster):
+    """Write version after version until the end of the block, with repeats and transactions. Yield the list of those acknowledged."""
+    written = []
+    stopped = threading.Event()
+
+    def write(kv):
+        while not stopped.wait(0.02):
+            key = f"versions/{len(written) // VERSIONS_OF_A_KEY}"
+            value = f"value {len(written) // 3}"
+            note = f"note {len(written)}" if len(written) % 5 == 0 else ""
+            if len(written) % 2:
+                revision = kv.put(key, value, note=note).revision
+            else:
+                revision = kv.txn_json({"then": [{"put": {"key": key, "value": value}}]}, note=note).revision
+            written.append((key, revision, value, note))
+
+    with Client([url_of(node) for node in cluster.up], timeout_s=TIMEOUT_S) as kv, ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write, kv)
+        try:
+            yield written
+        finally:
+            stopped.set()
+        writing.result()
+
+
+def versions_on(node, prefix, revision):
+    """Return the versions that one node has once it has applied a revision, the oldest first."""
+    found = []
+    cursor = ""
+    while cursor is not None:
+        page = node.json(f"/history?prefix={prefix}&min_revision={revision}&limit=1000&cursor={cursor}")
+        found += [(each["key"], each["revision"], each["value"], each["note"] or "") for each in page["versions"]]
+        cursor = page["next_cursor"]
+    return found[::-1]
+
+
+def test_a_cluster_of_0_4_keeps_every_version_and_then_drops_repeats_first(source_of, tmp_path):
+    with (
+        cluster_of(tmp_path, PYTHONPATH=str(source_of("0.4")), **SNAPSHOTS) as cluster,
+        load_on(cluster, count=1) as load,
+        Client([url_of(node) for node in cluster.up], timeout_s=TIMEOUT_S) as kv,
+    ):
+
+        def keeps_value_despite_repeats(key):
+            """All nodes must agree, whichever release they run."""
+            revision = [kv.put(key, value).revision for value in ["good", *["bad"] * 12]][-1]
+            first, *others = [versions_on(node, key, revision) for node in cluster.up]
+            assert others == [first, first]
+            return "good" in [value for _key, _revision, value, _note in first]
+
+        kv.set_history_rule("versions/", versions=VERSIONS_OF_A_KEY)
+        with overwriting(cluster) as written:
+            restart(cluster, load, "node1")
+            restart(cluster, load, "node2", kill=True)
+            assert not keeps_value_despite_repeats("mixed"), "a new node leads, but an old one is still a member"
+            restart(cluster, load, "node3")
+            last = cluster.members["node3"]
+            wait_for(lambda: any("understand format 7" in node.log for node in cluster.up), "the format is raised")
+            assert keeps_value_despite_repeats("upgraded")
+        last.kill()
+        last.start().wait_ready()
+        assert len(written) > 3
+        for node in cluster.up:
+            assert versions_on(node, "versions/", written[-1][1]) == written
         assert_nothing_lost(cluster, load.finish().written)
         assert_no_node_was_rebuilt(cluster)
 
@@ -141,6 +216,9 @@ def test_the_secret_changes_while_a_node_of_the_last_release_is_a_member(source_
 
 TRY_LOCK = """
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from minicloud.client import Client, LockTaken
 try:
     with Client(sys.argv[1]).lock("job", timeout_s=0):
