@@ -84,7 +84,10 @@ class Code(enum.StrEnum):
         return member
 
     def __init__(self, _: str, status: int, title: str, retryable: bool = False, header_lines: bytes = b"") -> None:
-        self.status, self.heading, self.retryable, self.header_lines = status, title, retryable, header_lines
+        self.status = status
+        self.heading = title
+        self.retryable = retryable
+        self.header_lines = header_lines
 
     def __call__(self, detail: str, header_lines: bytes = b"", **extra: Any) -> Problem:
         """Return a problem with this code."""
@@ -110,7 +113,10 @@ class Problem(Exception):
 
     def __init__(self, code: Code, detail: str, header_lines: bytes = b"", /, **extra: Any) -> None:
         self.code: str = code.value
-        self.status, self.title, self.detail, self.extra = code.status, code.heading, detail, extra
+        self.status = code.status
+        self.title = code.heading
+        self.detail = detail
+        self.extra = extra
         self.retryable = code.retryable
         """True if the request was not executed and a retry may succeed."""
         self.header_lines = code.header_lines + header_lines
@@ -121,16 +127,19 @@ class Problem(Exception):
     @staticmethod
     def relayed(body: bytes, header_lines: bytes = b"") -> Problem:
         """Return the problem in another node's response. A newer node may have codes that this one lacks."""
-        fields, problem = msgspec.json.decode(body), Problem.__new__(Problem)
+        fields = msgspec.json.decode(body)
+        problem = Problem.__new__(Problem)
         vars(problem).update({name: fields.pop(name) for name in ProblemDocument.__struct_fields__})
-        problem.extra, problem.header_lines = fields, header_lines
+        problem.extra = fields
+        problem.header_lines = header_lines
         return problem
 
     def amended(self, detail: str = "", status: int = 0, retryable: bool = False, **extra: Any) -> Problem:
         """Return a copy that differs in the given values, or has more fields, such as a request's progress: ``written=1000``."""
         copy = Problem.__new__(Problem)
         vars(copy).update(vars(self), detail=detail or self.detail, status=status or self.status)
-        copy.retryable, copy.extra = retryable or self.retryable, self.extra | extra
+        copy.retryable = retryable or self.retryable
+        copy.extra = self.extra | extra
         return copy
 
     def document(self) -> dict[str, Any]:

@@ -7,8 +7,8 @@ step of a few milliseconds. The steps of all requests then share one budget, how
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Generator
+from typing import Any, TypeAlias, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
@@ -18,6 +18,21 @@ from minicloud.http.limits import TURN_BUDGET_S
 NEGLIGIBLE_S = 0.001
 """Seconds of work after which a timer is started to reset the turn's time budget. The work may span several turns.
 A timer for every request would cost too much."""
+
+T = TypeVar("T")
+
+Steps: TypeAlias = Generator[None, None, T]
+"""Long work as a generator. It yields between its steps, and returns its result."""
+
+
+def run_at_once(steps: Steps[T]) -> T:
+    """Return the result of work that is known to be short."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
 
 
 class TurnBudget:
@@ -80,6 +95,16 @@ class TurnBudget:
         self._costly.append(resume)
         self._schedule_turn()
         return turn
+
+    async def run_steps(self, steps: Steps[T]) -> T:
+        """Run each step in a :meth:`later_turn`, and return the result."""
+        while True:
+            await self.later_turn()
+            try:
+                next(steps)
+            except StopIteration as end:
+                result: T = end.value
+                return result
 
     def stop(self) -> None:
         """Cancel the timer for the next turn."""

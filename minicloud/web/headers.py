@@ -181,8 +181,10 @@ def _revisions(text: bytes) -> tuple[int, ...]:
 def _matches(text: bytes, revision: int, allow_weak: bool) -> bool:
     if text == b"*":
         return True
-    text, wanted = _quoted(text), b"%d" % revision
-    position, found = 0, False
+    text = _quoted(text)
+    wanted = b"%d" % revision
+    position = 0
+    found = False
     while position < len(text):
         element = _ENTITY_TAG.match(text, position)
         if element is None or element.end() == position:

@@ -92,7 +92,9 @@ def item_without_value(node: Node, key: str, record: Record) -> KeyDocument:
     )
     if type(record) is ExtraRecord:
         extras = record.extras
-        shown.lease, shown.flags, shown.lock = extras.lease or UNSET, extras.flags or UNSET, extras.is_lock or UNSET
+        shown.lease = extras.lease or UNSET
+        shown.flags = extras.flags or UNSET
+        shown.lock = extras.is_lock or UNSET
     return shown
 
 

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Generator
+from collections.abc import Callable
 from typing import TypeVar
 
 import msgspec
+from attrs import define
 
-from minicloud.http.problems import Code
+from minicloud.http.problems import Code, Problem
+from minicloud.http.turns import Steps, run_at_once
 from minicloud.inputs.text import BadInput, Recoder, reject_garbled, to_utf8
-from minicloud.web.limits import JSON_PIECE_BYTES, MAX_JSON_ITEMS
+from minicloud.web.limits import JSON_PIECE_BYTES, MAX_COMPARED_FIELDS, MAX_JSON_ITEMS
 from minicloud.web.request import KvRequest, require_type
 
 Body = TypeVar("Body", bound=msgspec.Struct)
@@ -48,8 +50,11 @@ _PLAIN_WORDS = (
 _WRONG_TYPE = re.compile(r"^Expected `([a-z |]+)`, got `([a-z]+)`")
 
 
-class TooManyItems(Exception):
-    """A body has more fields and array items than its route allows."""
+class TooManyItems(Problem):
+    """A 400: a body has more fields and array items than its route allows."""
+
+    def __init__(self, max_items: int) -> None:
+        super().__init__(Code.BAD_BODY, f"expected at most {max_items} fields and items in all")
 
 
 def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = False) -> Body:
@@ -57,37 +62,54 @@ def decode_json(request: KvRequest, body_type: type[Body], may_be_empty: bool = 
     if may_be_empty and not request.body:
         require_type(request, "application/json")
         return body_type()
-    steps = decode_in_steps(request, body_type, MAX_JSON_ITEMS)
-    try:
-        while True:
-            next(steps)
-    except StopIteration as end:
-        body: Body = end.value
-        return body
-    except TooManyItems:
-        raise Code.BAD_BODY(f"expected at most {MAX_JSON_ITEMS} fields and items in all") from None
+    return run_at_once(decode_in_steps(request, body_type))
 
 
-def decode_in_steps(request: KvRequest, body_type: type[Body], max_items: int) -> Generator[None, None, Body]:
-    """Like :func:`decode_json`, but yield between the steps. Raises TooManyItems, too."""
+def decode_in_steps(
+    request: KvRequest,
+    body_type: type[Body],
+    max_items: int = MAX_JSON_ITEMS,
+    count_entries: Callable[[Body], int] | None = None,
+) -> Steps[Body]:
+    """Like :func:`decode_json`, but yield between the steps.
+
+    ``count_entries`` is for a body whose fields are all flat mappings, and returns their entries. If these are very many, a repeated one
+    is noticed by their number, because comparing their names would be one long step.
+    """
     require_type(request, "application/json")
     text = in_utf8(request.body)
+    counts = _Counts()
     is_long = len(text) > max_items
     if is_long:
-        yield from _check_item_count(text, max_items)
+        counts = yield from _count(text, max_items)
     try:
         body = msgspec.json.decode(text, type=body_type)
         if is_long:
             yield
-        reject_repeated_fields(text)
+        if count_entries is None or counts.fields <= MAX_COMPARED_FIELDS:
+            reject_repeated_fields(text)
+        elif (
+            counts.fields != count_entries(body) + counts.objects - 1
+        ):  # Each mapping is a field of the outermost object.
+            raise Code.BAD_BODY("a field is given more than once, or a value is an object")
     except BAD_JSON as error:
         raise Code.BAD_BODY(json_fault(request.body, error)) from None
     return body
 
 
-def _check_item_count(text: bytes, max_items: int) -> Generator[None, None, None]:
-    """Raise TooManyItems if a text has more fields and array items. Each one follows a comma or an opening bracket outside a string."""
-    items = 0
+@define
+class _Counts:
+    """What a JSON text has at any depth."""
+
+    items: int = 0
+    """Fields and array items. Each follows a comma or an opening bracket. So an empty object or array counts as one, too."""
+    fields: int = 0
+    objects: int = 0
+
+
+def _count(text: bytes, max_items: int) -> Steps[_Counts]:
+    """Count the punctuation outside of strings. Raises TooManyItems."""
+    counts = _Counts()
     is_in_string = False
     open_escape = b""
     for start in range(0, len(text), JSON_PIECE_BYTES):
@@ -97,13 +119,17 @@ def _check_item_count(text: bytes, max_items: int) -> Generator[None, None, None
         parts = piece.replace(b'\\"', b"").split(b'"')
         first_outside = 1 if is_in_string else 0
         outside = b"".join(parts[first_outside::2])
-        items += outside.count(b",") + outside.count(b"{") + outside.count(b"[")
-        if items > max_items:
-            raise TooManyItems
+        objects = outside.count(b"{")
+        counts.objects += objects
+        counts.fields += outside.count(b":")
+        counts.items += objects + outside.count(b"[") + outside.count(b",")
+        if counts.items > max_items:
+            raise TooManyItems(max_items)
         quotes = len(parts) - 1
         if quotes % 2:
             is_in_string = not is_in_string
         yield
+    return counts
 
 
 def json_fault(body: bytes, error: Exception) -> str:

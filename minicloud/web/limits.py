@@ -17,6 +17,9 @@ MAX_JSON_ITEMS = 50_000
 """Limit on the fields and array items in a JSON body, except that of an apply. The largest transaction has fewer than 25,000.
 Decoding takes time and memory for each item, however short it is. So they are counted first."""
 
+MAX_COMPARED_FIELDS = 10_000
+"""Up to this many keys of an apply, the error about a repeated one names it. Comparing them takes 10 ms."""
+
 JSON_PIECE_BYTES = 64 * 1024
 """How much of a JSON body is counted in one step. That takes two milliseconds at most."""
 
@@ -53,7 +56,8 @@ reading. So without this limit, streams could lock out other clients."""
 HEARTBEAT_S = 2.0
 """Time between two heartbeats on a ``/watch`` stream. Each carries a fresh event id to resume from, even if no watched key has changed."""
 
-MANY_WATCHERS, SLOW_HEARTBEAT_S = 1000, 5.0
+MANY_WATCHERS = 1000
+SLOW_HEARTBEAT_S = 5.0
 """With more streams, the heartbeats are this far apart, because the system call alone takes 10 µs. Clients give up after 10 s."""
 
 HEARTBEATS_AT_ONCE = 200
@@ -78,6 +82,10 @@ MAX_WAITER_SHARE = 1 / 3
 
 MAX_TRANSACTION_BYTES = 8 * 1024 * 1024
 """Longest body of a transaction. It becomes one log entry."""
+
+MAX_PROMPT_BYTES = 512 * 1024
+"""A transaction with a longer body is parsed in steps. One that has read more gets its response built in steps. Handling this much
+takes a few milliseconds."""
 
 # The history
 

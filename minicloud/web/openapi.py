@@ -20,7 +20,8 @@ from minicloud.web.problems import Answer
 from minicloud.web.routing import Access, Declaration, RouteTable, app
 
 _DESCRIPTION = "Every node serves every route. HEAD works wherever GET does."
-_SCHEMAS, _PROBLEM = "#/components/schemas/", "#/components/responses/Problem"
+_SCHEMAS = "#/components/schemas/"
+_PROBLEM = "#/components/responses/Problem"
 
 _TEXT = {"type": "string"}
 _EVENTS = {"description": "Server-sent events."}

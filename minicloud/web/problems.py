@@ -72,5 +72,6 @@ def condition_failed(current_revision: int | None) -> Problem:
     """Return a 412. ``current_revision`` is None if the key does not exist."""
     if current_revision is None:
         return Code.PRECONDITION_FAILED("The key does not exist.", current_revision=None)
-    detail, header_lines = f"The key is at revision {current_revision}.", b'ETag: "%d"\r\n' % current_revision
+    detail = f"The key is at revision {current_revision}."
+    header_lines = b'ETag: "%d"\r\n' % current_revision
     return Code.PRECONDITION_FAILED(detail, header_lines, current_revision=current_revision)

@@ -27,7 +27,8 @@ def session_id(node: Node, lease: int) -> str:
 
 def lease_id(node: Node, session: str) -> int:
     """Return the lease of a session. For any other text, also another cluster's session, return a lease that never exists."""
-    mark, lease = divmod(int(session.replace("-", ""), 16), 1 << _LEASE_BITS) if is_session_id(session) else (0, 0)
+    number = int(session.replace("-", ""), 16) if is_session_id(session) else 0
+    mark, lease = divmod(number, 1 << _LEASE_BITS)
     return lease if session.count("-") == 4 and mark == _mark(node.cluster_id) and 0 < lease < MAX_INT else MAX_INT
 
 

@@ -33,7 +33,7 @@ MAX_SHOWN_WAITERS = 20
 
 
 class WaiterDocument(msgspec.Struct):
-    """A place in the queue of a lock."""
+    """A client that waits in the queue of a lock."""
 
     owner: str | None
 

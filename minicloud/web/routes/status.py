@@ -67,13 +67,15 @@ def raft_config(site: Site, request: KvRequest) -> Response:
 @route("GET", "/cluster/members", Access.OPEN, returns=MembersDocument, is_vital=True)
 def cluster_members(site: Site, request: KvRequest) -> Result:
     """Return this node's view of each member."""
-    leader, members = site.node.leader, site.node.members()
+    leader = site.node.leader
+    members = site.node.members()
     documents = [member.document() for member in members]
 
     def respond(tolerance: int | None) -> Response:
         return json_response(MembersDocument(documents, None if leader is None else leader.node_id, tolerance))
 
-    own, other_leader = failure_tolerance(members), site.forwarder.other_leader()
+    own = failure_tolerance(members)
+    other_leader = site.forwarder.other_leader()
     if own is not None or other_leader is None:
         return respond(own)
     return site.leader_tolerance.ask(other_leader).addCallback(respond)

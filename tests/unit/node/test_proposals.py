@@ -24,6 +24,17 @@ def test_a_thousand_writes_in_a_reactor_turn_need_one_sync():
     assert operations.count("sync") == 1
 
 
+def test_many_large_writes_are_proposed_a_few_at_a_time_and_in_order(monkeypatch):
+    monkeypatch.setattr(proposals, "MAX_DRAIN_BYTES", 2.5 * len(VALUE))
+    world = world_of(snapshot_entries=None, segment_bytes=SEGMENT_BYTES)
+    leader = elect(world)
+    operations = []
+    leader.disk.files.before_step = lambda operation, path: operations.append(operation)
+    outcomes = [leader.node.propose(Put(f"k{n}", VALUE), 10.0) for n in range(6)]
+    revisions = [result(world, outcome).revision for outcome in outcomes]
+    assert (operations.count("sync"), revisions) == (3, sorted(revisions))
+
+
 @pytest.mark.thorough
 def test_many_writes_with_long_conditions_do_not_stop_the_leader():
     """Their entries are much larger than their keys and values, and must not go into one message."""

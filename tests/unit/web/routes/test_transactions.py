@@ -185,3 +185,15 @@ def test_operations_are_counted(world):
     transact(world, {"then": [put("a"), {"add": {"key": "n"}}, get("a"), {"delete": {"key": "a"}}]})
     operations = world.counts.operations
     assert (operations.puts, operations.gets, operations.deletes) == (2, 1, 1)
+
+
+def test_long_results_are_built_in_steps_and_look_the_same(world, monkeypatch):
+    world.put("a", b"\x01" * 20)
+    world.put("b", b"\xff" * 20)
+    body = json.dumps({"then": [{"get": {"key": key}} for key in ("a", "missing", "b", "a")]}).encode()
+    headers = {"Content-Type": "application/json", "Idempotency-Key": "once"}
+    at_once = world.ask("POST", "/txn", headers, body)
+    monkeypatch.setattr("minicloud.web.routes.transactions.MAX_PROMPT_BYTES", 10)
+    in_steps = world.ask("POST", "/txn", headers, body)
+    assert (in_steps.code, in_steps.body) == (200, at_once.body)
+    assert in_steps["Minicloud-Revision"] == at_once["Minicloud-Revision"]
