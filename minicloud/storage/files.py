@@ -35,7 +35,7 @@ class AppendFile(Protocol):
         """Cut the file to ``size`` bytes."""
 
     def is_in_place(self) -> bool:
-        """Return whether its path still leads to this very file. Never raises OSError."""
+        """Return whether its path still leads to this very file. Raises OSError if that cannot be found out."""
 
     def close(self) -> None:
         """Close without syncing. Closing twice does nothing."""
@@ -83,7 +83,7 @@ class Files(Protocol):
         """Return whether there is a file of that name."""
 
     def has(self, path: str, min_bytes: int = 0) -> bool:
-        """Return False if a file is gone, or shorter than ``min_bytes``. Never raises OSError."""
+        """Return False if a file is gone, or shorter than ``min_bytes``. Raises OSError if that cannot be found out."""
 
     def size(self, path: str) -> int:
         """Return the size of a file in bytes."""
