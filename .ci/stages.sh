@@ -2,6 +2,7 @@
 # The stages of .ci/run. Each fails at its first error.
 
 SEEDS=160 # all of them must run
+PROGRAM_SEEDS=50 # with real clients over HTTP
 MIN_COVERAGE=95 # per cent of lines and branches, in each of the lower layers
 RANDOM_REQUESTS=tests/unit/web/test_openapi.py::test_schemathesis_finds_nothing
 
@@ -105,6 +106,7 @@ stage_consul() {
 stage_seeds() {
   need_extra test
   python -m tests.sim --first fresh --seeds "$SEEDS"
+  python -m tests.sim --first fresh --seeds "$PROGRAM_SEEDS" --operations programs
 }
 
 # In a run of its own, because measuring makes the simulated clusters of the other tests several times slower.

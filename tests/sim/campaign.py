@@ -116,7 +116,8 @@ def quiet() -> None:
 def run_chunk(work: tuple[Campaign, int]) -> tuple[int, Totals]:
     """Run the seeds of one chunk."""
     campaign, first = work
-    totals, began = Totals(), time.process_time()
+    totals = Totals()
+    began = time.process_time()
     for seed in range(first, min(first + CHUNK_SEEDS, campaign.first + campaign.seeds)):
         plan = campaign.plan(seed)
         result = run_plan(plan)
@@ -165,7 +166,9 @@ def run_campaign(campaign: Campaign, *, jobs: int, minutes: float, state: Path |
     totals = Totals()
     for finished in done.values():
         totals.add(finished)
-    began, told, already = time.monotonic(), 0.0, totals.seeds
+    began = time.monotonic()
+    told = 0.0
+    already = totals.seeds
     for first, finished in _work(campaign, [each for each in campaign.chunks if each not in done], jobs):
         totals.add(finished)
         _write_state(campaign, state, first, finished)

@@ -110,7 +110,8 @@ class ProcessClock:
 
     def seconds(self) -> float:
         """Return the time of this clock. It also advances while the process waits for its disk."""
-        now, busy_until = self._world.rightNow, self._process.busy_until
+        now = self._world.rightNow
+        busy_until = self._process.busy_until
         return self._offset + ((now if now > busy_until else busy_until) - self._since) * self._rate
 
     def callLater(self, delay: float, function: Callable[..., Any], *args: Any, **kw: Any) -> ProcessCall:

@@ -51,7 +51,8 @@ class Disk:
 
     def exchanged(self, other: Disk) -> None:
         """Swap the contents with the disk of another machine."""
-        mine, theirs = self.files, other.files
+        mine = self.files
+        theirs = other.files
         self._replace(theirs)
         other._replace(mine)
 

@@ -144,7 +144,8 @@ class AtomicRegisters:
             self.take_effect(attempt)
 
     def take_effect(self, attempt: Attempt) -> None:
-        operation, held = attempt.operation, self.held[attempt.operation.key]
+        operation = attempt.operation
+        held = self.held[attempt.operation.key]
         attempt.took_effect = True
         if operation.kind is Kind.GET:
             attempt.operation = evolve(operation, value=held)

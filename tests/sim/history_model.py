@@ -279,7 +279,7 @@ def check_history(store: Store, model: Model, random: Random) -> None:
     check_some_undo(store, model, name, prefix, index)
 
 
-def _expect(what: str, found: object, expected: object, invariant: str = "the past is true") -> None:
+def _expect(what: str, found: object, expected: object, invariant: str = "the history is true") -> None:
     if found != expected:
         raise Violation(invariant, f"{what}: {found}, not {expected}")
 
@@ -295,7 +295,7 @@ def _check_versions(key: str, found: list[Version], state: HistoryState, is_sett
     _expect(f"versions of {key}", found, expected)
     promised = state.promised.get(key, ())
     if any(each.revision not in revisions or (each.note and each.revision not in with_note) for each in promised):
-        raise Violation("the past keeps its promise", f"{key} has {found}, not {promised}")
+        raise Violation("the history keeps its promise", f"{key} has {found}, not {promised}")
     if not is_settled:
         return
     forgotten = [each for each in found if each.revision <= state.forgotten_through(key)]
@@ -306,7 +306,7 @@ def _check_versions(key: str, found: list[Version], state: HistoryState, is_sett
     if len(found) > rule.versions + 1 + has_extra or (
         not rule.versions and any(each.note or each.value is None for each in found)
     ):
-        raise Violation("the past is bounded", f"{key} has {found} under {rule}")
+        raise Violation("the history is bounded", f"{key} has {found} under {rule}")
 
 
 def _value(found: Record | Version | None) -> object:
@@ -345,7 +345,7 @@ def _check_state(store: Store, model: Model, kept: dict[str, list[Version]], ind
         _expect("a read before a restore", revision < state.begins, False)
     except NotKept:
         if revision >= state.complete_since or (promised and promised[0].revision <= revision):
-            raise Violation("the past keeps its promise", f"{key} at {revision} is unknown") from None
+            raise Violation("the history keeps its promise", f"{key} at {revision} is unknown") from None
     now = model.states[store.applied_index]
     names = sorted(
         name for name in {*then, *now} if name.startswith(prefix) and (is_kept(then.get(name)) or name in now)
@@ -360,7 +360,7 @@ def _check_state(store: Store, model: Model, kept: dict[str, list[Version]], ind
         _expect("a listing before a restore", revision < state.begins, False)
     except NotKept:
         if revision >= state.complete_since:
-            raise Violation("the past keeps its promise", f"{prefix!r} at {revision} is unknown") from None
+            raise Violation("the history keeps its promise", f"{prefix!r} at {revision} is unknown") from None
 
 
 def _check_changes(store: Store, kept: dict[str, list[Version]], prefix: str, since: int) -> None:

@@ -31,9 +31,11 @@ def to_json(plan: Plan, story: str) -> str:
 def _laid_out(content: Any, depth: int = 0) -> str:
     """Return JSON with one line for the settings, and one for each fault and request."""
     if isinstance(content, dict) and depth < 2:
-        lines, ends = [f"{json.dumps(name)}: {_laid_out(value, depth + 1)}" for name, value in content.items()], "{}"
+        lines = [f"{json.dumps(name)}: {_laid_out(value, depth + 1)}" for name, value in content.items()]
+        ends = "{}"
     elif isinstance(content, list | tuple) and content:
-        lines, ends = [json.dumps(item) for item in content], "[]"
+        lines = [json.dumps(item) for item in content]
+        ends = "[]"
     else:
         return json.dumps(content)
     return ends[0] + ",".join(f"\n{' ' * (depth + 1)}{line}" for line in lines) + f"\n{' ' * depth}{ends[1]}"

@@ -31,7 +31,9 @@ def leftovers(process: Process) -> dict[str, object]:
 
 def _of_requests(process: Process) -> dict[str, object]:
     driver = process.node._driver
-    proposals, reads, core = driver.proposals, driver.reads, process.raft.reads
+    proposals = driver.proposals
+    reads = driver.reads
+    core = process.raft.reads
     return {
         "proposals": [*proposals._new, *proposals._batches, *proposals._older, *proposals._outcomes]
         or proposals.pending,
@@ -56,7 +58,8 @@ def _times_without_a_key(process: Process) -> list[str]:
     stands still. Its state is not "Removed" if it has the entry that removes it, but was cut off before the commit. And the TTLs of
     programs can be longer than a run.
     """
-    expiry, store = process.node._expiry, process.node.store
+    expiry = process.node._expiry
+    store = process.node.store
     status = process.node.status()
     is_removed = status.state == "Removed" or status.configuration.get(status.node_id) is None
     has_long_ttls = process.world.settings.has_programs
@@ -81,7 +84,8 @@ def _of_transfers(process: Process) -> dict[str, object]:
 
 
 def _of_the_disk(process: Process) -> dict[str, object]:
-    storage, files = process.storage, process.disk.files
+    storage = process.storage
+    files = process.disk.files
     newest = storage._snapshots.newest
     known = {LOCK_FILE, IDENTITY_FILE, HARD_STATE_FILE, *record_paths(files)}
     known |= {segment.path for segment in storage._log._segments}

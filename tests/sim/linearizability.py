@@ -162,7 +162,8 @@ class _Rule:
 
 
 def _rule(operation: Operation) -> _Rule:
-    expected, existed = operation.expected, operation.existed
+    expected = operation.expected
+    existed = operation.existed
     if operation.kind is Kind.GET:
         return _Rule(True, operation.value, _NOTHING)
     writes = operation.value if operation.kind is Kind.PUT else ABSENT
@@ -388,7 +389,8 @@ class _Search:
             ways: Iterator[_Move] = iter([()]) if allowed & last else self._ways(left, state, self._rules[position])
             writes = self._rules[position].writes
             for way in ways:
-                rest, found = left ^ last, state
+                rest = left ^ last
+                found = state
                 for unknown in way:
                     rest ^= 1 << unknown
                     found = self._rules[unknown].writes

@@ -1,8 +1,8 @@
-"""Checks that results are linearizable, by the place of each operation in the log.
+"""Checks that results are linearizable, by the index of each operation in the log.
 
 ``linearizability`` searches for an order, key by key. That works because puts and deletes concern one key each. Transactions tie all keys
 together, so the search would take too long. This check needs no search. It is also stricter: each operation must have taken effect at the
-place that minicloud names.
+index that minicloud names.
 """
 
 from __future__ import annotations
@@ -75,8 +75,8 @@ def _place_acquisitions(done: Sequence[Call], model: Model, entries: Sequence[En
     commands = {entry.index: command_of(entry) for entry in entries}
     for call in done:
         if isinstance(call.command, Acquire) and isinstance(call.outcome, Acquired):
-            call.place = model.index_of(call.outcome.revision)
-            found = commands.get(call.place)
+            call.index = model.index_of(call.outcome.revision)
+            found = commands.get(call.index)
             if not isinstance(found, Acquire) or (found.key, found.ticket) != (call.command.key, call.command.ticket):
                 raise Violation("linearizable", f"{call}, but that entry has {found}")
 
@@ -91,21 +91,21 @@ def _check_time(done: Sequence[Call]) -> None:
             before[call.number] = latest
             continue
         earlier = None if call.stale or call.min_revision else before[call.number]
-        if earlier is not None and call.place < earlier.place + (call.command is not None):
+        if earlier is not None and call.index < earlier.index + (call.command is not None):
             raise Violation("linearizable", f"{call} takes effect before {earlier}, which had returned when it began")
-        if latest is None or call.place > latest.place:
+        if latest is None or call.index > latest.index:
             latest = call
 
 
 def _check_result(call: Call, model: Model) -> None:
-    """Each result must be that of the model at the same place."""
+    """Each result must be that of the model at the same index."""
     if call.command is not None:
-        if not agrees(call.outcome, model.outcomes[call.place]):
-            raise Violation("linearizable", f"{call} should get {model.outcomes[call.place]}")
+        if not agrees(call.outcome, model.outcomes[call.index]):
+            raise Violation("linearizable", f"{call} should get {model.outcomes[call.index]}")
         return
-    if model.revisions[call.place] < call.min_revision:
+    if model.revisions[call.index] < call.min_revision:
         raise Violation("reads wait for their revision", str(call))
-    record = model.states[call.place].get(call.key)
+    record = model.states[call.index].get(call.key)
     if call.record != record:
         raise Violation("linearizable", f"{call} should get {record}")
 

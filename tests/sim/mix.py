@@ -138,7 +138,8 @@ class Mix:
         def renew() -> None:
             if not self.renews:
                 return
-            value, via = self._clients.new_value(), self._any_node(random)
+            value = self._clients.new_value()
+            via = self._any_node(random)
             self._clients.write(Put(lock.key, value, ttl_ms=ttl_ms, fence=lock), via, lock.key).on_settled = renewed
 
         def renewed(call: Call) -> None:
@@ -151,7 +152,9 @@ class Mix:
 
     def _command(self, request: Request, random: Random) -> Command:
         fence = random.choice(self._locks[-RECENT_LOCKS:]) if request.is_fenced and self._locks else None
-        key, ttl_ms, value = request.key, request.ttl_ms, self._clients.new_value(request.size_bytes)
+        key = request.key
+        ttl_ms = request.ttl_ms
+        value = self._clients.new_value(request.size_bytes)
         _, precondition = self._clients.condition(key, request.condition)
         match request.kind:
             case "put":

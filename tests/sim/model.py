@@ -5,6 +5,7 @@ The model copies all keys for each entry. That would be slow for a real store, b
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left
 from itertools import zip_longest
 
@@ -78,6 +79,9 @@ from minicloud.kv.tokens import Token
 from tests.sim.history_model import HistoryModel, is_kept
 
 INT64 = range(-(2**63), 2**63)
+
+IN_SERIES = re.compile(r"([0-9]+\t)?minicloud:[0-9a-f]{32}:[0-9a-f]{24}")
+"""The id of a request in a series: the id of its token, if it has one, the name of the series, and a number."""
 
 
 class Model:
@@ -179,7 +183,7 @@ class Model:
             return self._restore(revision, command)
         if not isinstance(command, IdempotentRequest):
             return self._write(revision, command)
-        if command.id not in self._remembered and self._knows_series and command.id.startswith("minicloud:"):
+        if command.id not in self._remembered and self._knows_series and IN_SERIES.fullmatch(command.id):
             return self._write_in_series(revision, command)
         if command.id not in self._remembered:
             outcome = self._write(revision, command.command)
@@ -188,7 +192,7 @@ class Model:
         return outcome if fingerprint == command.fingerprint else KeyReused(first)
 
     def _write_in_series(self, revision: int, command: IdempotentRequest) -> Outcome:
-        _, name, number = command.id.split(":")
+        name, _, number = command.id.rpartition(":")
         if name not in self._series or int(number, 16) > int(self._series[name][3].split(":")[2], 16):
             self._series[name] = revision, command.fingerprint, self._write(revision, command.command), command.id
         first, fingerprint, outcome, id_ = self._series[name]

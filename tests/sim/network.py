@@ -124,7 +124,8 @@ class SimNetwork:
                 transport.end(ConnectionLost())
 
     def _release_held(self) -> None:
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for transport, data in held:
             self._deliver(transport, data)
 
@@ -199,8 +200,10 @@ class SimNetwork:
         if acceptor is None or acceptor.acceptor is None:
             process.run("refused", fail, Refused())
             return
-        ours, theirs = SimTransport(self, process), SimTransport(self, acceptor)
-        ours.other, theirs.other = theirs, ours
+        ours = SimTransport(self, process)
+        theirs = SimTransport(self, acceptor)
+        ours.other = theirs
+        theirs.other = ours
         self._transports[ours] = self._transports[theirs] = None
         acceptor.run("accept", theirs.begin, acceptor.acceptor.buildProtocol(None))
 
@@ -237,7 +240,8 @@ class SimNetwork:
 
     def _carry_message(self, transport: SimTransport, data: bytes, departure: float) -> None:
         """Send a message or a handshake line."""
-        conditions, chance = self.conditions, self.random.random
+        conditions = self.conditions
+        chance = self.random.random
         is_message = transport.lines_sent > HANDSHAKE_LINES
         if is_message and conditions.loss and chance() < conditions.loss:
             self.counts.lost += 1
@@ -269,7 +273,8 @@ class SimNetwork:
         transport.pieces += piece[1:-1]
         if piece.startswith(PIECE):
             return b""
-        line, transport.pieces = transport.pieces, b""
+        line = transport.pieces
+        transport.pieces = b""
         return line + NEWLINE
 
     def _depart(self, transport: SimTransport, size_bytes: int) -> float:

@@ -130,7 +130,7 @@ def draw_plan(
         _settings(random, nodes, all_operations),
         small_turns=seed % 4 == 0,
         has_bootstrap_expect=seed % 5 == 1,
-        small_past=seed % 7 == 3,
+        small_history=seed % 7 == 3,
     )
     length_s = random.uniform(*LENGTH_S)
     chosen = random.sample(list(kinds), min(len(kinds), random.randint(*KINDS_A_RUN))) if kinds else []
@@ -193,7 +193,8 @@ def _requests(random: Random, settings: SimSettings, length_s: float) -> list[Re
 
 def _tenants(random: Random, settings: SimSettings, length_s: float) -> list[Request]:
     """Draw clients that begin close together, so that they compete."""
-    kinds, at_s = random.sample(TENANTS, random.randint(2, 5)), random.uniform(0.1, length_s / 2)
+    kinds = random.sample(TENANTS, random.randint(2, 5))
+    at_s = random.uniform(0.1, length_s / 2)
     return [
         Request(
             at_s + random.expovariate(2.0),
@@ -208,7 +209,7 @@ def _tenants(random: Random, settings: SimSettings, length_s: float) -> list[Req
 
 
 def _historians(random: Random, settings: SimSettings, length_s: float) -> list[Request]:
-    """An upgraded cluster keeps no past without a rule, so one comes early."""
+    """An upgraded cluster keeps no history without a rule, so one comes early."""
     drawn = [(random.uniform(0.1, length_s), random.choice(HISTORIANS)) for _ in range(random.randint(2, 10))]
     return [
         Request(at_s, kind, f"k{random.randrange(settings.keys)}", random.random(), amount=random.random())

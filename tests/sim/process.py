@@ -128,7 +128,7 @@ class AnyProcess(Protocol):
         """Call a function of the process if it still runs."""
 
 
-def _surroundings(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> JoinContext:
+def _join_context(process: AnyProcess, machine: Machine, clock: ProcessClock, random: Random) -> JoinContext:
     settings = machine.settings()
     members = MemberClient(settings.join_url, machine.http_addr, (), SimSender(process, clock))
     return JoinContext(settings, members, clock, random, process.world.new_id)
@@ -146,8 +146,8 @@ class Rebuilding:
         self.clock = ProcessClock(world.clock, self, machine.clock_rate, machine.booted_at_s)
         machine.disk.on_slow = lambda seconds: None
         machine.disk.on_crash = lambda: world.kill(machine.node_id)
-        surroundings = _surroundings(self, machine, self.clock, random)
-        work = rebuild(machine.disk.files, damage, surroundings)
+        context = _join_context(self, machine, self.clock, random)
+        work = rebuild(machine.disk.files, damage, context)
         self.run("rebuild", lambda: Deferred.fromCoroutine(work).addCallbacks(self._done, self._failed))
 
     def run(self, what: str, function: Callable[..., Any], *args: Any) -> None:
@@ -168,7 +168,9 @@ class Rebuilding:
         self._end(str(failure.value))
 
     def _end(self, refusal: str) -> None:
-        self.is_up, self._machine.rebuilding, self._machine.refusal = False, None, refusal
+        self.is_up = False
+        self._machine.rebuilding = None
+        self._machine.refusal = refusal
         self.world.note("has asked to join again", self.node_id, refusal)
 
 
@@ -225,9 +227,10 @@ class Process:
         if world.settings.small_messages:
             self.raft.settings = evolve(self.raft.settings, max_append_bytes=1, max_inflight_messages=2)
         identity = self.storage.identity
-        surroundings = _surroundings(self, machine, self.clock, random)
-        self.participation = Participation(self.storage, self.node, surroundings, self._node_failed, self.name)
-        self.presence, self.rivals = self.participation.presence, self.participation.rivals
+        context = _join_context(self, machine, self.clock, random)
+        self.participation = Participation(self.storage, self.node, context, self._node_failed, self.name)
+        self.presence = self.participation.presence
+        self.rivals = self.participation.rivals
         local = evolve(self.participation.local_peer(self._settings().memory.max_store_bytes), format=machine.format)
         self.links = PeerLinks(
             self.clock, local, SECRET, self.node, self.participation, random, SimEndpoints(self), new_nonce=world.new_id
@@ -265,7 +268,9 @@ class Process:
     def raft(self) -> Raft:
         """The consensus. It is replaced when the node founds a cluster or leaves its own."""
         if self._raft is not self.node._driver.raft:
-            self._raft, self.seen, self.fingerprint = self.node._driver.raft, {}, None
+            self._raft = self.node._driver.raft
+            self.seen = {}
+            self.fingerprint = None
         return self._raft
 
     @property

@@ -32,8 +32,8 @@ class SimSettings:
     """Whether a node applies only an entry or two in each turn, and tells one watcher of them. With the usual limits, it would always do
     all its work in one turn, because the simulated clock stands still meanwhile."""
 
-    small_past: bool = False
-    """Whether the limit on the past holds only a few versions."""
+    small_history: bool = False
+    """Whether the limit on the history holds only a few versions."""
 
     format: int = FORMAT
     """The newest format that the nodes support, as named in handshakes. Older versions of minicloud have a lower one."""

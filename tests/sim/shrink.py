@@ -36,11 +36,13 @@ def _fewer(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> tuple[T,
     kept = list(items)
     size = max(1, len(kept) // 2)
     while kept:
-        start, has_shrunk = 0, False
+        start = 0
+        has_shrunk = False
         while start < len(kept):
             candidate = kept[:start] + kept[start + size :]
             if fails(candidate):
-                kept, has_shrunk = candidate, True
+                kept = candidate
+                has_shrunk = True
             else:
                 start += size
         if size == 1 and not has_shrunk:

@@ -129,11 +129,13 @@ class NodeResponse:
     is_there: bool = False
 
     def _take(self, result: Any) -> None:
-        self.result, self.is_there = result, True
+        self.result = result
+        self.is_there = True
 
     def _take_failure(self, failure: Any) -> None:
         failure.trap(NodeError)
-        self.error, self.is_there = failure.value, True
+        self.error = failure.value
+        self.is_there = True
 
 
 def ask(process: Process, call: Callable[[], Deferred[Any]]) -> NodeResponse:
@@ -320,7 +322,8 @@ def check(world: World) -> None:
 
 
 def _recover(world: World) -> None:
-    began, calls = world.clock.rightNow, list[Call]()
+    began = world.clock.rightNow
+    calls = list[Call]()
     while not any(call.status == "done" for call in calls):
         timeout_s = LIVENESS_TIMEOUTS * world.settings.election_timeout_s
         assert world.clock.rightNow - began < timeout_s, f"no write succeeds within {timeout_s} s"

@@ -140,7 +140,8 @@ class WaiterClient(_Tenant):
 
     async def _run(self) -> None:
         key = LOCK if self._random.random() < 0.8 else self._request.key
-        ticket, mode = f"t{self._request.amount}", "try" if self._random.random() < 0.1 else "queue"
+        ticket = f"t{self._request.amount}"
+        mode = "try" if self._random.random() < 0.1 else "queue"
         acquire = Acquire(key, self._clients.new_value(), self._request.ttl_ms, ticket, mode)
         for _ in range(self._random.randint(1, MAX_WAITS)):
             outcome = await self._propose(acquire)
@@ -165,7 +166,8 @@ class TokenClient(_Tenant):
     """Creates a token, and revokes it. Another client may use the same name."""
 
     async def _run(self) -> None:
-        name, digest = self._request.key, sha256(b"%a" % self._request.amount).digest()
+        name = self._request.key
+        digest = sha256(b"%a" % self._request.amount).digest()
         await self._insist(CreateToken(name, digest, ttl_ms=self._random.choice((0, self._request.ttl_ms))))
         await self._pause(self._random.expovariate(2.0))
         if not self._dies:

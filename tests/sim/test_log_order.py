@@ -37,14 +37,14 @@ class History:
             self.model.apply(entry.data)
             self.add(entry.data, entry.index, outcome=self.model.outcomes[-1])
 
-    def add(self, command, place, **result):
+    def add(self, command, index, **result):
         """Add an operation that begins after all others have returned."""
         number = len(self.calls) + 1
         times = {"invoked": 2 * number, "returned": 2 * number + 1, "status": "done"}
-        self.calls.append(Call(number, "n1", command, place=place, **times | result))
+        self.calls.append(Call(number, "n1", command, index=index, **times | result))
 
-    def get(self, key, place, **result):
-        self.add(None, place, key=key, record=self.model.states[place].get(key), **result)
+    def get(self, key, index, **result):
+        self.add(None, index, key=key, record=self.model.states[index].get(key), **result)
 
     def change(self, number, **fields):
         self.calls[number - 1] = evolve(self.calls[number - 1], **fields)
@@ -63,7 +63,7 @@ def test_results_that_match_the_log_are_accepted():
     history.get("k", 6)
     history.get("k", 1, stale=True)
     history.get("k", 3, min_revision=2)
-    history.change(4, status="unknown", returned=None, place=0, outcome=None)
+    history.change(4, status="unknown", returned=None, index=0, outcome=None)
     history.check()
 
 

@@ -46,7 +46,7 @@ def strike(run, kind, **options):
 
 @pytest.mark.parametrize(("later_writes", "is_needed"), [(7, False), (8, True)])
 def test_a_watcher_may_start_over_once_its_next_changes_may_be_dropped(later_writes, is_needed):
-    """It has seen one of the three changes of an entry. A history drops 3 of 12 changes at once, so 9 are always left."""
+    """It has seen one of the three changes of an entry. A watch buffer drops 3 of 12 changes at once, so 9 are always left."""
     model = Model()
     model.apply(PutMany(tuple((key, b"", 0) for key in "abc")))
     for value in range(later_writes):

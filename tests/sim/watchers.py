@@ -1,7 +1,7 @@
 """Clients that watch keys at their own pace. When a connection ends, they continue at the same position on another node.
 
 They act as ``minicloud.web.routes.watch`` and its clients do. A client waits until the node has applied everything that it has seen. It
-remembers the id of the newest event or heartbeat. It only starts over if the history does not reach back so far.
+remembers the id of the newest event or heartbeat. It only starts over if the watch buffer does not reach back so far.
 """
 
 from __future__ import annotations
@@ -51,10 +51,10 @@ PAUSES_S = (0.0, 0.0, 0.02, 0.4)
 NODE_TIMEOUT_S = 1.5
 
 MAX_CHANGES = 12
-"""Limit on the changes in the history of a node."""
+"""Limit on the changes in the watch buffer of a node."""
 
 MAX_PART_CHANGES = 3
-"""Limit on the changes that a watcher takes at once, and on those that the history drops at once."""
+"""Limit on the changes that a watcher takes at once, and on those that the watch buffer drops at once."""
 
 
 @define(eq=False)
@@ -93,9 +93,9 @@ class Stream:
         self.end = _resumable(self.changes[-1]) if len(self.changes) > certain else position
 
 
-def _resumable(place: Change | Position) -> Position:
+def _resumable(position: Change | Position) -> Position:
     """Return the position that a client knows from the id of a change or heartbeat."""
-    return Position(place.revision, place.number) if place.number else Position(place.revision)
+    return Position(position.revision, position.number) if position.number else Position(position.revision)
 
 
 @define(eq=False)
@@ -171,7 +171,7 @@ class Watcher:
         if self._starts_over:
             start = Position(node.store.revision)
             self.streams.append(Stream(self._keys, start, start))
-        if not self._starts_over or self._random.random() < 0.5:  # the watch begins at the same place in both cases
+        if not self._starts_over or self._random.random() < 0.5:  # the watch begins at the same position in both cases
             after = self.streams[-1].end
             if not node.watch_buffer.covers(after):
                 raise ChangesCompacted(node.watch_buffer.start.revision)
@@ -192,11 +192,13 @@ class Watcher:
 
     def _disconnect(self, error: Exception | None = None) -> None:
         """Connect to another node soon. Start over there if this node no longer had the next changes."""
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             if isinstance(error, ChangesCompacted):
                 self._starts_over = True
-                snapshot, store = connection.process.raft.snapshot, connection.process.node.store
+                snapshot = connection.process.raft.snapshot
+                store = connection.process.node.store
                 self.streams[-1].compacted = 0 if snapshot is None else snapshot.index, store.applied_index
             if connection.watch is not None:
                 connection.process.run("watcher", connection.watch.stop)
@@ -249,7 +251,8 @@ class Watcher:
     def hurry(self) -> None:
         """Take changes without pauses from now on, and only from members: each removed node would cost a timeout."""
         self._is_hurried = True
-        connection, self._pause_s = self._connection, 0.0
+        connection = self._connection
+        self._pause_s = 0.0
         if connection is not None and connection.is_busy:
             connection.process.run("watcher", self._take, connection)
 
@@ -283,7 +286,9 @@ def check_streams(streams: Iterable[Stream], model: Model) -> None:
     Each stream must have all changes of its keys exactly once and in order. It may only end for a reason, and must end at a restore.
     """
     for stream in streams:
-        start, end, keys = stream.start, stream.end, stream.keys
+        start = stream.start
+        end = stream.end
+        keys = stream.keys
         if any(start.revision < restored_at <= end.revision for restored_at in model.restores):
             raise Violation("watchers start over after a restore", f"{keys} continues from {start} to {end}")
         expected = [

@@ -168,7 +168,8 @@ class World:
         """Start a process on a machine. Return None if the node rejects its data folder, or a process already runs."""
         machine = self.machines[node_id]
         if not machine.has_power:
-            machine.has_power, machine.booted_at_s = True, self.clock.rightNow
+            machine.has_power = True
+            machine.booted_at_s = self.clock.rightNow
         if machine.process is not None or machine.rebuilding is not None:
             return None
         machine.started += 1
@@ -201,11 +202,13 @@ class World:
 
     def _end_process(self, node_id: str, has_power: bool) -> None:
         machine = self.machines[node_id]
-        process, machine.process = machine.process, None
+        process = machine.process
+        machine.process = None
         machine.has_power = has_power
         machine.changed_at_s = self.clock.rightNow
         if machine.rebuilding is not None:
-            machine.rebuilding.is_up, machine.rebuilding = False, None
+            machine.rebuilding.is_up = False
+            machine.rebuilding = None
         if process is not None:
             process.is_up = False
             self.note("is killed" if has_power else "loses power", node_id)
@@ -331,7 +334,8 @@ class World:
         ]
 
     def _request_again(self, name: str) -> None:
-        ask, leader = self._changes.get(name), self.leader
+        ask = self._changes.get(name)
+        leader = self.leader
         if ask is None:
             self._changes.pop(name, None)
             return
@@ -340,7 +344,8 @@ class World:
             return
 
         def act() -> None:
-            term, asked = leader.raft.current_term, ask(leader)
+            term = leader.raft.current_term
+            asked = ask(leader)
             if asked is not None:
                 self._open_changes[leader] += 1
                 self.expect_response(leader, asked.response)

@@ -22,7 +22,8 @@ WRITING_SHARE = 0.7
 
 def wiped_minority(run: Run, fault: Fault) -> Undo:
     """Kill all nodes, and start the largest minority first, with empty folders. The others return one by one."""
-    process, world = target_of(run, fault), run.world
+    process = target_of(run, fault)
+    world = run.world
     if process is None or not run.may_lose_data(process):
         return not_injected
     voters = world.configuration.voters
@@ -40,8 +41,8 @@ def wiped_minority(run: Run, fault: Fault) -> Undo:
         world.start(name)
     if fault.amount < WRITING_SHARE:
         world.clock.call_in(FOUNDING_S, _write_to_other_clusters, world)
-    for place, name in enumerate(sorted(set(world.machines) - set(wiped))):
-        world.clock.call_in(FOUNDING_S + place * fault.for_s, run.start, name)
+    for position, name in enumerate(sorted(set(world.machines) - set(wiped))):
+        world.clock.call_in(FOUNDING_S + position * fault.for_s, run.start, name)
     return None
 
 
@@ -53,7 +54,8 @@ def _write_to_other_clusters(world: World) -> None:
 
 def wiped_without_join_url(run: Run, fault: Fault) -> Undo:
     """Start a member with an empty folder, ``bootstrap: true`` and no join_url. It must join the cluster that dials it."""
-    process, world = target_of(run, fault), run.world
+    process = target_of(run, fault)
+    world = run.world
     if process is None or not process.machine.has_bootstrap or not run.may_lose_data(process):
         return not_injected
     machine = process.machine
@@ -62,7 +64,8 @@ def wiped_without_join_url(run: Run, fault: Fault) -> Undo:
     world.kill(machine.node_id)
     machine.disk.wiped()
     run.lose_data(machine.node_id)
-    joins_through, machine.joins_through = machine.joins_through, ()
+    joins_through = machine.joins_through
+    machine.joins_through = ()
     world.start(machine.node_id)
     machine.joins_through = joins_through  # used from its next start on
     return None
@@ -70,7 +73,8 @@ def wiped_without_join_url(run: Run, fault: Fault) -> Undo:
 
 def recovered_by_mistake(run: Run, fault: Fault) -> Undo:
     """Kill all nodes, and recover one although the others return. Later, the recovered node goes down."""
-    process, world = target_of(run, fault), run.world
+    process = target_of(run, fault)
+    world = run.world
     if process is None or not run.may_lose_data(process) or world.configuration.get(process.node_id) is None:
         return not_injected
     for each in world.up:

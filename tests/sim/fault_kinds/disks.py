@@ -72,7 +72,8 @@ def flipped_bit(run: Run, fault: Fault) -> Undo:
     process = target_of(run, fault)
     if process is None or not run.may_lose_data(process):
         return not_injected
-    machine, world = process.machine, run.world
+    machine = process.machine
+    world = run.world
     log = process.storage._log
     proven = log._segments[-1].path, log._proven
     world.kill(process.node_id)
@@ -103,8 +104,10 @@ def lost_tail(run: Run, fault: Fault) -> Undo:
     process = target_of(run, fault)
     if process is None or process.disk.files.capacity is not None or not run.may_lose_data(process):
         return not_injected  # on a full disk, a node cannot record how far its log reaches
-    world, log = run.world, process.storage._log
-    path, size = log._segments[-1].path, log.durable_bytes
+    world = run.world
+    log = process.storage._log
+    path = log._segments[-1].path
+    size = log.durable_bytes
     process.disk.heal()
     process.node.stop()
     process.storage.close()
@@ -179,7 +182,8 @@ def other_cluster(run: Run, fault: Fault) -> Undo:
         return not_injected  # two such folders can form a quorum, which a cluster that never stored a key rightly joins
     machine = process.machine
     world.kill(machine.node_id)
-    own, machine.disk = machine.disk, foreign_disk(machine)
+    own = machine.disk
+    machine.disk = foreign_disk(machine)
     world.start(machine.node_id)
 
     def back() -> None:

@@ -23,7 +23,8 @@ def cut_one_way(run: Run, fault: Fault) -> Undo:
     if not others:
         return not_injected
     other = others[int(fault.amount * 1000) % len(others)]
-    network, ends = run.world.network, (one.node_id, other.node_id)
+    network = run.world.network
+    ends = (one.node_id, other.node_id)
     if fault.amount < 0.5:
         ends = ends[::-1]
     network.cut(*ends)
@@ -93,7 +94,8 @@ def forged_line(run: Run, fault: Fault) -> Undo:
     process = target_of(run, fault)
     if process is None:
         return not_injected
-    raft, network = process.raft, run.world.network
+    raft = process.raft
+    network = run.world.network
     source = raft.leader_id if raft.leader_id not in (None, process.node_id) else machines_for(run, fault)[-1].node_id
     messages = list(forged_messages(raft, fault.pick).values())
     end = network.forge(source, process.node_id, encode_message(messages[int(fault.amount * 1000) % len(messages)]))
@@ -106,7 +108,8 @@ def forged_messages(raft: Raft, amount: float = 0.0) -> dict[str, Message]:
     With ``amount`` above 0, they are still wrong if the server makes progress before they arrive.
     """
     beyond = 1 + int(amount * 1_000_000)
-    term, index = max(1, raft.current_term), raft.commit_index
+    term = max(1, raft.current_term)
+    index = raft.commit_index
     index_term = raft.log.term_at(index) or 0
     return {
         "a term near 2**63": AppendReply(2**63 - 1, False, 0),

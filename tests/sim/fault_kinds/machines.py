@@ -31,11 +31,15 @@ def copied_folder(run: Run, fault: Fault) -> Undo:
 
 def old_copy(run: Run, fault: Fault) -> Undo:
     """Take a snapshot of a machine's disk, and go back to it later. The node must notice what it lacks, and be rebuilt."""
-    original, world = target_of(run, fault), run.world
+    original = target_of(run, fault)
+    world = run.world
     if original is None or not run.may_lose_data(original) or not original.machine.joins_through:
         return not_injected
-    machine, instance_id, files = original.machine, original.instance_id, original.disk.files.clone()
-    term, last_index = original.raft.current_term, original.raft.log.last_index
+    machine = original.machine
+    instance_id = original.instance_id
+    files = original.disk.files.clone()
+    term = original.raft.current_term
+    last_index = original.raft.log.last_index
 
     def knows_more(other: Process) -> bool:
         seen = other.raft.acknowledged_by(machine.node_id)
@@ -61,7 +65,8 @@ def old_copy(run: Run, fault: Fault) -> Undo:
 
 def _operate(run: Run, machine: Machine, instance_id: str) -> None:
     """Delete the old copy, as the guide says, if all processes that could have noticed it have ended."""
-    world, process = run.world, machine.process
+    world = run.world
+    process = machine.process
     if process is not None and process.instance_id != instance_id:
         return
     is_noticed = process is None or process.presence.is_excluded

@@ -21,7 +21,8 @@ class ConfigurationSafety:
         """By the index of its entry."""
 
     def after(self, process: Process) -> None:
-        raft, log = process.raft, process.raft.log
+        raft = process.raft
+        log = process.raft.log
         key = (log.configuration_index, raft.commit_index, log.base_index, log.last_index)
         if process.seen.get("configuration safety") == key:
             return

@@ -53,7 +53,8 @@ class ExpectedStore:
         """When the newest entry was applied, and its term. None if the leader could not have proposed an Expire then."""
 
     def after(self, process: Process) -> None:
-        model, store = self.model, process.node.store
+        model = self.model
+        store = process.node.store
         known_index = model.applied_index
         while (entry := self._entries.get(model.applied_index + 1)) is not None:
             if isinstance(command_of(entry), Expire):
@@ -67,7 +68,8 @@ class ExpectedStore:
         process.seen["compared"] = store.applied_index
         if store.revision != (revision := model.revisions[store.applied_index]):
             raise Violation("stores match the model", f"{process.name} is at revision {store.revision}, not {revision}")
-        found, expected = dict(store.items(KeyRange())), model.states[store.applied_index]
+        found = dict(store.items(KeyRange()))
+        expected = model.states[store.applied_index]
         if found != expected:
             what = self._entries[store.applied_index].data
             keys = [key for key in sorted({*found, *expected}) if found.get(key) != expected.get(key)]
@@ -102,7 +104,8 @@ class ExpectedStore:
 
     def _check_delay(self, process: Process, entry: Entry) -> None:
         """Check that no key outlives its TTL by more than a second for each election, counting only time with a working leader."""
-        raft, now_s = process.raft, self._world.clock.rightNow
+        raft = process.raft
+        now_s = self._world.clock.rightNow
         is_working = (
             raft.role is Role.LEADER
             and raft.current_term == entry.term
@@ -115,7 +118,8 @@ class ExpectedStore:
         self._led_at[self.model.revisions[-1]] = self._led_s, entry.term
         for key, record in self.model.timed().items():
             began_s, term = self._led_at[record.ttl_revision]
-            age_s, elections = (self._led_s - began_s) / FASTEST_CLOCK, entry.term - term
+            age_s = (self._led_s - began_s) / FASTEST_CLOCK
+            elections = entry.term - term
             if age_s > record.ttl_ms / 1000 + LATE_S + elections * ELECTION_DELAY_S:
                 detail = f"{key} of {record.ttl_ms} ms is there after {age_s:.3f} s and {elections} elections"
                 raise Violation("keys expire in time", f"{process.name}: {detail}")

@@ -33,8 +33,10 @@ class MatchIndex:
             member = configuration.get(node_id)
             if member is None or member.instance_id not in ("", follower.instance_id):
                 continue
-            match_index, log = progress.match_index, follower.raft.log
-            ours, theirs = raft.log.term_at(match_index), log.term_at(match_index)
+            match_index = progress.match_index
+            log = follower.raft.log
+            ours = raft.log.term_at(match_index)
+            theirs = log.term_at(match_index)
             if match_index > log.stable_index or (ours != theirs and None not in (ours, theirs)):
                 raise Violation(
                     "match index",

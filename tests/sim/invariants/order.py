@@ -15,7 +15,8 @@ class Order:
     """Checks a process after each of its steps."""
 
     def after(self, process: Process) -> None:
-        raft, log = process.raft, process.raft.log
+        raft = process.raft
+        log = process.raft.log
         if not log.base_index <= raft.last_applied <= raft.commit_index <= log.last_index:
             raise Violation(
                 "order of indexes",

@@ -12,13 +12,13 @@ from tests.sim.invariants.configurations import Configurations
 from tests.sim.invariants.election_safety import ElectionSafety
 from tests.sim.invariants.expected_store import ExpectedStore
 from tests.sim.invariants.first_commit import FirstCommit
+from tests.sim.invariants.indexes import Indexes
 from tests.sim.invariants.leader_completeness import LeaderCompleteness
 from tests.sim.invariants.log_matching import LogMatching
 from tests.sim.invariants.match_index import MatchIndex
 from tests.sim.invariants.monotonic import Monotonic
 from tests.sim.invariants.one_vote import OneVote
 from tests.sim.invariants.order import Order
-from tests.sim.invariants.places import Places
 from tests.sim.invariants.promises import Promises
 from tests.sim.invariants.results import Results
 from tests.sim.invariants.saved_first import SavedFirst
@@ -44,7 +44,7 @@ class Invariants:
         self.expected_store = ExpectedStore(world, self.state_machine_safety)
         """Only used in runs with all operations."""
         has_all = world.settings.all_operations
-        self._results = Places() if has_all else Results(world, self.state_machine_safety)
+        self._results = Indexes() if has_all else Results(world, self.state_machine_safety)
         self._each = (
             Order(),
             Monotonic(),

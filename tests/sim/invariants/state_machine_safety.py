@@ -24,14 +24,16 @@ class StateMachineSafety:
         """By index, see ``state_of``."""
 
     def after(self, process: Process) -> None:
-        store, log = process.node.store, process.raft.log
+        store = process.node.store
+        log = process.raft.log
         before: int = process.seen.get("applied", 0)
         if store.applied_index == before:
             return
         if store.applied_index < before:
             raise Violation("state machine safety", f"{process.name} goes from {before} to {store.applied_index}")
         process.seen["applied"] = store.applied_index
-        first, last = max(before, log.base_index) + 1, min(store.applied_index, log.last_index)
+        first = max(before, log.base_index) + 1
+        last = min(store.applied_index, log.last_index)
         for entry in log.between(first, last) if first <= last else ():
             known = self.applied.setdefault(entry.index, entry)
             if known is not entry and astuple(known) != astuple(entry):

@@ -95,7 +95,8 @@ def no_entry_at_the_start_of_a_term(patcher: Patcher) -> None:
     original = election._become_leader
 
     def become_leader(raft):
-        append, raft.append = raft.append, lambda kind: 0
+        append = raft.append
+        raft.append = lambda kind: 0
         original(raft)
         raft.append = append
 
@@ -118,7 +119,8 @@ def leads_on_in_a_newer_term(patcher: Patcher) -> None:
 
     def become_follower(raft, term, leader_id):
         if raft.role is Role.LEADER and term > raft.current_term and leader_id is None:
-            raft.current_term, raft.voted_for = term, ""
+            raft.current_term = term
+            raft.voted_for = ""
         else:
             original(raft, term, leader_id)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import re
 import signal
 import time
@@ -12,9 +11,10 @@ from typing import Any
 
 from attrs import frozen
 
-from tests.sim.plan import draw_plan
+from tests.sim.plan import Plan, draw_plan
 from tests.sim.planted.patcher import PlantedBug
 from tests.sim.planted.table import BUGS
+from tests.sim.programs.plan import draw_programs_plan
 from tests.sim.run import run_plan
 
 RUN_TIMEOUT_S = 60
@@ -60,11 +60,18 @@ def _limit() -> Iterator[None]:
         signal.signal(signal.SIGPROF, before)
 
 
-def violation_of(seed: int, nodes: Sequence[int] = (3, 5), *, all_operations: bool = False) -> tuple[str, str]:
-    """Run a seed. Return the violated invariant and the detail, or two empty strings."""
+def plan_for(bug: PlantedBug, seed: int, nodes: Sequence[int] = (3, 5)) -> Plan:
+    """Return the plan of a seed, of the kind that can catch a bug."""
+    if bug.needs_programs:
+        return draw_programs_plan(seed, (3,))
+    return draw_plan(seed, nodes, all_operations=bug.needs_all_operations)
+
+
+def violation_of(plan: Plan) -> tuple[str, str]:
+    """Run a plan. Return the violated invariant and the detail, or two empty strings."""
     try:
         with _limit():
-            result = run_plan(draw_plan(seed, nodes, all_operations=all_operations))
+            result = run_plan(plan)
     except _Endless:
         return ENDLESS, f"not within {RUN_TIMEOUT_S} s"
     except Exception as error:
@@ -78,12 +85,12 @@ def hunt(bug: PlantedBug, seeds: range, nodes: Sequence[int] = (3, 5)) -> Catch 
     Seeds that also fail without the bug are skipped. Raises AssertionError if the bug no longer fits the code that it patches.
     """
     began = time.perf_counter()
-    look = functools.partial(violation_of, nodes=nodes, all_operations=bug.needs_all_operations)
     for count, seed in enumerate(seeds, 1):
+        plan = plan_for(bug, seed, nodes)
         with bug.planted():
-            violation, detail = look(seed)
+            violation, detail = violation_of(plan)
         assert not _OUTDATED.search(detail), f"{bug.name} no longer fits the code that it patches: {detail}"
-        if violation and not look(seed)[0]:
+        if violation and not violation_of(plan)[0]:
             return Catch(seed, violation, count, time.perf_counter() - began, detail)
     return None
 

@@ -61,6 +61,8 @@ class PlantedBug:
     plant: Callable[[Patcher], None]
     needs_all_operations: bool = False
     """Whether the bug only shows with all operations."""
+    needs_programs: bool = False
+    """Whether it only shows with real clients and routes."""
 
     @contextmanager
     def planted(self) -> Iterator[None]:
@@ -73,6 +75,8 @@ class PlantedBug:
             patcher.restore()
 
 
-def bug(what: str, needs_all_operations: bool = False) -> Callable[[Callable[[Patcher], None]], PlantedBug]:
+def bug(
+    what: str, needs_all_operations: bool = False, needs_programs: bool = False
+) -> Callable[[Callable[[Patcher], None]], PlantedBug]:
     """Return a decorator that turns a function into a bug of the same name."""
-    return lambda plant: PlantedBug(plant.__name__, what, plant, needs_all_operations)
+    return lambda plant: PlantedBug(plant.__name__, what, plant, needs_all_operations, needs_programs)

@@ -71,7 +71,8 @@ def snapshot_index_too_high(patcher: Patcher) -> None:
 @bug("The folder is not synced after a snapshot was renamed.")
 def snapshot_name_not_synced(patcher: Patcher) -> None:
     def replace_newest(folder, temporary_path, header, size):
-        older, path = folder.newest, snapshot_path(header.meta)
+        older = folder.newest
+        path = snapshot_path(header.meta)
         folder._files.rename(temporary_path, path)
         folder._newest = DurableSnapshot(header, path, size)
         if older is not None and older.path not in folder._readers:

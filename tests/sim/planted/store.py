@@ -142,28 +142,30 @@ def outcome_of_another_entry(patcher: Patcher) -> None:
 def unknown_outcomes_are_proposed_again(patcher: Patcher) -> None:
     original = Node.propose
 
-    def propose(node, command, timeout_s, *signature):
+    def propose(node, command, timeout_s, *attribution):
         def again(failure):
             failure.trap(ProposalUnresolved)
-            return original(node, command, timeout_s, *signature)
+            return original(node, command, timeout_s, *attribution)
 
-        return original(node, command, timeout_s, *signature).addErrback(again)
+        return original(node, command, timeout_s, *attribution).addErrback(again)
 
     patcher.set(Node, "propose", propose)
 
 
 @bug("A waiting write is proposed again after each election.")
 def proposed_again_after_an_election(patcher: Patcher) -> None:
-    original, original_finish = Proposals.propose, Driver._follow_up
+    original = Proposals.propose
+    original_finish = Driver._follow_up
 
-    def propose(self, command, timeout_s, on_outcome, signature):
+    def propose(self, command, timeout_s, on_outcome, attribution):
         asked = Deferred().addCallback(on_outcome)
-        original(self, command, timeout_s, asked.callback, signature)
+        original(self, command, timeout_s, asked.callback, attribution)
         vars(self).setdefault("waiting", []).append((asked, command, self._raft.current_term))
 
     def finish(driver, ready):
         original_finish(driver, ready)
-        raft, proposals = driver.raft, driver.proposals
+        raft = driver.raft
+        proposals = driver.proposals
         waiting = [item for item in vars(proposals).get("waiting", []) if not item[0].called]
         vars(proposals)["waiting"] = waiting
         for number, (asked, command, term) in enumerate(waiting):

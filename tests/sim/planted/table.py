@@ -13,6 +13,7 @@ from tests.sim.planted import (
     leases,
     membership,
     operations,
+    programs,
     reads,
     replication,
     restores,
@@ -21,7 +22,7 @@ from tests.sim.planted import (
     watches,
 )
 from tests.sim.planted.patcher import PlantedBug
-from tests.sim.scenarios import expiring, reading
+from tests.sim.scenarios import calling, expiring, reading
 
 BUGS: dict[str, PlantedBug] = {}
 """By name, in the order of the modules."""
@@ -41,6 +42,7 @@ for _each in (
     forks,
     leases,
     history,
+    programs,
 ):
     for _item in vars(_each).values():
         if isinstance(_item, PlantedBug):
@@ -204,13 +206,26 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "snapshot_reverses_queues": (30, "state machine safety"),
     "dead_waiters_stay": (33, "liveness"),
     "failed_steps_change_keys": (0, "stores match the model"),
-    "lost_versions_count_as_absent": (0, "the past is true"),
+    "lost_versions_count_as_absent": (0, "the history is true"),
     "snapshot_forgets_notes": (0, "state machine safety"),
-    "batch_has_one_signature": (3, "the past is true"),
-    "versions_age_at_once": (1, "the past keeps its promise"),
+    "batch_has_one_signature": (3, "the history is true"),
+    "versions_age_at_once": (1, "the history keeps its promise"),
     "forgotten_versions_stay": (1, "forgotten versions are gone"),
     "guard_ignored": (6, "an undo restores the keys"),
     "undo_deletes_nothing": (0, "stores match the model"),
+    "repeats_push_out_values": (0, "the history keeps its promise"),
+    "dropped_repeats_hide_authors": (0, "an undo restores the keys"),
+    "undo_by_ignores_others": (0, "an undo restores the keys"),
+    "partial_undo_hides_keys": (0, "an undo restores the keys"),
+    "retry_has_a_new_key": (0, "a write counts once"),
+    "unknown_outcome_called_unavailable": (0, "a write that has failed changes nothing"),
+    "attempts_ignore_the_deadline": (0, "no call outlives its timeout"),
+    "watch_reconnects_at_once": (0, "no client reconnects without a pause"),
+    "mirror_shows_half_a_revision": (0, "a mirror shows only states that existed"),
+    "mirror_stuck_after_forget": (0, "watches and mirrors catch up"),
+    "mirror_trusts_a_lagging_node": (0, "a mirror is current or stale"),
+    "forwarding_drops_the_key": (0, "a write counts once"),
+    "revoked_token_keeps_its_watch": (10, "a token works while it exists, and only within its prefixes"),
 }
 """For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.
@@ -225,5 +240,7 @@ RARE: dict[str, Callable[[], None]] = {
     "removed_leader_confirms_a_read": reading.read_beside_a_leader_that_removes_itself,
     "follower_reads_before_the_first_commit": reading.read_before_the_no_op,
     "read_joins_an_earlier_request": reading.read_behind_a_request_under_way,
+    "holder_outstays_its_ttl": calling.hold_leases_while_cut_off,
+    "consul_reads_are_stale": calling.read_from_a_lagging_follower_with_consul,
 }
 """Bugs that need a rare order of events, with the scenario that catches each."""

@@ -13,7 +13,7 @@ import minicloud
 from minicloud.raft import replication
 from minicloud.raft.table import REACTIONS
 from tests.sim.plan import Fault, Plan
-from tests.sim.planted.hunt import hunt, violation_of
+from tests.sim.planted.hunt import hunt, plan_for, violation_of
 from tests.sim.planted.patcher import PlantedBug
 from tests.sim.planted.table import BUGS, CAUGHT, RARE
 from tests.sim.run import run_plan
@@ -101,6 +101,7 @@ def test_a_bug_is_removed_after_an_exception():
     assert _changed(before, _production()) == []
 
 
+@pytest.mark.thorough(but_first=8)
 @pytest.mark.parametrize("name", RARE)
 def test_a_rare_bug_is_caught_by_its_scenario(name):
     with BUGS[name].planted(), pytest.raises(AssertionError):
@@ -114,7 +115,7 @@ def test_a_quick_bug_is_caught(name):
     catch = hunt(BUGS[name], range(seed, seed + NEARBY_SEEDS))
     assert catch is not None
     assert catch.invariant == invariant
-    assert violation_of(catch.seed, all_operations=BUGS[name].needs_all_operations) == ("", "")
+    assert violation_of(plan_for(BUGS[name], catch.seed)) == ("", "")
 
 
 @pytest.mark.thorough
@@ -127,7 +128,7 @@ def test_a_quick_bug_is_caught(name):
     ],
 )
 def test_a_fork_is_caught_after_the_mistake_that_leads_to_it(name, kinds):
-    faults = tuple(Fault(1.0 + 2 * place, kind, 0.5, 1.0, 0.1) for place, kind in enumerate(kinds))
+    faults = tuple(Fault(1.0 + 2 * position, kind, 0.5, 1.0, 0.1) for position, kind in enumerate(kinds))
     plan = Plan(1, SimSettings(voters=5, has_join_url=True), faults, (), 5.0)
     with BUGS[name].planted():
         assert run_plan(plan).violation == CAUGHT[name][1]

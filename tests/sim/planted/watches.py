@@ -44,12 +44,13 @@ def changes_of_a_transaction_repeated(patcher: Patcher) -> None:
 @bug("A busy watcher loses older changes when new ones arrive (etcd 17529).")
 def busy_watchers_lose_changes(patcher: Patcher) -> None:
     def offer(watch, changes, before):
-        watch._new, watch._next = changes, before
+        watch._new = changes
+        watch._next = before
 
     patcher.set(Watch, "offer", offer)
 
 
-@bug("If the history drops several changes at once, it only reports the oldest as missing (etcd 18089).")
+@bug("If the watch buffer drops several changes at once, it only reports the oldest as missing (etcd 18089).")
 def dropped_changes_not_reported(patcher: Patcher) -> None:
     original = WatchBuffer._drop
 
@@ -73,7 +74,8 @@ def _never_wait(patcher: Patcher) -> None:
 
 @bug("If a node lags behind its watcher, heartbeats have the node's revision (etcd 20221).")
 def heartbeats_go_back(patcher: Patcher) -> None:
-    original_add, original_take = Watches.add, Watch.take
+    original_add = Watches.add
+    original_take = Watch.take
 
     def add(self, keys, after, on_changes):
         watch = original_add(self, keys, None if after is None else min(after, self.position), on_changes)
@@ -107,9 +109,9 @@ def snapshot_skips_changes(patcher: Patcher) -> None:
     patcher.set(Watches, "replaced", Watches._read_from)
 
 
-@bug("A slow watcher does not notice that the history has dropped changes.")
+@bug("A slow watcher does not notice that the watch buffer has dropped changes.")
 def lost_history_not_reported(patcher: Patcher) -> None:
-    patcher.set(WatchBuffer, "covers", lambda history, position: True)
+    patcher.set(WatchBuffer, "covers", lambda buffer, position: True)
 
 
 @bug("A watcher only gets the first part of the missed changes.")
@@ -157,5 +159,5 @@ def ended_watches_stay(patcher: Patcher) -> None:
 @bug("A watcher that has missed any change must start over.")
 def watchers_never_resume(patcher: Patcher) -> None:
     patcher.set(
-        WatchBuffer, "covers", lambda history, position: not history._parts or position >= _end_of(history._parts[-1])
+        WatchBuffer, "covers", lambda buffer, position: not buffer._parts or position >= _end_of(buffer._parts[-1])
     )

@@ -8,7 +8,8 @@
 ``keys``            programs that read and write keys
 ``following``       programs with watches and mirrors
 ``holding``         programs with locks and leases
-``history``         programs that read the history, undo, apply, forget and restore
+``history``         programs that read the history, apply, forget and restore
+``undoing``         a program that undoes changes
 ``tokens``          programs whose tokens are replaced and revoked
 ``consul``          programs that speak Consul's API
 ``faults``          the faults that only these runs have

@@ -8,11 +8,11 @@ from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
-from tests.sim.programs import consul, following, history, holding, keys, tokens
+from tests.sim.programs import consul, following, history, holding, keys, tokens, undoing
 from tests.sim.programs.following import Follower
 from tests.sim.programs.hosts import Host
 from tests.sim.programs.log import Log
-from tests.sim.programs.program import PREFIX, Call, Program, Unverifiable, check_effects
+from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, Call, Program, Unverifiable, check_effects
 from tests.sim.programs.servers import ADMIN_TOKEN
 from tests.sim.violation import Violation
 
@@ -31,6 +31,12 @@ DONE_S = 120.0
 CATCH_UP_S = 60.0
 """Timeout after that until all followers are up to date. Each may first wait for a connection that has gone silent."""
 
+ABANDON_S = 3.0
+"""Time for cancelled programs to clean up."""
+
+ABANDON_CALLS = 5000
+"""Limit on the clock's calls meanwhile. The violation may be an endless loop."""
+
 ProgramFunction = Callable[[Program], Awaitable[object]]
 
 
@@ -43,6 +49,7 @@ FOLLOWERS = _by_name(following.watch, following.watch_initial, following.mirror,
 
 PROGRAMS = FOLLOWERS | _by_name(
     keys.put,
+    keys.repeat,
     keys.get,
     keys.compare_and_set,
     keys.wait_for_change,
@@ -55,7 +62,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     holding.lease,
     history.read_at,
     history.read_history,
-    history.undo,
+    undoing.undo,
     history.apply,
     history.forget,
     history.set_rule,
@@ -81,6 +88,10 @@ class Fleet:
         self.application_clients = {}
         """For each host, the client with the token that has the host's name."""
         self.writes: list[Call] = []
+        self.final_checks: list[Callable[[], None]] = []
+        """Checks that something has never happened. They must wait for the end of the run."""
+        self.possible_restores = 0
+        """The calls of ``restore`` that have not said that they changed nothing."""
         self.followers: list[Follower] = []
         self.is_ending = False
         """Whether the followers must stop."""
@@ -155,7 +166,22 @@ class Fleet:
                 raise Violation("watches and mirrors catch up", f"{CATCH_UP_S} s after the last program: {lacking}")
             self.world.run(0.1)
 
+    def abandon(self) -> None:
+        """After a violation: end the programs in good order, whatever else goes wrong meanwhile."""
+        self.is_ending = True
+        for host in self.hosts:
+            host.cancel_work()
+            host.close_clients()
+        clock = self.world.clock
+        until_s = clock.rightNow + ABANDON_S
+        for _ in range(ABANDON_CALLS):
+            clock.run_next(until_s)
+
     def check_writes(self) -> None:
         """Check that each write has taken effect as often as its program was told. Raises Violation."""
         for call in self.writes:
             check_effects(call, self.log.effects_of(call.note))
+        for check in self.final_checks:
+            check()
+        if self.log.model.restores and not self.possible_restores:
+            raise Violation(NOTHING_CHANGED, f"all restores have failed, but there are {self.log.model.restores}")

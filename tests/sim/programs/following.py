@@ -191,9 +191,17 @@ class MirrorReader(Follower):
         self._index = self.log.newest
         async with self.program.kv.mirror(PREFIX) as mirror:
             self._mirror = mirror
+            self.program.start(self._loop_slowly(mirror))
             while not self.program.fleet.is_ending:
                 self._check()
                 await mirror.wait(LOOK_S)
+
+    async def _loop_slowly(self, mirror: AsyncMirror) -> None:
+        """Wait in the body of a loop over the keys. That must not make another task read old values."""
+        while self._mirror is mirror and not self.program.fleet.is_ending:
+            await self.program.pause(BEGIN_AGAIN_S)
+            for _key in mirror:
+                await self.program.pause(LOOK_S)
 
     def _check(self) -> None:
         if not self.is_checked:
@@ -207,7 +215,10 @@ class MirrorReader(Follower):
         if index < self._index:
             raise Violation("a mirror never goes back", f"{self.who} shows entry {index} after entry {self._index}")
         self._index = index
-        due = self.log.newest_at(self.program.fleet.world.clock.rightNow - MIRROR_LAG_S)
+        if old := [key for key, value in self._mirror.items() if self._mirror.get(key) != value]:
+            raise Violation("a mirror never goes back", f"{self.who} reads old values of {old}")
+        world = self.program.fleet.world
+        due = self.log.newest_at(world.clock.rightNow - MIRROR_LAG_S - world.leaped_s)
         if self._mirror.is_stale or index >= due:
             return
         if all(values_of(state, PREFIX) != shown for state in self.log.states_since(due)):

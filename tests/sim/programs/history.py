@@ -1,4 +1,4 @@
-"""Programs that read the history, and that undo, apply, forget and restore."""
+"""Programs that read the history, and that apply, forget and restore."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from functools import partial
 from io import BytesIO
 from math import inf
 
-from minicloud.client import Conflict, NotFound, NotKept
-from minicloud.client.api.history import MANY_KEYS_S
+from minicloud.client import Conflict, NotFound, NotKept, Unavailable
 from tests.sim.programs.log import permanent_values_of
 from tests.sim.programs.program import PREFIX, Call, Program, expect
 from tests.sim.violation import Violation
 
 TRUE_HISTORY = "the history is true"
+
+UPLOAD_S = 1.0
+"""A client adds time for sending a body. For the bodies here, that is less than this."""
 
 
 async def _all_of(items: AsyncIterator) -> list:
@@ -52,7 +54,9 @@ async def apply(program: Program) -> None:
     """Make the shared keys equal to a few values."""
     values = {program.any_key(): program.new_value() for _ in range(3)}
     send = partial(program.kv.apply, PREFIX, {key.removeprefix(PREFIX): value for key, value in values.items()})
-    call = await program.write(f"apply {values}", lambda note: send(note=note), refusals=(Conflict,))
+    call = await program.write(
+        f"apply {sorted(values)}", lambda note: send(note=note), refusals=(Conflict,), extra_s=UPLOAD_S
+    )
     if not call.has_failed:
         entry = program.entry_of(call)
         expect(call, permanent_values_of(entry.after, PREFIX), values)
@@ -92,20 +96,13 @@ async def restore(program: Program) -> None:
         return
     states = program.states_during(saved)
     await program.pause(program.ttl_s)
-    call = await program.call("restore", program.admin.restore(BytesIO(b"".join(saved.result))), extra_s=1.0)
-    if not call.has_failed:
+    program.fleet.possible_restores += 1
+    restoring = program.admin.restore(BytesIO(b"".join(saved.result)))
+    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S)  # Another may replace it.
+    if isinstance(call.error, Unavailable | Conflict):
+        program.fleet.possible_restores -= 1
+    elif not call.has_failed:
         expect(call, call.result.revision in program.log.model.restores, True)
         restored = permanent_values_of(program.state_at(call, call.result.revision), PREFIX)
         is_true = any(permanent_values_of(state, PREFIX) == restored for state in states)
         expect(call, is_true, True, "a restore brings back the keys of its backup")
-
-
-async def undo(program: Program) -> None:
-    """Take the keys back."""
-    revision = program.recent_revision()
-    send = partial(program.kv.undo, prefix=PREFIX, at=revision)
-    call = await program.write(
-        f"undo to {revision}", lambda note: send(note=note), refusals=(Conflict, NotKept), extra_s=MANY_KEYS_S
-    )
-    if not call.has_failed:
-        _expect_counts(call, program.entry_of(call).changes)

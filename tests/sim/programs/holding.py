@@ -15,6 +15,10 @@ LOCK_WAIT_S = (0.0, 1.0, 5.0)
 """How long a program waits for a lock."""
 
 
+LOOKS_A_TTL = 5
+"""How often a holder asks whether it has lost its lock or lease."""
+
+
 def _is_fence_of(state: State, fence: str) -> bool:
     name, _, create_revision = fence.rpartition(":")
     return name in state and state[name].create_revision == int(create_revision)
@@ -28,6 +32,13 @@ def _check_belief(program: Program, began: int, is_lost: bool, is_held: Callable
     )
     if not (is_lost or is_excused or is_held(program.log.state)):
         raise Violation("what is not lost is held", f"{program.host.node_id} believes that it holds {what}")
+
+
+async def _hold(program: Program, began: int, held, is_held: Callable[[State], bool], what: str) -> None:
+    """Keep a lock or a lease for up to twice its TTL. ``began``: the newest index of the log before it was asked for."""
+    for _ in range(program.random.randint(1, 2 * LOOKS_A_TTL)):
+        _check_belief(program, began, held.is_lost, is_held, what)
+        await program.pause(program.ttl_s / LOOKS_A_TTL)
 
 
 def _check_error(program: Program, error: ClientError, *refusals: type[ClientError]) -> None:
@@ -46,10 +57,9 @@ async def lock(program: Program) -> None:
         async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=timeout_s) as held:
             program.fleet.world.counts["holder: lock"] += 1
             fence = held.fence
-            for pause_s in (0.0, program.random.random() * program.ttl_s * 1.5):
-                await program.pause(pause_s)
-                _check_belief(program, began, held.is_lost, lambda state: _is_fence_of(state, fence), fence)
-                await _put_with_fence(program, fence)
+            await _put_with_fence(program, fence)
+            await _hold(program, began, held, lambda state: _is_fence_of(state, fence), fence)
+            await _put_with_fence(program, fence)
     except ClientError as error:
         _check_error(program, error, LockTaken, LockLost)
     if fence:
@@ -83,7 +93,6 @@ async def lease(program: Program) -> None:
             if call.has_failed:
                 return
             expect(call, program.entry_of(call).changes, {key: b"up"})
-            await program.pause(program.random.random() * program.ttl_s * 2)
-            _check_belief(program, began, held.is_lost, lambda state: key in state, f"the lease {held.id} with {key}")
+            await _hold(program, began, held, lambda state: key in state, f"the lease {held.id} with {key}")
     except ClientError as error:
         _check_error(program, error, LeaseLost)

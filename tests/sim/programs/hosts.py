@@ -39,6 +39,7 @@ class Host:
         """How often it has been frozen."""
         self.timeout_s = random.choice(TIMEOUTS_S)
         self.uses_asyncio = random.random() < 0.5
+        self.world.note("uses", name, "AsyncClient" if self.uses_asyncio else "TwistedClient")
         names = sorted(self.world.machines)
         self.servers = [f"http://{name}:{HTTP_PORT}" for name in random.sample(names, len(names))]
         self.reactor = Reactor(tcp, self, ProcessClock(self.world.clock, self, FASTEST_CLOCK, 0.0))
@@ -48,7 +49,7 @@ class Host:
         self._backlog: list[Callable[[], object]] | None = None
         """What waits while it is frozen. None while it is not."""
         self._clients: list[AsyncClient | TwistedClient] = []
-        self._work: list[object] = []
+        self._work: list[asyncio.Task[None] | Deferred[None]] = []
         """All tasks and Deferreds, so that the garbage collector ends none."""
         self._running = 0
         self._second = 0
@@ -66,6 +67,14 @@ class Host:
         """Begin to close all clients."""
         for client in self._clients:
             self.start(client.close(), self.uses_asyncio)
+
+    def cancel_work(self) -> None:
+        """Cancel all that ``start`` has begun."""
+        self.thaw()
+        for work in list(self._work):
+            if isinstance(work, Deferred):
+                work.addErrback(lambda failure: None)
+            self.run("cancel", work.cancel)
 
     # Running
 

@@ -32,6 +32,13 @@ async def put(program: Program) -> None:
         expect(call, call.result.created, key not in entry.before)
 
 
+async def repeat(program: Program) -> None:
+    """Write the same value several times, with two tokens. The history drops such repeats first."""
+    for _ in range(program.random.randint(3, 5)):
+        send = partial(program.random.choice((program.kv, program.kv, program.admin)).put, program.key, REPEATED_VALUE)
+        await program.write(f"repeat {program.key}", lambda note, send=send: send(note=note))
+
+
 async def get(program: Program) -> int | None:
     """Read a key. Return its revision, or None if that is not known."""
     key = program.key
@@ -101,6 +108,9 @@ async def delete_prefix(program: Program) -> None:
         program.expect_sometime(call, lambda state: not values_of(state, prefix))
         effects = program.log.effects_of(call.note)
         expect(call, [key for effect in effects for key in effect.changes if not key.startswith(prefix)], [])
+        if call.result.revisions:  # Without them, the cluster admits that it may have lost count.
+            expect(call, list(call.result.revisions), [effect.revision for effect in effects])
+            expect(call, call.result.deleted, sum(len(effect.changes) for effect in effects))
 
 
 async def add(program: Program) -> None:

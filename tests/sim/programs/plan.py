@@ -43,7 +43,7 @@ SECOND_CLUSTERS_SHARE = 0.25
 FAVOURITE_FAULTS = ("answers_lost", "end_gracefully", "kill", "stop")
 """Faults of nodes that clients feel most. Each run has one of these kinds."""
 
-OFTEN = ("put", "put", "put", "add", "transact", "lock", "undo", "undo")
+OFTEN = ("put", "put", "repeat", "add", "transact", "lock", "undo", "undo")
 """Programs that run more often than the others."""
 
 RARE_SHARES = {"restore": 0.4, "set_rule": 0.4}
@@ -105,6 +105,8 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
     requests = [draw("mirror", random.uniform(0.0, 0.5))]
     for _ in range(random.randint(*FOLLOWERS_A_RUN) - 1):
         requests.append(draw(random.choice(list(FOLLOWERS)), random.uniform(0.0, 1.5)))
+    if "set_rule" in others:  # Early, so that the history has to drop versions.
+        requests.append(draw("set_rule", 0.0))
     count = random.randint(*PROGRAMS_A_RUN)
     while len(requests) < count:  # In bursts, so that the programs compete.
         at_s = random.uniform(0.1, length_s)

@@ -7,7 +7,7 @@ states of that time. A write carries a note that no other has, which shows its e
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +29,7 @@ OVERTIME_S = 0.01
 """How much longer than its timeout a call may take."""
 
 LINEARIZABLE = "calls are linearizable"
+NOTHING_CHANGED = "a write that has failed changes nothing"
 
 Refusals = tuple[type[ClientError], ...]
 
@@ -81,6 +82,10 @@ class Program:
     async def pause(self, seconds: float) -> None:
         """Sleep."""
         await self.host.pause(seconds, self._on_asyncio)
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run another task of this program."""
+        self.host.start(work, self._on_asyncio)
 
     def new_value(self) -> bytes:
         """Return a value that was never written before."""
@@ -191,7 +196,7 @@ def check_effects(call: Call, effects: list[Applied]) -> None:
     """Check how often a write has taken effect by the end of the run."""
     revisions = [effect.revision for effect in effects]
     if call.effects == [] and call.has_failed and revisions:
-        raise Violation("a write that has failed changes nothing", f"it took effect at {revisions}: {call}")
+        raise Violation(NOTHING_CHANGED, f"it took effect at {revisions}: {call}")
     is_repeated = len(revisions) > 1 and not call.has_steps
     if is_repeated or (call.effects is not None and not set(revisions) <= set(call.effects)):
         raise Violation("a write counts once", f"it took effect at {revisions}: {call}")

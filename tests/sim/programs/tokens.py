@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from math import inf
 
-from minicloud.client import ClientError, LeaseLost, NotFound, Unauthorized
-from tests.sim.programs.program import PREFIX, Program, expect
+from minicloud.client import ClientError, LeaseLost, NotFound, Unauthorized, Unavailable
+from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, Program, expect
 from tests.sim.violation import Violation
 
 RIGHTS = "a token works while it exists, and only within its prefixes"
@@ -22,6 +22,10 @@ async def rotate_token(program: Program) -> None:
     """Use a new token. Replace it by another one, which takes over its lease. Revoke the first, and try to go on with it."""
     name = program.fleet.new_name("token")
     created = await program.call(f"create {name}", program.admin.create_token(name, prefixes=PREFIX))
+    if isinstance(created.error, Unavailable):
+        program.fleet.final_checks.append(
+            lambda: expect(created, name in program.log.model.tokens, False, NOTHING_CHANGED)
+        )
     if created.has_failed:
         return
     old = program.host.new_client(created.result.secret)

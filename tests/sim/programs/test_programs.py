@@ -1,0 +1,138 @@
+"""Tests of the runs with real clients: a few seeds, and the faults that only these runs have."""
+
+import os
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from tests.sim.campaign import NODES, Campaign
+from tests.sim.faults import FAULTS
+from tests.sim.kept import load, to_json
+from tests.sim.plan import Fault, Plan, Request
+from tests.sim.programs.faults import PROGRAM_FAULTS
+from tests.sim.programs.fleet import PROGRAMS
+from tests.sim.programs.plan import LAG_S, QUICK_TIMERS, SLOW_TIMERS
+from tests.sim.run import run_plan
+from tests.sim.scenarios import calling
+from tests.sim.settings import SimSettings
+
+TOP = Path(__file__).parents[3]
+
+CAMPAIGN = Campaign(0, 0, NODES, tuple(FAULTS), "programs")
+
+
+def short_plans(count):
+    """Return the first plans that last only a few seconds."""
+    plans = (CAMPAIGN.plan(seed) for seed in range(100))
+    return [plan for plan in plans if plan.length_s < 3 and plan.settings.voters == 3][:count]
+
+
+def plan_of(faults, requests, length_s, timers=QUICK_TIMERS):
+    settings = SimSettings(has_programs=True, all_operations=True, auth_reads=True, **timers)
+    return Plan(1, settings, tuple(faults), tuple(requests), length_s)
+
+
+def request(kind, at_s, pick=0.0, size_bytes=0):
+    return Request(at_s, kind, "k0", pick, size_bytes=size_bytes, ttl_ms=400, amount=at_s)
+
+
+@pytest.mark.parametrize("plan", short_plans(3), ids=lambda plan: f"seed {plan.seed}")
+def test_all_promises_hold_where_programs_see_them(plan):
+    result = run_plan(plan)
+    assert (result.violation, result.detail) == ("", "")
+    assert result.succeeded > 10
+
+
+@pytest.mark.thorough
+def test_every_program_succeeds_without_faults_and_both_clients_take_part():
+    requests = [request(kind, 0.3 * number, number % 3 / 3) for number, kind in enumerate(PROGRAMS)]
+    result = run_plan(plan_of([], requests, 0.3 * len(PROGRAMS)), keeps_timeline=True)
+    assert (result.violation, result.detail) == ("", "")
+    assert not result.faults["call: Unavailable"] and not result.faults["call: OutcomeUnknown"]
+    assert {"TwistedClient", "AsyncClient"} <= {line.split()[-1] for line in result.timeline if " uses " in line}
+
+
+def test_seeds_draw_every_program_and_every_fault():
+    plans = [CAMPAIGN.plan(seed) for seed in range(50)]
+    assert {each.kind for plan in plans for each in plan.requests} == set(PROGRAMS)
+    faults = [fault for plan in plans for fault in plan.faults]
+    assert {fault.kind for fault in faults} >= {*PROGRAM_FAULTS, "end_gracefully", "tight_disks"}
+    assert any(fault.kind == "lagging_follower" and fault.for_s == LAG_S for fault in faults)
+    assert any(plan.settings.store_limits for plan in plans)
+    assert {plan.settings.voters for plan in plans} == {2, 3, 4, 5}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("amount", [0.1, 0.9], ids=["only heartbeats", "later and later"])
+def test_a_mirror_leaves_a_follower_that_lags(amount):
+    """The mirrors would not catch up in time, or would not be stale, if they stayed."""
+    mirrors = [request("mirror", 0.1, pick) for pick in (0.0, 0.4, 0.8)]
+    puts = [request("put", float(at_s)) for at_s in range(1, 30, 2)]
+    lag = Fault(0.5, "lagging_follower", 0.5, 30.0, amount)
+    result = run_plan(plan_of([lag], mirrors + puts, 30.0, SLOW_TIMERS), keeps_timeline=True)
+    assert (result.violation, result.detail) == ("", "")
+    watches = Counter(line.split()[2] for line in result.timeline if "GET /watch" in line)
+    assert max(watches.values()) > 1
+
+
+@pytest.mark.thorough
+def test_a_frozen_watcher_fills_the_send_buffer_of_its_node():
+    puts = [request("put", 0.6 + number / 100, 0.5, size_bytes=50_000) for number in range(8)]
+    freeze = Fault(0.5, "freeze_program", 0.0, 1.0, 0.5)
+    result = run_plan(plan_of([freeze], [request("mirror", 0.1), *puts], 2.0))
+    assert (result.violation, result.detail) == ("", "")
+    assert result.faults["send buffer full"]
+
+
+@pytest.mark.thorough
+def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
+    adds = [request("add", 0.4 + number / 100, number % 3 / 3) for number in range(30)]
+    result = run_plan(plan_of([Fault(0.5, "end_gracefully", 0.0, 3.0, 0.5)], adds, 3.5), keeps_timeline=True)
+    assert (result.violation, result.detail) == ("", "")
+    assert not result.faults["call: OutcomeUnknown"]
+    assert any("Connection: close" in line and "HTTP/1.1 " in line for line in result.timeline)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "scenario", [calling.hold_leases_while_cut_off, calling.read_from_a_lagging_follower_with_consul]
+)
+def test_the_promises_hold_in_a_rare_order_of_events(scenario):
+    scenario()
+
+
+def test_a_stored_plan_with_programs_is_loaded_unchanged(tmp_path):
+    plan = CAMPAIGN.plan(7)
+    path = tmp_path / "seven.json"
+    path.write_text(to_json(plan, "a story"), encoding="utf-8")
+    assert load(path).plan == plan
+
+
+@pytest.mark.thorough
+def test_a_seed_always_gives_the_same_bytes(tmp_path):
+    """The other process has another hash seed, so its sets have another order. It also runs the seeds in another order."""
+    path = tmp_path / "hashes"
+    subprocess.run(
+        [
+            sys.executable,
+            "-m",
+            "tests.sim",
+            "--operations",
+            "programs",
+            "--seeds",
+            "4",
+            "--jobs",
+            "1",
+            "--hashes",
+            path,
+        ],
+        cwd=TOP,
+        env={**os.environ, "PYTHONHASHSEED": "1"},
+        check=True,
+        capture_output=True,
+    )
+    ours = [f"{seed} {run_plan(CAMPAIGN.plan(seed)).trace_hash}" for seed in reversed(range(4))]
+    assert path.read_text().splitlines() == ours[::-1]

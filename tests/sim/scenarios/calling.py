@@ -1,0 +1,32 @@
+"""Runs with programs, in which a rare order of events is certain. The table of planted bugs refers to them."""
+
+from __future__ import annotations
+
+from tests.sim.plan import Fault, Plan, Request
+from tests.sim.programs.plan import QUICK_TIMERS
+from tests.sim.run import run_plan
+from tests.sim.settings import SimSettings
+
+HOST_PICKS = (0.0, 0.4, 0.8)
+"""One for each host."""
+
+
+def _run(faults: list[Fault], requests: list[Request], length_s: float) -> None:
+    settings = SimSettings(has_programs=True, all_operations=True, **QUICK_TIMERS)
+    result = run_plan(Plan(1, settings, tuple(faults), tuple(requests), length_s))
+    assert result.violation == "", f"{result.violation}: {result.detail}"
+
+
+def hold_leases_while_cut_off() -> None:
+    """No response reaches the programs any more, and no renewal the cluster. They must give up before their leases expire."""
+    leases = [
+        Request(0.1, "lease", "k0", pick, ttl_ms=1000, amount=number) for number in range(3) for pick in HOST_PICKS
+    ]
+    cuts = [Fault(0.2, "cut_program", pick, 2.0, amount) for pick in HOST_PICKS for amount in range(8)]
+    _run(cuts, leases, 2.2)
+
+
+def read_from_a_lagging_follower_with_consul() -> None:
+    """Programs ask all nodes for a key that keeps changing, while one node gets no entries."""
+    reads = [Request(0.2 + number / 20, "consul_cas", "k0", 0.0, amount=number) for number in range(12)]
+    _run([Fault(0.1, "lagging_follower", 0.5, 1.0, 0.1)], reads, 1.1)
