@@ -1,0 +1,112 @@
+"""The methods for the history: with the real routes of a simulated cluster, and with the responses of an older node."""
+
+import pytest
+
+from minicloud.client import Conflict, ErrorResponse, ImportResult, LeftOutKey, NotKept
+from minicloud.web.settings import WebSettings
+from tests.sim.stage import leader_of
+from tests.support.scripted_servers import Network, document, problem
+from tests.support.servers import make_server
+from tests.support.world import new_cluster
+
+LINES = b'{"key":"app/a","value":"1"}\n{"key":"app/b","value":"2"}\n'
+
+
+@pytest.fixture
+def real(network, monkeypatch):
+    """Return a client of a simulated leader, whose time passes with that of the network."""
+    cluster = new_cluster()
+    leader = leader_of(cluster)
+    address = leader.machine.http_addr
+    network.servers[address] = make_server(
+        leader.node, WebSettings(advertise_addr=address), network.clock, sender=network.sender(network.clock)
+    )
+    advance = Network.advance
+
+    def advance_both(network, seconds):
+        cluster.run(seconds)
+        advance(network, seconds)
+
+    monkeypatch.setattr(Network, "advance", advance_both)
+    return network.client(address)
+
+
+@pytest.mark.thorough
+def test_an_import_is_taken_back_as_far_as_that_is_possible(network, real):
+    imported = network.result(real.import_detailed(LINES))
+    assert (imported.written, imported.revisions) == (2, (imported.revision,))
+    later = network.result(real.put("app/b", "mine")).revision
+    in_the_way = (LeftOutKey("app/b", "changed", later, "(anonymous)"),)
+
+    with pytest.raises(Conflict, match="app/b") as caught:
+        network.result(real.undo(revisions=imported.revisions))
+    assert (caught.value.keys, caught.value.key_count, caught.value.partial_helps) == (in_the_way, 1, True)
+
+    done = network.result(real.undo(revisions=imported.revisions, partial=True))
+    assert (done.deleted, done.left_out, done.left_out_count, done.revisions) == (1, in_the_way, 1, (done.revision,))
+    newest = network.result(real.history_page("app/b", by="(anonymous)", previous=True)).versions[0]
+    assert (newest.value, newest.previous_kind, newest.previous_value) == (b"mine", "put", b"2")
+
+
+@pytest.mark.thorough
+def test_what_was_forgotten_is_reported_and_not_kept(network, real):
+    first = network.result(real.put("k", "secret")).revision
+    network.result(real.put("k", "safe"))
+    forgotten = network.result(real.forget_detailed("k"))
+    assert (forgotten.removed_versions, forgotten.current_keys, len(forgotten.unreached)) == (1, 1, 2)
+    page = network.result(real.history_page("k"))
+    assert [(gap.key, gap.kind) for gap in page.gaps] == [("k", "older")]
+
+    with pytest.raises(NotKept) as caught:
+        network.result(real.get("k", at=first))
+    assert (caught.value.known_since, caught.value.known_since_time) == (
+        page.versions[0].revision,
+        page.versions[0].time,
+    )
+
+
+@pytest.mark.parametrize(
+    ("arguments", "parameter"),
+    [
+        ({"revision": 7, "partial": True}, "partial"),
+        ({"prefix": "app/", "by": "script", "since": "1h"}, "by"),
+        ({"revisions": [7, 8]}, "revisions"),
+    ],
+)
+def test_an_older_node_gets_no_wider_undo(network, arguments, parameter):
+    network.serve("a:1", always=problem(400, "bad_parameter", unknown_parameter=parameter))
+    with pytest.raises(ErrorResponse, match=r"needs minicloud 0\.5"):
+        network.result(network.client("a:1").undo(**arguments))
+    (sent,) = network.seen
+    assert parameter in sent.uri
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        {"by": "", "since": "1h"},
+        {"by": "a"},
+        {"prefix": "a", "since": "1h"},
+        {"revisions": []},
+        {"key": "k", "revisions": [1]},
+    ],
+)
+def test_an_undo_that_is_unclear_is_not_sent(network, arguments):
+    with pytest.raises(ValueError):
+        network.result(network.client("a:1").undo(**arguments))
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [problem(400, "bad_request", "POST /kv takes no Idempotency-Key"), problem(503, "upgrade_needed", retryable=True)],
+    ids=["older node", "older member"],
+)
+def test_an_import_works_before_the_upgrade_but_names_no_revisions(network, refusal):
+    network.serve("a:1", refusal, document({"written": 2, "revision": 9, "revisions": [9]}))
+    assert network.result(network.client("a:1").import_detailed(LINES)) == ImportResult(2, 9, revisions=())
+
+
+def test_what_an_older_node_does_not_tell_is_unknown(network):
+    network.serve("a:1", document({"changed": True, "revision": 9}))
+    forgotten = network.result(network.client("a:1").forget_detailed("k"))
+    assert (forgotten.revision, forgotten.removed_versions, forgotten.current_keys) == (9, None, None)
