@@ -1,5 +1,7 @@
 """Listings: requests, parsed responses, and pages from the real HTTP routes."""
 
+import json
+
 import pytest
 
 from minicloud.client import ErrorResponse, InvalidResponse, Item, Page, Unavailable
@@ -185,3 +187,17 @@ def test_pages_raise_the_error_of_the_listing(network, cluster) -> None:
         network.result(all_pages(network.client(FIRST, timeout_s=1.0)))
     with pytest.raises(ErrorResponse, match="cursor"):
         network.result(network.client(FIRST).page(cursor="x", stale=True))
+
+
+@pytest.mark.parametrize("end", [b"}", b""], ids=["whole", "cut off"])
+def test_a_large_later_page_is_read_like_any_other(network: Network, end: bytes) -> None:
+    item = {"key": "k", "value": "é" * 70_000, "revision": 5, "create_revision": 4, "version": 2, "lease": 7}
+    body = json.dumps({"items": [item], "revision": 5, "next_cursor": None}).encode()[:-1] + end
+    network.serve("a:9001", always=raw(200, body))
+    for cursor in ("", "later"):
+        reading = network.client("a:9001").page(cursor=cursor)
+        if end:
+            assert [found.document for found in network.result(reading).items] == [item]
+        else:
+            with pytest.raises(InvalidResponse):
+                network.result(reading)

@@ -188,6 +188,24 @@ def test_a_connection_that_the_server_has_closed_gets_no_request(serve: Serve, t
     assert send(transport, server).body == b"value"
 
 
+def test_a_whole_response_counts_although_the_process_reads_it_too_late(
+    serve: Serve, transport: SocketTransport
+) -> None:
+    server = serve(OK)
+    transport.runtime = Runtime(now=lambda: 2 * TIMEOUT_S if has_arrived else 0.0)
+    has_arrived = False
+    wait_s = transport._wait_s
+
+    def wait_and_fall_behind(silence_s: float, until: float) -> float:
+        nonlocal has_arrived
+        allowed_s = wait_s(silence_s, until)
+        has_arrived = True
+        return allowed_s
+
+    transport._wait_s = wait_and_fall_behind
+    assert send(transport, server).body == b"value"
+
+
 def test_a_connection_that_the_server_may_close_soon_gets_no_request(serve: Serve, transport: SocketTransport) -> None:
     server = serve(OK, OK)
     send(transport, server)
