@@ -51,7 +51,7 @@ def test_one_limit_keeps_the_other_and_no_limit_resets_both(cloudctl, world):
     done = cloudctl("history-rule", "set", "config/db/", "--age", "2d")
     assert (done.out, done.err) == (
         b"config/db/: rule set\n",
-        "Each of these keys keeps up to 200 earlier versions, for 2d 0h.\n",
+        "Each of these keys keeps up to 200 earlier versions, for 2d.\n",
     )
     suggested = ShellComplete(cli, {}, "cloudctl", "").get_completions(["history-rule", "remove"], "lo")
     assert [each.value for each in suggested] == ["logs/", "logs/audit/"]
