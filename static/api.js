@@ -127,8 +127,9 @@ function historyPath(key) {
   return keyPath(key).replace("kv", "history");
 }
 
-export async function listChanges(prefix, cursor) {
-  return read("history", new URLSearchParams({ prefix, limit: CHANGES_PER_PAGE, ...(cursor && { cursor }) }));
+/** Returns a page of versions, each with the value that it replaced. `query` has `prefix`, and perhaps `by`, `before`, `revision` and `cursor`. */
+export async function listChanges(query) {
+  return read("history", new URLSearchParams({ ...query, previous: true, limit: CHANGES_PER_PAGE }));
 }
 
 export async function listLocks(query, signal) {
@@ -164,9 +165,9 @@ export async function deleteKey(key, revision, note) {
   return write("DELETE", keyPath(key), {}, { ...ifMatch(revision), ...noted(note) });
 }
 
-/** `query` has the other parameters of POST /undo. */
-export async function undoKey(key, query, note) {
-  return write("POST", "undo", { key, ...query }, noted(note));
+/** `query` has the parameters of POST /undo. */
+export async function undo(query, note) {
+  return write("POST", "undo", query, noted(note));
 }
 
 /** Releases a lock, unless it has another holder by now. */

@@ -3,7 +3,7 @@
 import { startCluster } from "./cluster/view.js";
 import { $ } from "./dom.js";
 import { startFeed } from "./feed.js";
-import { startKeys } from "./keys/view.js";
+import { mayLeaveEditor, startKeys } from "./keys/view.js";
 import { startLocks } from "./lists/locks.js";
 import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
@@ -12,7 +12,7 @@ import { startToken } from "./token.js";
 
 const VIEWS = ["cluster", "keys", "recent", "locks"];
 
-startToken();
+startToken({ mayLeave: mayLeaveEditor });
 startRights();
 const keys = startKeys();
 startViews();

@@ -1,7 +1,7 @@
 // What the token may do, so that the page offers nothing else. Without a valid token it offers everything, and asks for one when needed.
 
 import { getJson, isRequestError, READ_TIMEOUT_MS, token } from "./api.js";
-import { $, onClick } from "./dom.js";
+import { $ } from "./dom.js";
 
 const RETRY_MS = 5000;
 const UNKNOWN = { role: "none", prefixes: [] };
@@ -12,10 +12,8 @@ let retryTimer = 0;
 const listeners = [];
 
 export function startRights() {
-  // Deferred, so that the listeners in token.js store the token first.
-  const reload = () => queueMicrotask(load);
-  $("token-form").addEventListener("submit", reload);
-  onClick("token-forget", reload);
+  // Deferred, so that the listener in token.js stores the token first.
+  $("token-form").addEventListener("submit", () => queueMicrotask(load));
   load();
 }
 
@@ -62,7 +60,7 @@ export function mayEndLease(owner) {
   return !isLimited() || (!current.read_only && owner === current.owner);
 }
 
-/** Whether the node will show the past of a key without asking for a token. */
-export function knowsPastOf(key) {
+/** Whether the node will show the history of a key without asking for a token. */
+export function mayReadHistoryOf(key) {
   return current.role !== "none" && reaches(key);
 }

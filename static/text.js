@@ -9,6 +9,11 @@ export function count(number) {
   return Number.isInteger(number) ? number.toLocaleString("en-US") : DASH;
 }
 
+/** "1 key", "1,234 keys" */
+export function keyCount(number) {
+  return number === 1 ? "1 key" : `${count(number)} keys`;
+}
+
 /** "0", "0.5", "12", "1,234" */
 export function decimal(number) {
   if (!Number.isFinite(number)) return DASH;

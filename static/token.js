@@ -7,8 +7,11 @@ import { count } from "./text.js";
 /** The longest token that a node accepts. */
 const MAX_TOKEN_LENGTH = 4096;
 
-/** Sets up the box. Other modules listen for the form's "submit" event to notice a new token. */
-export function startToken() {
+/**
+ * Sets up the box. Other modules listen for the form's "submit" event to notice a new token.
+ * `mayLeave()` resolves to whether the page may be loaded again, which would lose unsaved edits.
+ */
+export function startToken({ mayLeave }) {
   showToken();
   $("token-form").addEventListener("submit", (event) => {
     event.preventDefault();
@@ -28,10 +31,12 @@ export function startToken() {
   $("token-box").addEventListener("keydown", (event) => {
     if (event.key === "Escape" && $("token-box").open) closeBox();
   });
-  onClick("token-forget", () => {
-    token.forget();
+  onClick("token-forget", async () => {
     $("token").value = "";
     showToken();
+    if (!token.get() || !(await mayLeave())) return;
+    token.forget();
+    location.reload(); // Only this is sure to end every stream, and to remove all that the token has read.
   });
 }
 

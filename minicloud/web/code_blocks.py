@@ -52,7 +52,7 @@ def code_block(language: str, code: str) -> str:
     lexer = get_lexer_by_name(kind.lexer, stripnl=False)
     parts = []
     for token_type, text in lexer.get_tokens(code):
-        colour = next((name for general, name in _COLOURS.items() if token_type in general), None)
+        colour = next((_COLOURS[general] for general in token_type.split() if general in _COLOURS), None)
         parts.append(escape(text) if colour is None else f'<span class="{colour}">{escape(text)}</span>')
     return (
         f'<figure class="code {kind.css_class}"><figcaption>{kind.caption}</figcaption>'

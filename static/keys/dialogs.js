@@ -29,6 +29,14 @@ export function confirmPutBack(key, action, summary) {
   return ask(title, key, `${summary} Nothing is written if the key changes meanwhile.`, "Cancel", verb, { hasNote: true, hasDiff: true });
 }
 
+/** `changes` are the elements that show what the undo writes. `warning` names what it leaves out. */
+export function confirmUndo(revision, changes, summary, warning) {
+  const meanwhile = warning ? "A key that changes meanwhile is left out, too." : "Nothing is written if one of these keys changes meanwhile.";
+  const text = `${summary} ${meanwhile}`;
+  const verb = warning ? "Undo the rest" : "Undo";
+  return ask(`Undo revision ${count(revision)}?`, "", text, "Cancel", verb, { warning, hasNote: true, changes });
+}
+
 export function confirmRelease(key, holder) {
   const warning = "Another client can then take it, while the holder may still be working. This cannot be undone.";
   return ask("Release this lock?", key, `It is held by ${holder}.`, "Cancel", "Release", { warning });
@@ -50,16 +58,19 @@ export function confirmDiscard(key) {
   return ask("Discard your changes?", key || "a new key", "They are not saved.", "Keep editing", "Discard");
 }
 
-function ask(title, key, text, no, yes, { warning = "", hasNote = false, hasDiff = false } = {}) {
+function ask(title, key, text, no, yes, { warning = "", hasNote = false, hasDiff = false, changes = [] } = {}) {
   const dialog = $("question");
   if (dialog.open) return Promise.resolve(false); // One click must not answer two questions.
   setText("question-title", title);
   showKey($("question-key"), key);
+  $("question-key").hidden = key === "";
   showText($("question-text"), text);
   showText($("question-warning"), warning);
   $("question-note").value = "";
   $("question-note").parentNode.hidden = !hasNote;
   $("question-diff").parentNode.hidden = !hasDiff;
+  $("question-changes").replaceChildren(...changes);
+  $("question-changes").hidden = changes.length === 0;
   setText("answer-no", no);
   setText("answer-yes", yes);
   const listeners = new AbortController();

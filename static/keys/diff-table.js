@@ -1,27 +1,58 @@
-// Shows two values side by side in a table.
+// Shows two values side by side in a table: what goes in red, and what comes in green. On a narrow screen, keys.css stacks the sides.
 
+import { bytesOf } from "../api.js";
 import { element, setText } from "../dom.js";
-import { sideBySide } from "./diff.js";
-import { formatsOf } from "./formats.js";
+import { sideBySide, wordByWord } from "./diff.js";
+import { formatsOf, isEqual } from "./formats.js";
 import { isJson, layOut } from "./json.js";
-import { showText } from "./names.js";
+import { showText, textIn } from "./names.js";
 import { count, size } from "../text.js";
 
 /** How many equal lines are shown around each difference. */
 const CONTEXT_LINES = 3;
 /** Row limit of the diff. Many more rows would freeze the browser. */
 const MAX_ROWS = 1000;
+/** The same limit for each of many changes in a list. */
+const ROWS_IN_A_LIST = 30;
+/** How many equal characters are shown on each side of a difference within a long line. */
+const CONTEXT_CHARACTERS = 120;
 /** Longest earlier value that is compared. A single line of more would freeze the browser. */
 const COMPARED_BYTES = 256 * 1024;
+
+const SIDES = { theirs: { kind: "removed", sign: "−" }, mine: { kind: "added", sign: "+" } };
 
 /** Fills a table with two sides, each {head, bytes}, and returns a summary. `bytes` is null if the side has no value. */
 export function compareValues(table, ...sides) {
   sides.forEach(({ head }, index) => setText(table.tHead.rows[0].cells[index], head));
+  return showValues(table.tBodies[0], sides.map(({ bytes }) => bytes));
+}
+
+/**
+ * Returns one change of a list: the key above its old and new value.
+ * `title` is an element with the key. `change` has its `previous_value` and `value`, and `what` says in a word what happened.
+ */
+export function changeBox(title, change, what) {
+  const values = [bytesOf(change, "previous_value"), bytesOf(change)];
+  const [before, after] = values;
+  const isRepeat = before !== null && after !== null && isEqual(before, after);
+  const box = element("div", "change", element("p", "", title, element("span", "hint", isRepeat ? "same value" : what)));
+  if (isRepeat || (before === null && after === null)) return box;
+  const columns = ["sign-column", "", "sign-column", ""].map((name) => element("col", name));
+  const heads = ["Old", "New"].map((text) => Object.assign(element("th", "", text), { colSpan: 2, scope: "col" }));
+  const head = element("thead", "visually-hidden", element("tr", "", ...heads));
+  const body = element("tbody");
+  showValues(body, values, ROWS_IN_A_LIST);
+  box.append(element("table", "diff", element("colgroup", "", ...columns), head, body));
+  return box;
+}
+
+/** Fills the body of a table with two values, and returns a summary. A side without a value is null. */
+function showValues(body, values, maxRows = MAX_ROWS) {
   const textOf = (bytes) => (bytes.length > COMPARED_BYTES ? undefined : formatsOf(bytes).text?.replaceAll("\r\n", "\n"));
-  const texts = sides.map(({ bytes }) => bytes && textOf(bytes));
+  const texts = values.map((bytes) => bytes && textOf(bytes));
   const isText = !texts.includes(undefined);
-  const rows = rowsOf(...(isText ? texts : sides.map(({ bytes }) => bytes && size(bytes.length))));
-  showRows(table.tBodies[0], isText ? rows : rows.map((row) => ({ ...row, same: false })));
+  const rows = rowsOf(...(isText ? texts : values.map((bytes) => bytes && size(bytes.length))));
+  showRows(body, isText ? rows : rows.map((row) => ({ ...row, same: false })), maxRows);
   if (!isText) return `Only the sizes are shown: a value is not text, or is longer than ${COMPARED_BYTES / 1024} KiB.`;
   return texts.includes(null) ? "" : summary(rows) || "The values are equal, apart from white space and flags.";
 }
@@ -33,10 +64,10 @@ export function rowsOf(theirs, mine) {
   return lines.map((line) => ({ theirs: theirs === null ? null : line, mine: mine === null ? null : line, same: false }));
 }
 
-export function showRows(body, rows) {
+export function showRows(body, rows, maxRows = MAX_ROWS) {
   const kept = withContext(rows);
-  body.replaceChildren(...kept.slice(0, MAX_ROWS).map(diffRow));
-  const hidden = kept.slice(MAX_ROWS).reduce((sum, row) => sum + (row.cut ?? 1), 0);
+  body.replaceChildren(...kept.slice(0, maxRows).map(diffRow));
+  const hidden = kept.slice(maxRows).reduce((sum, row) => sum + (row.cut ?? 1), 0);
   if (hidden > 0) body.append(noteRow(`${count(hidden)} more rows are not shown.`));
 }
 
@@ -71,16 +102,32 @@ function withContext(rows) {
 function diffRow(row) {
   if (row.cut) return noteRow(`${count(row.cut)} more ${row.cut === 1 ? "row is" : "rows are"} not compared.`);
   if (row.equal) return noteRow(row.equal === 1 ? "1 equal line" : `${count(row.equal)} equal lines`);
-  return element("tr", row.same ? "" : "differs", ...side(row.theirs, row), ...side(row.mine, row));
+  const isPair = !row.same && row.theirs !== null && row.mine !== null;
+  const stretches = isPair ? wordByWord(row.theirs, row.mine) : null;
+  return element("tr", row.same ? "same" : "differs", ...side(row, "theirs", stretches), ...side(row, "mine", stretches));
 }
 
 /** Returns two cells: a sign and the line. The sign marks a difference for people who cannot see colours. */
-function side(line, row) {
-  const sign = element("td", "sign", row.same ? "" : line === null ? "–" : "≠");
-  const cell = element("td", line === null ? "line none" : "line");
-  if (!row.same) sign.title = line === null ? "missing" : "differs";
-  if (line !== null) showText(cell, line);
-  return [sign, cell];
+function side(row, name, stretches) {
+  const line = row[name];
+  if (line === null) return [element("td", "sign none"), element("td", "line none")];
+  const { kind, sign } = SIDES[name];
+  const cell = element("td", `line ${kind}`);
+  if (stretches?.some(({ same }) => same)) cell.append(...stretches.map((each) => stretchOf(each[name], each.same)));
+  else showText(cell, line);
+  return [element("td", `sign ${kind}`, row.same ? "" : sign), cell];
+}
+
+/** Returns a part of a line. A changed part is marked. A long equal part loses its middle, so that it cannot hide the change. */
+function stretchOf(text, isSame) {
+  if (text === "") return "";
+  if (!isSame) return textIn("mark", text);
+  const characters = [...text];
+  const leftOut = characters.length - 2 * CONTEXT_CHARACTERS;
+  if (leftOut < CONTEXT_CHARACTERS) return textIn("span", text);
+  const start = textIn("span", characters.slice(0, CONTEXT_CHARACTERS).join(""));
+  const end = textIn("span", characters.slice(-CONTEXT_CHARACTERS).join(""));
+  return element("span", "", start, element("span", "left-out", `${count(leftOut)} equal characters`), end);
 }
 
 function noteRow(text) {

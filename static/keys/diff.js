@@ -1,4 +1,4 @@
-// Compares two texts line by line.
+// Compares two texts line by line, and two lines word by word.
 
 /** Limit on compared lines. Equal lines at the start and end do not count. */
 const MAX_LINES = 5000;
@@ -7,10 +7,29 @@ const MAX_LINES = 5000;
  * Above it, lines are simply paired by position.
  */
 const MAX_COMPARED = 5_000_000;
+/** The same limit for the words of two lines. It is lower, because a diff can have a thousand such pairs. */
+const MAX_COMPARED_WORDS = 20_000;
+/** A word, a run of white space, or any other single character. */
+const WORD = /[\p{L}\p{N}\p{M}_]+|\s+|[^]/gu;
 
 /** Returns rows of {theirs, mine, same}. A missing line is null. A row {cut: n} stands for n rows that were not compared. */
 export function sideBySide(theirs, mine) {
-  const [left, right] = [theirs.split("\n"), mine.split("\n")];
+  return pairUp(theirs.split("\n"), mine.split("\n"), compareLines);
+}
+
+/** Splits two lines into the stretches that they share and those that differ. Returns a list of {theirs, mine, same}. */
+export function wordByWord(theirs, mine) {
+  const stretches = [];
+  for (const pair of pairUp(theirs.match(WORD) ?? [], mine.match(WORD) ?? [], compareWords)) {
+    if (stretches.at(-1)?.same !== pair.same) stretches.push({ theirs: "", mine: "", same: pair.same });
+    stretches.at(-1).theirs += pair.theirs ?? "";
+    stretches.at(-1).mine += pair.mine ?? "";
+  }
+  return stretches;
+}
+
+/** Pairs the equal items at the start and end of two lists, and leaves what is between to `middle`. */
+function pairUp(left, right, middle) {
   const head = commonHead(left, right);
   const tail = commonHead(left.slice(head).reverse(), right.slice(head).reverse());
   const same = (line) => ({ theirs: line, mine: line, same: true });
@@ -27,7 +46,12 @@ function commonHead(left, right) {
   return length;
 }
 
-function middle(left, right) {
+function compareWords(left, right) {
+  if (left.length * right.length <= MAX_COMPARED_WORDS) return compared(left, right);
+  return [{ theirs: left.join(""), mine: right.join(""), same: false }];
+}
+
+function compareLines(left, right) {
   const cut = Math.max(left.length, right.length) - MAX_LINES;
   const rows = compared(left.slice(0, MAX_LINES), right.slice(0, MAX_LINES));
   if (cut > 0) rows.push({ cut, same: false });

@@ -73,6 +73,10 @@ function editableJson(text) {
   return { text: shown, restore, note: "Formatted for editing. It is saved on one line, as before." };
 }
 
+export function isEqual(one, other) {
+  return one.length === other.length && one.every((byte, index) => byte === other[index]);
+}
+
 function decode(bytes) {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);

@@ -1,4 +1,4 @@
-// The past of one key: who changed it last, and its versions with what each one changed.
+// The history of one key: who changed it last, and its versions with what each one changed.
 
 import { isRequestError, readHistory, readVersion } from "../api.js";
 import { $, element, onClick, setText } from "../dom.js";
@@ -7,8 +7,8 @@ import { compareValues } from "./diff-table.js";
 import { readFailure, showAtValue } from "./messages.js";
 import { showKey, showText } from "./names.js";
 import { currentStep, focusInPanel, inThisStep, nextStep, showPart } from "./panel.js";
-import { putBack } from "./put-back.js";
-import { knowsPastOf, mayWrite, onRights } from "../rights.js";
+import { putBack } from "./undo.js";
+import { mayReadHistoryOf, mayWrite, onRights } from "../rights.js";
 import { count, shortSize, timeOf } from "../text.js";
 
 /** The key in the value view. */
@@ -45,7 +45,7 @@ export function startHistory({ onBack, onWritten }) {
 export async function showLastChange(item) {
   const isSame = described?.key === item.key && described.revision === item.revision;
   described = item;
-  const isKnown = knowsPastOf(item.key) && !item.lease && !item.expiresAt;
+  const isKnown = mayReadHistoryOf(item.key) && !item.lease && !item.expiresAt;
   if (!isSame || !isKnown) setText("last-change", "");
   if (!isKnown) return;
   try {
@@ -75,10 +75,12 @@ export async function reloadHistory() {
   if ($("history").hidden) return;
   const isCurrent = nextStep();
   const found = [];
+  let firstPage = null;
   let page = null;
   try {
     do {
       page = await readHistory(key, page?.next_cursor);
+      firstPage ??= page;
       found.push(...page.versions);
     } while (page.next_cursor !== null);
   } catch (error) {
@@ -90,7 +92,7 @@ export async function reloadHistory() {
   versions = found;
   const hadFocus = $("versions").contains(document.activeElement);
   $("versions").replaceChildren(...versions.map(versionRow));
-  setText("history-hint", hintFor(page));
+  setText("history-hint", hintFor(firstPage));
   const index = Math.max(0, versions.findIndex(({ revision }) => revision === chosen?.revision));
   if (versions.length === 0) return showChosen(null);
   const input = $("versions").children[index].control;
@@ -111,8 +113,9 @@ function showFailure(error) {
 function hintFor(page) {
   const [last] = page.forgotten;
   if (last) return `Earlier values were forgotten at revision ${count(last.revision)}${last.by ? ` by ${last.by}` : ""}.`;
-  if (versions.length > 1) return "";
-  return notKeptHint(page) || "No earlier version is kept. Values with a TTL or a lease never are.";
+  if (versions.length <= 1) return notKeptHint(page) || "No earlier version is kept. Values with a TTL or a lease never are.";
+  if (page.gaps?.some(({ kind }) => kind === "older")) return "Older versions are no longer kept.";
+  return page.gaps?.length > 0 ? "Some writes that repeated a value are no longer kept." : "";
 }
 
 /** Returns a hint if a page of /history is complete only from now on. */

@@ -52,6 +52,13 @@ export function showText(node, text, invisible = INVISIBLE) {
   node.replaceChildren(...parts);
 }
 
+/** Returns a new element that shows `text` as `showText` does. */
+export function textIn(name, text, className = "") {
+  const node = element(name, className);
+  showText(node, text);
+  return node;
+}
+
 export function showKey(node, text) {
   showText(node, text, INVISIBLE_IN_KEYS);
 }

@@ -2,7 +2,7 @@
 
 import { element, setText } from "../dom.js";
 import { rowLabel, showKey, showText, spelledOut } from "./names.js";
-import { count, shortSize } from "../text.js";
+import { count, keyCount, shortSize } from "../text.js";
 
 /** Indentation stops growing at this depth. */
 const MAX_INDENT_LEVELS = 14;
@@ -21,7 +21,7 @@ export function makeRow(entry) {
   }
   row.setAttribute("role", "treeitem");
   row.tabIndex = -1;
-  row.append(element("span", "twist"), element("bdi", "tree-name"), element("bdi", "tree-value"), element("span", "tree-note"));
+  row.append(element("span", "twist"), element("bdi", "tree-name"), " ", element("bdi", "tree-value"), " ", element("span", "tree-note"));
   return row;
 }
 
@@ -42,7 +42,6 @@ export function showRow(row, { page, entry, position }, state) {
   row.setAttribute("aria-posinset", position);
   row.setAttribute("aria-setsize", folder.complete ? folder.size : -1);
   row.setAttribute("aria-label", description(entry, folder));
-  row.setAttribute("aria-description", spelledOut(shortValue(entry)));
   row.setAttribute("aria-selected", String(state.selected));
   if (entry.isFolder) row.setAttribute("aria-expanded", String(state.open));
   row.tabIndex = state.active ? 0 : -1;
@@ -68,8 +67,8 @@ function keyNote({ tie, size }) {
   return tie ? `${tie} · ${shortSize(size)}` : shortSize(size);
 }
 
+/** Has all visible text of the row, in its order, so that voice control finds the row by it. */
 function description(entry, folder) {
-  const label = spelledOut(rowLabel(entry, folder).text);
-  const note = entry.isFolder ? `folder, ${entry.count === 1 ? "1 key" : `${count(entry.count)} keys`}` : keyNote(entry);
-  return `${label}, ${note}`;
+  const note = entry.isFolder ? `${keyCount(entry.count)}, folder` : keyNote(entry);
+  return spelledOut([rowLabel(entry, folder).text, shortValue(entry), note].filter(Boolean).join(", "));
 }

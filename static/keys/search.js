@@ -8,7 +8,7 @@ import { showSide } from "./panel.js";
 import { moveScopeTo, narrowAfter, scope, startScope } from "./scope.js";
 import { browse, focusTree, refresh, treeState } from "./tree.js";
 import { resetWatch, watchFrom } from "./watch.js";
-import { age, count } from "../text.js";
+import { age, count, keyCount } from "../text.js";
 
 /** A search starts after this pause in typing. */
 const TYPING_PAUSE_MS = 150;
@@ -123,7 +123,7 @@ function showError(text) {
 function showTotal() {
   if (contains) return setText("tree-count", searchSummary(treeState().root));
   if (total === null) return setText("tree-count", "Counting…");
-  const keys = total.count === 1 ? "1 key" : `${count(total.count)} keys`;
+  const keys = keyCount(total.count);
   const begin = total.count === 1 ? "begins" : "begin";
   setText("tree-count", prefix ? `${keys} ${begin} with “${spelledOut(prefix)}”` : keys);
 }

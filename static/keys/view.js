@@ -87,7 +87,7 @@ async function choose(key) {
 }
 
 /** Closes the editor and returns true, unless a write is in progress or the user wants to keep editing. */
-async function mayLeaveEditor() {
+export async function mayLeaveEditor() {
   if (isLocked()) {
     showAtValue("warn", "Wait until the current change has finished.");
     return false;

@@ -7,6 +7,7 @@ import { confirmDelete, enteredNote } from "./dialogs.js";
 import { closeEditor, editedItem, editedKey, isUnchanged, showEditor } from "./editor.js";
 import { expires, extrasFor } from "./expiry.js";
 import { linkTo } from "./link.js";
+import { isEqual } from "./formats.js";
 import { isConflict, isNotFound, readFailure, showAtValue, writeFailure } from "./messages.js";
 import { currentStep, focusInPanel, inThisStep, isLocked, lockDuring, nextStep } from "./panel.js";
 import { readAgain, readIfOutdated, stopReading } from "./reading.js";
@@ -163,10 +164,6 @@ async function readStored(key, result) {
     const reason = readFailure(error, "value", () => {});
     showAtValue("bad", `${result}: the key has changed, and its current value could not be read. ${reason} Try again.`);
   }
-}
-
-function isEqual(one, other) {
-  return one.length === other.length && one.every((byte, index) => byte === other[index]);
 }
 
 async function overwrite() {

@@ -1,22 +1,22 @@
-// The Changes view: the latest versions of all keys with a prefix. The node searches all those keys, so it is read only on request.
+// The Changes view: a log with one entry for each revision. The node searches all keys of the prefix, so it is read only on request.
 
-import { bytesOf, isRequestError, listChanges } from "../api.js";
+import { isRequestError, listChanges } from "../api.js";
 import { $, element, onClick, setText, showMessage } from "../dom.js";
 import { notKeptHint } from "../keys/history.js";
 import { readFailure } from "../keys/messages.js";
-import { putBack } from "../keys/put-back.js";
-import { keyLink, rowButton, startPrefix, tableRow } from "./parts.js";
+import { textIn } from "../keys/names.js";
+import { changeBox } from "../keys/diff-table.js";
+import { keyLink, rowButton, smallButton, startPrefix } from "./parts.js";
+import { undoRevision } from "../keys/undo.js";
 import { mayWrite } from "../rights.js";
-import { count, shortSize, timeOf, timeOfDay } from "../text.js";
-
-/** Longest value that a row shows, in characters. Of a longer one, it shows the size. */
-const SHORT_VALUE_CHARACTERS = 128;
+import { count, keyCount, timeOf, timeOfDay } from "../text.js";
 
 let prefix = null;
-let cursor = null;
-/** The keys that have a row. Only a key's first row, its last change, can be undone. */
-const listed = new Set();
-/** Counts the requests. Only the response to the last one is shown. */
+/** The `prefix` and the author (`by`) of the log that is shown. */
+let filter = {};
+/** The oldest revision in the log. */
+let oldest = null;
+/** Counts the requests for entries. Only the response to the last one is shown. */
 let requests = 0;
 
 const say = (level, text) => showMessage("recent-message", level, text);
@@ -24,56 +24,129 @@ const say = (level, text) => showMessage("recent-message", level, text);
 export function startRecent() {
   prefix = startPrefix("recent", () => {
     say("none", "");
-    load(null);
+    reload();
   });
-  onClick("recent-older", () => load(cursor));
+  onClick("recent-older", () => load({ before: oldest }));
 }
 
-/** Reads the page after the cursor, or the first one if that is null. */
-async function load(after) {
+function reload() {
+  const by = $("recent-by").value.trim();
+  filter = { prefix: prefix(), ...(by && { by }) };
+  load({});
+}
+
+/** Adds the revisions before `range.before` to the log. Without that, replaces the log with the newest ones. */
+async function load(range) {
   const own = (requests += 1);
   if ($("recent").hidden) return;
   setText("recent-hint", "Loading…");
-  let page = { versions: [], next_cursor: after };
-  let failure = null;
+  const { page, failure } = await read({ ...filter, ...range });
+  if (own !== requests) return;
+  if (range.before === undefined) {
+    $("recent-log").replaceChildren();
+    $("recent-older").hidden = true;
+  }
+  if (failure) {
+    setText("recent-hint", "");
+    return say("bad", failure);
+  }
+  const revisions = byRevision(page.versions);
+  // The page may end within its last revision. That one then begins the next page, unless it has this page to itself.
+  const isCut = page.next_cursor !== null;
+  const cursorWithin = isCut && revisions.length === 1 ? page.next_cursor : null;
+  if (isCut && revisions.length > 1) revisions.pop();
+  $("recent-log").append(...revisions.map((versions) => entry(versions, cursorWithin)));
+  oldest = revisions.at(-1)?.[0].revision ?? oldest;
+  $("recent-older").hidden = !isCut;
+  setText("recent-hint", hintFor(page));
+}
+
+/** Returns {page}, or {failure} with a message. */
+async function read(query) {
   try {
-    page = await listChanges(prefix(), after);
+    return { page: await listChanges(query) };
   } catch (error) {
     if (!isRequestError(error)) throw error;
-    failure = error;
+    return { failure: readFailure(error, "recent", () => {}) }; // A new token reloads the log anyway.
   }
-  if (own !== requests) return;
-  if (after === null) {
-    listed.clear();
-    $("recent-rows").replaceChildren();
+}
+
+/** Returns a list of versions for each revision. */
+function byRevision(versions) {
+  const revisions = [];
+  for (const version of versions) {
+    if (revisions.at(-1)?.[0].revision !== version.revision) revisions.push([]);
+    revisions.at(-1).push(version);
   }
-  $("recent-rows").append(...page.versions.map(row));
-  cursor = page.next_cursor;
-  $("recent-older").hidden = cursor === null;
-  $("recent-rows").parentNode.hidden = listed.size === 0;
-  setText("recent-hint", failure ? "" : hintFor(page));
-  if (failure) say("bad", readFailure(failure, "recent", () => {})); // A new token reloads the list anyway.
+  return revisions;
 }
 
 function hintFor(page) {
-  const read = listed.size === 0 ? "No changes." : `As of ${timeOfDay(new Date())}.`;
-  const missing = cursor === null && page.complete_since > 0 ? `Deletes up to revision ${count(page.complete_since)} may be missing.` : "";
-  return `${read} Keys with a TTL or a lease are not listed. ${notKeptHint(page) || missing}`;
+  const isAtEnd = page.next_cursor === null;
+  const sentences = [$("recent-log").childElementCount === 0 ? "No changes." : `As of ${timeOfDay(new Date())}.`];
+  sentences.push("Keys with a TTL or a lease are not listed.");
+  if (page.gap_count > 0) sentences.push(`Some older versions of ${keyCount(page.gap_count)} are no longer kept.`);
+  if (notKeptHint(page)) sentences.push(notKeptHint(page));
+  else if (isAtEnd && page.complete_since > 0) sentences.push(`Deletes up to revision ${count(page.complete_since)} may be missing.`);
+  return sentences.join(" ");
 }
 
-function row(version) {
-  const { key, kind, revision } = version;
-  const undo = async () => {
-    if (await putBack(key, revision - 1, say)) load(null);
-  };
-  const isOffered = !listed.has(key) && kind !== "expiring" && version.time !== null && mayWrite(key);
-  const action = isOffered ? rowButton(kind === "delete" ? "Bring back" : "Undo", key, undo) : "";
-  listed.add(key);
-  return tableRow($("recent-rows"), count(revision), timeOf(version), version.by ?? "unknown", keyLink(key), valueOf(version), version.note ?? "", action);
+/** Returns the entry of one revision. `cursor` leads to more of its keys, or is null. */
+function entry(versions, cursor) {
+  const [{ revision, note }] = versions;
+  const changes = element("div", "changes", ...versions.map(versionBox));
+  const item = element("li", "panel", headOf(versions));
+  if (note) item.append(element("p", "", textIn("bdi", note)));
+  item.append(changes);
+  if (cursor !== null) item.append(moreButton(changes, { ...filter, revision, cursor }));
+  return item;
 }
 
-function valueOf(version) {
-  if (version.kind !== "put") return element("span", `version-${version.kind}`, version.kind === "delete" ? "deleted" : "expiring");
-  if (version.value && version.value.length <= SHORT_VALUE_CHARACTERS) return version.value;
-  return element("span", "hint", shortSize(bytesOf(version).length));
+function headOf(versions) {
+  const [first] = versions;
+  const { revision, by, time, keys_in_revision: total } = first;
+  const head = element("div", "log-head", element("h3", "", `Revision ${count(revision)}`));
+  head.append(by === null ? element("span", "hint", "unknown author") : authorButton(by));
+  head.append(element("span", "hint", total > 1 ? `${timeOf(first)} · ${keyCount(total)}` : timeOf(first)));
+  const isOffered = time !== null && versions.every(({ key }) => mayWrite(key)) && versions.some(({ kind }) => kind !== "expiring");
+  if (isOffered) {
+    const button = rowButton("Undo", `revision ${count(revision)}`, async () => (await undoRevision(revision, say)) && reload());
+    button.classList.add("undo");
+    head.append(button);
+  }
+  return head;
+}
+
+function authorButton(by) {
+  const button = smallButton(by, () => {
+    $("recent-by").value = by;
+    $("recent-by").focus();
+    reload();
+  });
+  button.title = "Show only the changes by this author";
+  return button;
+}
+
+function versionBox(version) {
+  return changeBox(keyLink(version.key), version, whatHappened(version));
+}
+
+function whatHappened({ kind, previous_kind: previous }) {
+  if (kind === "delete") return "deleted";
+  if (kind === "expiring") return "got a TTL or a lease";
+  return { put: "changed", absent: "created" }[previous] ?? "written; its earlier value is not known";
+}
+
+/** Returns a button that adds the next page of a large revision to its `changes`. */
+function moreButton(changes, query) {
+  const button = smallButton("Show more keys of this revision", async () => {
+    const { cursor } = query;
+    const { page, failure } = await read(query);
+    if (query.cursor !== cursor) return; // A double click has added this page already.
+    if (failure) return say("bad", failure);
+    changes.append(...page.versions.map(versionBox));
+    query.cursor = page.next_cursor;
+    button.hidden = page.next_cursor === null;
+  });
+  return button;
 }

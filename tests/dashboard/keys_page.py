@@ -205,5 +205,8 @@ class KeysPage:
         await self.page.press("Enter")
 
     async def forget_token(self) -> None:
-        await self.page.click_on("document.querySelector('#token-box summary')")
-        await self.page.click("token-forget")
+        """Press Forget, and wait until the page has loaded again."""
+        await self.page.evaluate("document.getElementById('token-box').open = true")
+        loaded = self.page.next_load()
+        await self.page.evaluate("void setTimeout(() => document.getElementById('token-forget').click())")
+        await loaded

@@ -1,10 +1,11 @@
-"""``python -m tests.dashboard.screenshots``: makes the pictures of the README, from three real nodes with some traffic.
+"""``python -m tests.dashboard.screenshots``: makes the pictures of the manual, from three real nodes with some traffic.
 
 The nodes have the shipped configs, so ports 9001 to 9003 and 9011 to 9013 must be free.
 """
 
 from __future__ import annotations
 
+import json
 import tempfile
 from pathlib import Path
 from urllib.parse import quote
@@ -16,7 +17,8 @@ from twisted.internet.task import deferLater, react
 from tests.dashboard.browser import Browser, Page, find_browser
 from tests.dashboard.keys_page import FOLLOWING, KeysPage
 from tests.dashboard.real_cluster import open_dashboard, traffic
-from tests.support.cluster import NAMES, SHIPPED_PORTS, Cluster, nodes_in
+from tests.dashboard.real_node import new_token, node_with_token, open_view, send
+from tests.support.cluster import NAMES, SHIPPED_PORTS, Cluster, Node, nodes_in
 from tests.support.processes import TOP
 
 PICTURES = TOP / "docs" / "images"
@@ -24,8 +26,10 @@ WIDTH_PX = 1280
 CLUSTER_END = "Math.ceil(document.querySelector('.plots').getBoundingClientRect().bottom + scrollY) + 24"
 """The end of the plots."""
 KEYS_HEIGHT_PX = 760
+CHANGES_END = "Math.ceil(document.querySelector('#recent-log > :nth-child(2)').getBoundingClientRect().bottom) + 8"
+"""The end of the second entry."""
 MOST_BYTES = 250 * 1000
-"""For one of the four pictures, so that the README loads quickly."""
+"""For one picture, so that the README loads quickly."""
 
 TRAFFIC_S = 300
 """The time that the plots show."""
@@ -55,6 +59,22 @@ CHANGES = (
     ('{"host": "db2", "port": 5432, "pool": 250, "tls": true}', "more connections for the sale"),
 )
 """The versions of SHOWN_KEY, with their notes."""
+
+SHOP = {
+    "db/url": "postgres://db1.internal:5432/shop",
+    "banner": "Free shipping from 50 EUR",
+    "mail/sender": "shop@example.org",
+}
+APPLIES = (
+    ("ann", "first settings", SHOP),
+    ("ann", "spring sale", SHOP | {"banner": "Free shipping from 25 EUR"}),
+    (
+        "deploy",
+        "release 42",
+        {"db/url": "postgres://staging.internal:5432/shop", "banner": "Free shipping from 25 EUR", "pool": "25"},
+    ),
+)
+"""For the Changes view: the author, the note, and the keys under shop/ afterwards."""
 
 
 def shipped_cluster(cluster: Cluster) -> None:
@@ -105,6 +125,18 @@ async def take_all(browser: Browser, cluster: Cluster) -> None:
     await take(page, "keys", KEYS_HEIGHT_PX)
 
 
+async def take_changes(browser: Browser, node: Node) -> None:
+    tokens = {name: new_token(node, name=name) for name in ("ann", "deploy")}
+    for author, note, values in APPLIES:
+        body = json.dumps({"values": values}).encode()
+        headers = {"Content_Type": "application/json", "Minicloud_Note": quote(note)}
+        send(node, "POST", "/apply?prefix=shop/", body, tokens[author], **headers)
+    page = (await open_view(browser, node, "recent")).page
+    await page.until_text("recent-log", "release 42")
+    await page.resize(WIDTH_PX, KEYS_HEIGHT_PX)
+    await take(page, "changes", await page.evaluate(CHANGES_END))
+
+
 async def main(folder: Path) -> None:
     program = find_browser()
     if program is None:
@@ -115,6 +147,9 @@ async def main(folder: Path) -> None:
         with nodes_in(folder) as cluster:
             shipped_cluster(cluster)
             await take_all(browser, cluster)
+        (folder / "with-token").mkdir()
+        with node_with_token(folder / "with-token") as node:
+            await take_changes(browser, node)
     finally:
         await browser.stop()
 

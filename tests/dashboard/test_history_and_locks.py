@@ -1,57 +1,34 @@
-"""The past of keys, locks and leases, and what a token is offered. One real node with a token serves all tests."""
+"""The history of keys, locks and leases, and what a token is offered. One real node with a token serves all tests."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Any
-from urllib.parse import quote
 
 import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser, Page
-from tests.dashboard.keys_page import KeysPage
-from tests.support.cluster import Node, nodes_in
+from tests.dashboard.real_node import (
+    MARKUP,
+    TOKEN,
+    labelled,
+    new_token,
+    node_with_token,
+    open_view,
+    send,
+    stored,
+    until_diff,
+)
+from tests.support.cluster import Node
 
-TOKEN = "a-secret-of-this-test"
-MARKUP = "<img src=x> 100% ü"
 FLAGS = 2**64 - 1
 
 
 @pytest.fixture(scope="module")
 def node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with nodes_in(tmp_path_factory.mktemp("node")) as nodes:
-        yield nodes.add("solo", bootstrap_expect=1, auth_token=TOKEN).start().wait_ready()
-
-
-def send(node: Node, method: str, path: str, body: bytes = b"", token: str = TOKEN, **headers: str) -> Any:
-    return json.loads(node.ask(method, path, body, Authorization=f"Bearer {token}", **headers).body)
-
-
-def stored(node: Node, key: str) -> dict:
-    return send(node, "GET", f"/kv/{key}?format=json")
-
-
-def new_token(node: Node, **fields: object) -> str:
-    return send(node, "POST", "/tokens", json.dumps(fields).encode(), Content_Type="application/json")["token"]
-
-
-async def open_view(browser: Browser, node: Node, view: str, token: str = TOKEN) -> KeysPage:
-    keys = KeysPage(await browser.open(f"http://127.0.0.1:{node.http_port}/dashboard#cluster", height=760))
-    if token:
-        await keys.enter_token(token)
-    await keys.page.evaluate(f"location.hash = {json.dumps(view)}")
-    return keys
-
-
-def labelled(label: str) -> str:
-    return f"[...document.querySelectorAll('button')].find((one) => one.ariaLabel === {json.dumps(label)})"
-
-
-async def until_diff(page: Page, table: str, *lines: str) -> None:
-    cells = f"[...document.querySelectorAll('#{table} .differs .line')].map((cell) => cell.textContent)"
-    await page.until(f"JSON.stringify({cells}) === JSON.stringify({json.dumps(lines)})")
+    with node_with_token(tmp_path_factory.mktemp("node")) as node:
+        yield node
 
 
 async def choose_version(page: Page, index: int) -> None:
@@ -104,34 +81,16 @@ async def test_a_version_is_compared_and_put_back_unless_the_key_changes_meanwhi
 
 
 @pytest_twisted.ensureDeferred
-async def test_the_changes_need_a_token_and_bring_a_deleted_key_back(browser: Browser, node: Node) -> None:
-    path = f"/kv/{quote(MARKUP)}"
-    send(node, "PUT", path, MARKUP.encode())
-    send(node, "DELETE", path, Minicloud_Note=quote(f"by mistake {MARKUP}"))
-    keys = await open_view(browser, node, "recent", token="")
-    page = keys.page
-    page.expect_errors("status of 401")
-    await keys.message("This needs the cluster's token", "recent-message")
-    await keys.enter_token(TOKEN)
-    await page.until_text("recent-rows", f"(admin){MARKUP}deletedby mistake {MARKUP}")
-    await page.click_on(labelled(f"Bring back: {MARKUP}"))
-    await until_diff(page, "question-diff", "", MARKUP)
-    await keys.answer("yes")
-    await page.until(labelled(f"Undo: {MARKUP}"))
-    assert stored(node, quote(MARKUP))["value"] == MARKUP
-
-
-@pytest_twisted.ensureDeferred
-async def test_a_past_that_is_not_kept_is_said_to_be_so(browser: Browser, node: Node) -> None:
+async def test_a_history_that_is_not_kept_is_said_to_be_so(browser: Browser, node: Node) -> None:
     send(node, "PUT", "/history-rules?prefix=logs/&versions=0")
-    for value in (b"one", b"two"):
-        send(node, "PUT", "/kv/logs/a", value)
+    send(node, "PUT", "/kv/logs/a", b"one")
+    revision = send(node, "PUT", "/kv/logs/a", b"two")["revision"]
     keys = await open_view(browser, node, "keys/logs/a")
     await keys.page.click("to-history")
     await keys.page.until("/^No .* kept/.test(document.getElementById('history-hint').textContent)")
     await keys.page.click("to-recent")
     keys.page.expect_errors("status of 410")
-    await keys.page.click_on(labelled("Undo: logs/a"))
+    await keys.page.click_on(labelled(f"Undo: revision {revision}"))
     await keys.page.until_text("recent-message", "is not known")
 
 
@@ -195,8 +154,8 @@ async def test_a_lock_is_shown_survives_an_edit_and_is_released_only_from_its_ho
 @pytest_twisted.ensureDeferred
 async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: Node) -> None:
     shop, audit = new_token(node, name="shop", prefixes=["shop/"]), new_token(node, name="audit", read_only=True)
-    for key in ("shop/a", "bank/a"):
-        send(node, "PUT", f"/kv/{key}", b"v")
+    revision = send(node, "PUT", "/kv/shop/a", b"v")["revision"]
+    send(node, "PUT", "/kv/bank/a", b"v")
     own, other = (send(node, "POST", "/leases?ttl=1h", token=token)["id"] for token in (shop, TOKEN))
     keys = await open_view(browser, node, "cluster", shop)
     page, actions = keys.page, ("new-key", "edit", "delete", "to-history")
@@ -206,8 +165,8 @@ async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: No
     await keys.select("bank/a")
     assert await offered(page, *actions) == ["new-key"]
     await page.click("to-recent")
-    await page.until(labelled("Undo: shop/a"))
-    assert "bank/a" not in await page.text("recent-rows")
+    await page.until(labelled(f"Undo: revision {revision}"))
+    assert "bank/a" not in await page.text("recent-log")
     await page.click("to-locks")
     await page.until(labelled(f"End: lease {own}"))
     assert str(other) in await page.text("leases-rows")
@@ -216,7 +175,7 @@ async def test_a_token_is_offered_only_what_it_may_do(browser: Browser, node: No
     await keys.enter_token(audit)
     await page.until("document.querySelector('#leases-rows button') === null")
     await page.click("to-recent")
-    await page.until_text("recent-rows", "bank/a")
-    assert await page.evaluate("document.querySelector('#recent-rows button')") is None
+    await page.until_text("recent-log", "bank/a")
+    assert await page.evaluate("document.querySelector('#recent-log .undo')") is None
     await keys.select("shop/a")
     assert await offered(page, *actions) == ["to-history"]

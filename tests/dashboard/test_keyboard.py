@@ -40,7 +40,7 @@ CARDS = [
 """node1 serves the page and leads, so it has no link and no button to become the leader."""
 CLUSTER = [*HEAD, "add", *DETAILS, "changes-box"]
 CLUSTER_WITH_DETAILS = [*HEAD, "add", *CARDS, "changes-box"]
-TREE = ["new-key", "search", "anywhere", "refresh", "k1, 1 B"]
+TREE = ["new-key", "search", "anywhere", "refresh", "k1, v, 1 B"]
 VALUE = ["copy-key", "as-text", "copy-value", "download", "value-text", "edit", "delete", "to-history"]
 SIZES = [(1280, 900), (390, 700), (320, 700)]
 """In CSS pixels: a desktop, a phone, and the smallest required size (WCAG 2, section 1.4.10)."""

@@ -55,7 +55,7 @@ async def test_json_is_edited_and_compared_in_formatted_lines(browser: Browser, 
     await keys.page.fill("value", formatted.replace("42", "43"))
     await keys.click("save", "Not saved")
     assert await keys.page.text("conflict-hint") == "2 lines differ."
-    differing = [[cell.strip() for cell in row[1::2]] for row in await keys.page.evaluate(ROWS) if row[0] == "≠"]
+    differing = [[cell.strip() for cell in row[1::2]] for row in await keys.page.evaluate(ROWS) if row[0] == "\u2212"]
     assert differing == [['"owner"', '"editor"'], ['"logins": 42', '"logins": 43']]
     await keys.click("overwrite", "Saved at revision")
     assert nodes.record("k").value == b'{"name": "Ada", "roles": ["admin", "editor"], "logins": 43}\n', (

@@ -18,7 +18,7 @@ CONFLICT = "status of 412"
 MISSING = "status of 404"
 DIFF_ROWS = """[...document.querySelectorAll("#diff tr")]
     .map((row) => [row.className, ...[...row.children].map((cell) => cell.textContent)])"""
-NO_LINE = "\u2013"
+MINUS = "\u2212"
 ASKS_BEFORE_LEAVING = """(() => {
     const event = new Event("beforeunload", {cancelable: true});
     window.dispatchEvent(event);
@@ -186,9 +186,9 @@ async def test_a_conflict_shows_both_values_and_overwrites_nothing(browser: Brow
     assert await keys.page.text("theirs-head") == "Theirs, revision 90"
     assert await keys.page.text("mine-head") == "Mine, from revision 10"
     assert await keys.page.evaluate(DIFF_ROWS) == [
-        ["", "", "one", "", "one"],
-        ["differs", "≠", "zwei", "≠", "2"],
-        ["differs", "≠", "three", NO_LINE, ""],
+        ["same", "", "one", "", "one"],
+        ["differs", MINUS, "zwei", "+", "2"],
+        ["differs", MINUS, "three", "", ""],
     ]
     assert await keys.page.text("conflict-hint") == "2 lines differ."
     assert await keys.page.focused() == "keep-editing", "the harmless answer"
@@ -235,7 +235,7 @@ async def test_editing_can_continue_after_a_conflict(browser: Browser, nodes: Fa
     assert await keys.editor_text() == "mine"
     await keys.page.fill("value", "mine and theirs")
     await keys.click("save", "Not saved")
-    assert await keys.page.evaluate(DIFF_ROWS) == [["differs", "≠", "theirs", "≠", "mine and theirs"]]
+    assert await keys.page.evaluate(DIFF_ROWS) == [["differs", MINUS, "theirs", "+", "mine and theirs"]]
 
 
 @pytest_twisted.ensureDeferred
@@ -284,9 +284,9 @@ async def test_a_comparison_leaves_out_equal_lines(browser: Browser, nodes: Fake
     keys.page.expect_errors(CONFLICT)
     await keys.edit("\n".join(["mine", *lines]), "Not saved")
     rows = await keys.page.evaluate(DIFF_ROWS)
-    assert rows[0] == ["differs", NO_LINE, "", "≠", "mine"]
+    assert rows[0] == ["differs", "", "", "+", "mine"]
     assert ["equal", "1,994 equal lines"] in rows
-    assert ["differs", "≠", "theirs", NO_LINE, ""] in rows
+    assert ["differs", MINUS, "theirs", "", ""] in rows
     assert len(rows) == 1 + 3 + 1 + 3 + 1 + 3 + 1
 
 

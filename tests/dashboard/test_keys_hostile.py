@@ -12,7 +12,7 @@ from tests.dashboard.keys_page import KeysPage
 
 ELEMENTS = "[...new Set([...document.querySelectorAll('*')].map((one) => one.localName))].sort()"
 HANDLERS = """[...document.querySelectorAll("*")].flatMap((one) => [...one.attributes])
-    .filter((one) => one.name.startsWith("on") || /javascript:/i.test(one.value) && !/^(title|aria-label|aria-description)$/.test(one.name))
+    .filter((one) => one.name.startsWith("on") || /javascript:/i.test(one.value) && !/^(title|aria-label)$/.test(one.name))
     .map((one) => one.name)"""
 ADDED_ELEMENTS = ["bdi", "span", "td"]
 """Elements of rows, of invisible characters and of comparisons."""

@@ -39,6 +39,8 @@ async def test_the_token_is_asked_for_kept_in_the_tab_and_forgotten(
     other = await KeysPage.open(browser, nodes)
     assert await other.page.text("token-state") == before, "another tab has no token"
     await keys.forget_token()
+    assert await page.text("token-state") == before
+    await keys.wait_for("value-view")
     await keys.edit("w", "This needs")
     assert await keys.editor_text() == "w"
 
@@ -176,7 +178,7 @@ async def test_the_token_does_not_overwrite_a_value_after_editing_continued(
     await keys.page.evaluate("sessionStorage.setItem('minicloud.token', 'secret')")
     write_protected.put("a", b"theirs", 20)
     await keys.edit("mine", "Not saved")
-    await keys.forget_token()
+    await keys.page.evaluate("sessionStorage.removeItem('minicloud.token')")
     await keys.click("overwrite", "This needs")
     await keys.page.click("keep-editing")
     await enter_token(keys)

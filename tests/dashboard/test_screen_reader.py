@@ -76,8 +76,8 @@ async def test_keys_work_with_a_screen_reader(browser: Browser, nodes: FakeNodes
     await keys.wait_for("value-view")
     await assert_readable(
         page,
-        "a/, folder, 2 keys",
-        "k, 12 B",
+        "a/, 2 keys, folder",
+        'k, {"of": "it"}, 12 B',
         "Search keys",
         "Anywhere in the key",
         "Value",

@@ -1,0 +1,121 @@
+// Undoes a key's changes, or a revision: makes a dry run, asks with its changes, and then writes exactly those.
+
+import { bytesOf, changeFailure, isRequestError, undo } from "../api.js";
+import { $, element } from "../dom.js";
+import { confirmPutBack, confirmUndo, enteredNote } from "./dialogs.js";
+import { changeBox, compareValues } from "./diff-table.js";
+import { readFailure } from "./messages.js";
+import { showKey } from "./names.js";
+import { count, keyCount } from "../text.js";
+
+/** How many changes the preview shows. */
+const SHOWN_CHANGES = 100;
+/** How many of the keys that are left out it names. */
+const NAMED_KEYS = 5;
+
+const ACTIONS = { add: "comes back", change: "gets its earlier value", delete: "is deleted" };
+const REASONS = { changed: "changed since", unknown: "earlier value unknown", expires: "expires", held: "held as a lock" };
+
+let isBusy = false;
+
+/** Returns a key to its state at the revision `at`. Returns whether the key was written. `say(level, text)` shows the outcome. */
+export function putBack(key, at, say) {
+  return undoAfterPreview(say, {
+    plan: () => dryRun({ key, at }),
+    nothingToDo: "The key already is as it was then.",
+    confirm: ({ changes: [change] }) => confirmPutBack(key, change.action, compareNowAndThen(change)),
+    done: ({ deleted }) => (deleted ? "Deleted" : "Put back"),
+  });
+}
+
+/** Fills the dialog's table, and returns a summary. */
+function compareNowAndThen(change) {
+  const [now, then] = [bytesOf(change, "previous_value"), bytesOf(change)];
+  const sides = [
+    { head: change.action === "add" ? "Now: deleted" : "Now", bytes: now },
+    { head: change.action === "delete" ? "Afterwards: deleted" : "Afterwards", bytes: then },
+  ];
+  const summary = compareValues($("question-diff"), ...sides);
+  return now === null && then === null ? "The values are too long to be compared." : summary;
+}
+
+/** Takes back all that one revision did. Otherwise like `putBack`. */
+export function undoRevision(revision, say) {
+  return undoAfterPreview(say, {
+    plan: () => planRevision(revision),
+    nothingToDo: `Nothing to change: the keys of revision ${count(revision)} already are as they were before it.`,
+    confirm: (planned) => confirmUndo(revision, preview(planned), summary(planned), leftOutWarning(planned)),
+    done: ({ written, deleted, left_out_count: leftOut }) =>
+      `${keyCount(written + deleted)} taken back${leftOut ? `, and ${count(leftOut)} left out,` : ""}`,
+  });
+}
+
+/** Plans the whole undo. If some keys are in the way, plans the rest. */
+async function planRevision(revision) {
+  try {
+    return await dryRun({ revision });
+  } catch (error) {
+    if (!error.document?.partial_helps) throw error;
+    return dryRun({ revision, partial: true });
+  }
+}
+
+function preview({ changes }) {
+  return changes.slice(0, SHOWN_CHANGES).map((change) => {
+    const title = element("bdi", "key-link");
+    showKey(title, change.key);
+    return changeBox(title, change, ACTIONS[change.action]);
+  });
+}
+
+function summary({ written, deleted }) {
+  const total = written + deleted;
+  const cut = total > SHOWN_CHANGES ? ` Only the first ${SHOWN_CHANGES} are shown.` : "";
+  return `This changes ${keyCount(total)}.${cut}`;
+}
+
+/** Empty if the undo takes back the whole revision. */
+function leftOutWarning({ left_out: keys = [], left_out_count: total = 0, unknown_revisions: unknown = [] }) {
+  const named = keys.slice(0, NAMED_KEYS).map(({ key, reason }) => `${key} (${REASONS[reason] ?? reason})`);
+  if (total > named.length) named.push(`${count(total - named.length)} more`);
+  const sentences = [];
+  if (total > 0) sentences.push(`Left out: ${named.join(", ")}.`);
+  if (unknown.length > 0) sentences.push("The history no longer has all changes of this revision.");
+  return sentences.join(" ");
+}
+
+async function dryRun(query) {
+  return { query, planned: await undo({ ...query, dry_run: true }) };
+}
+
+/**
+ * Returns whether anything was written. `say(level, text)` shows the outcome.
+ *
+ * `plan()` makes the dry run, and returns its `query` and its response, `planned`. `confirm(planned)` asks the user.
+ * `nothingToDo` is the message if there are no changes. `done(response)` returns the first words of the message for a success.
+ */
+async function undoAfterPreview(say, { plan, nothingToDo, confirm, done }) {
+  if (isBusy) return false;
+  isBusy = true;
+  let isSent = false;
+  try {
+    say("none", "");
+    const { query, planned } = await plan();
+    if (planned.changes.length === 0) {
+      say("none", nothingToDo);
+      return false;
+    }
+    if ($("question").open || !(await confirm(planned))) return false;
+    isSent = true;
+    const response = await undo({ ...query, if_plan: planned.plan }, enteredNote());
+    say("ok", `${done(response)} at revision ${count(response.revision)}.`);
+    return true;
+  } catch (error) {
+    if (!isRequestError(error)) throw error;
+    const mayHaveWritten = isSent && error.status !== 401;
+    say("bad", mayHaveWritten ? changeFailure(error, "Look at the history.") : readFailure(error, "undo", () => {}));
+    return false;
+  } finally {
+    isBusy = false;
+  }
+}

@@ -1,0 +1,181 @@
+"""The Changes view, and forgetting the token. One real node that needs a token for reads serves all tests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from urllib.parse import quote
+
+import pytest
+import pytest_twisted
+
+from tests.dashboard.browser import Browser, Page
+from tests.dashboard.real_node import (
+    MARKUP,
+    TOKEN,
+    labelled,
+    new_token,
+    node_with_token,
+    open_view,
+    send,
+    stored,
+    until_diff,
+)
+from tests.support.cluster import Node
+
+UNAUTHORIZED = "status of 401"
+ENTRIES = "[...document.querySelectorAll('#recent-log > li')]"
+
+
+@pytest.fixture(scope="module")
+def node(running_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with node_with_token(tmp_path_factory.mktemp("node"), auth_reads=True) as node:
+        yield node
+
+
+def apply(node: Node, prefix: str, values: dict[str, str], token: str = TOKEN, note: str = "a note") -> int:
+    """Make the prefix equal to the values, and return the revision."""
+    body = json.dumps({"values": values}).encode()
+    headers = {"Content_Type": "application/json", "Minicloud_Note": quote(note)}
+    return send(node, "POST", f"/apply?prefix={prefix}", body, token, **headers)["revision"]
+
+
+async def open_log(browser: Browser, node: Node, prefix: str, *revisions: int) -> Page:
+    page = (await open_view(browser, node, "recent")).page
+    await page.until(f"{ENTRIES}.length > 0")
+    await page.fill("recent-prefix", prefix)
+    await page.press("Enter")
+    await until_revisions(page, *revisions)
+    return page
+
+
+async def until_revisions(page: Page, *revisions: int) -> None:
+    """Wait until the log has exactly these entries."""
+    titles = ";".join(f"Revision {revision:,}" for revision in revisions)
+    await page.until(f"{ENTRIES}.map((entry) => entry.querySelector('h3').textContent).join(';') === '{titles}'")
+
+
+async def texts(page: Page, selector: str) -> list[str]:
+    return await page.evaluate(f"[...document.querySelectorAll('{selector}')].map((one) => one.textContent)")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_changes_need_a_token_and_bring_a_deleted_key_back(browser: Browser, node: Node) -> None:
+    path = f"/kv/{quote(MARKUP)}"
+    send(node, "PUT", path, MARKUP.encode())
+    revision = send(node, "DELETE", path, Minicloud_Note=quote(f"by mistake {MARKUP}"))["revision"]
+    keys = await open_view(browser, node, "recent", token="")
+    page = keys.page
+    page.expect_errors(UNAUTHORIZED)
+    await keys.message("This needs the cluster's token", "recent-message")
+    await keys.enter_token(TOKEN)
+    await page.until_text("recent-log", f"by mistake {MARKUP}{MARKUP}deleted")
+    await page.click_on(labelled(f"Undo: revision {revision}"))
+    await until_diff(page, "question-changes", "", MARKUP)
+    await keys.answer("yes")
+    await keys.message("1 key taken back", "recent-message")
+    assert stored(node, quote(MARKUP))["value"] == MARKUP
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_revision_is_one_entry_with_old_and_new_values_and_is_undone_whole(
+    browser: Browser, node: Node
+) -> None:
+    first = apply(node, "site/", {"host": "db1 in Paris", "port": "5432"})
+    script = new_token(node, name="script")
+    second = apply(node, "site/", {"host": "db2 in Paris", "pool": "10"}, script, "db1 is full")
+    page = await open_log(browser, node, "site/", second, first)
+    newest = "#recent-log > :first-child"
+    (head,) = await texts(page, f"{newest} .log-head")
+    assert "script" in head
+    assert "3 keys" in head
+    assert await texts(page, f"{newest} > p") == ["db1 is full"]
+    assert sorted(await texts(page, f"{newest} .change > p")) == [
+        "site/hostchanged",
+        "site/poolcreated",
+        "site/portdeleted",
+    ]
+    assert sorted(await texts(page, f"{newest} .line.removed")) == ["5432", "db1 in Paris"]
+    assert sorted(await texts(page, f"{newest} .line.added")) == ["10", "db2 in Paris"]
+    assert await texts(page, f"{newest} mark") == ["db1", "db2"]
+
+    await page.click_on(f"document.querySelector('{newest} .log-head button')")
+    await until_revisions(page, second)
+    await page.click_on(labelled(f"Undo: revision {second}"))
+    await page.until_text("question-text", "This changes 3 keys.")
+    await page.click("answer-yes")
+    await page.until_text("recent-message", "3 keys taken back")
+    items = send(node, "GET", "/kv?prefix=site/")["items"]
+    assert {item["key"]: item["value"] for item in items} == {"site/host": "db1 in Paris", "site/port": "5432"}
+
+
+@pytest_twisted.ensureDeferred
+async def test_an_undo_leaves_out_a_key_that_has_changed_since_and_says_so_first(browser: Browser, node: Node) -> None:
+    first = apply(node, "part/", {"a": "1", "b": "1"})
+    wrong = apply(node, "part/", {"a": "2", "b": "2"})
+    later = apply(node, "part/", {"a": "2", "b": "3"})
+    page = await open_log(browser, node, "part/", later, wrong, first)
+    page.expect_errors("status of 409")
+    await page.click_on(labelled(f"Undo: revision {wrong}"))
+    await page.until_text("question-warning", "Left out: part/b (changed since).")
+    assert await page.text("answer-yes") == "Undo the rest"
+    await page.click("answer-yes")
+    await page.until_text("recent-message", "1 key taken back")
+    assert (stored(node, "part/a")["value"], stored(node, "part/b")["value"]) == ("1", "3")
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_large_revision_hides_neither_its_keys_nor_older_revisions(browser: Browser, node: Node) -> None:
+    oldest = apply(node, "many/", {"first": "1"})
+    large = apply(node, "many/large/", {f"{number:02}": "v" for number in range(70)})
+    newest = send(node, "PUT", "/kv/many/first", b"2")["revision"]
+    page = await open_log(browser, node, "many/", newest)
+    await page.click("recent-older")
+    await until_revisions(page, newest, large)
+    await page.click("recent-older")
+    await until_revisions(page, newest, large, oldest)
+    await page.click_on(f"{ENTRIES}[1].lastChild")
+    await page.until(f"{ENTRIES}[1].lastChild.hidden")
+    shown = await texts(page, "#recent-log > :nth-child(2) .key-link")
+    assert sorted(shown) == [f"many/large/{number:02}" for number in range(70)]
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_change_deep_in_a_long_line_is_shown_and_stacked_on_a_narrow_screen(
+    browser: Browser, node: Node
+) -> None:
+    first = apply(node, "long/", {"a": "word " * 1000 + "old"})
+    second = apply(node, "long/", {"a": "word " * 1000 + "new"})
+    page = await open_log(browser, node, "long/", second, first)
+    (line,) = await texts(page, "#recent-log > :first-child .line.added")
+    assert line == "word " * 24 + "4,760 equal characters" + "word " * 24 + "new"
+    old, new = (f"{ENTRIES}[0].querySelector('.line.{kind}').getBoundingClientRect()" for kind in ("removed", "added"))
+    assert await page.evaluate(f"{old}.top === {new}.top && {old}.right <= {new}.left")
+    await page.resize(390, 700)
+    await page.until(f"{old}.left === {new}.left && {old}.bottom <= {new}.top")
+    assert await page.evaluate("document.documentElement.scrollWidth") <= 390
+
+
+@pytest_twisted.ensureDeferred
+async def test_forgetting_the_token_clears_the_page_but_asks_before_it_loses_an_edit(
+    browser: Browser, node: Node
+) -> None:
+    send(node, "PUT", "/kv/password", b"first-secret")
+    keys = await open_view(browser, node, "recent")
+    page = keys.page
+    page.expect_errors(UNAUTHORIZED)
+    await page.until_text("recent-log", "first-secret")
+    await keys.select("password")
+    await keys.begin_edit("unsaved")
+    await page.click_on("document.querySelector('#token-box summary')")
+    await page.click("token-forget")
+    await keys.answer("no")
+    assert await keys.editor_text() == "unsaved"
+    assert await page.text("token-state") == "set for this tab"
+
+    await page.fill("value", "first-secret")
+    await keys.forget_token()
+    await keys.message("This needs the cluster's token")
+    assert "first-secret" not in await page.evaluate("document.body.textContent")
+    assert await page.evaluate("sessionStorage.length") == 0
+    assert not await page.evaluate("document.getElementById('edit').checkVisibility()")
