@@ -57,6 +57,7 @@ class StandInNode:
     """A node. ``script`` has the errors and Deferreds that the next calls return."""
 
     cluster_format = FORMAT
+    cluster_id = "c" * 32
     is_behind = False
     wall_s = staticmethod(time.time)
 
@@ -164,7 +165,7 @@ class StandInNode:
             last_contact_ms=0 if leads else self.last_contact_ms,
             pending_proposals=0,
             caught_up=self.caught_up,
-            cluster_id="c" * 32,
+            cluster_id=self.cluster_id,
             instance_id="i" * 32,
             configuration=self.cluster.configuration,
             configuration_index=self.cluster.configuration_index,
