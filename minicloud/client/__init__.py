@@ -7,13 +7,17 @@
     with Client("http://127.0.0.1:9001,http://127.0.0.1:9002") as kv:
         kv["greeting"] = b"hello"
 
-The clients use only the HTTP interface of a cluster. They share all code that does no I/O: ``methods`` has the API, ``routing`` chooses the
-server for each request, ``watching`` and ``mirrors`` follow changes, ``locks``, ``leases`` and ``renewals`` hold locks and
-leases, ``requests`` builds requests, and ``responses`` parses responses. ``transport`` explains how the same code runs in all three
-clients.
+The clients use only the HTTP interface of a cluster. They share all code that does no I/O:
+
+- ``api`` has the methods. ``requests`` builds their requests, and ``responses`` parses the responses.
+- ``routing`` chooses the server for each request, and ``calls`` keeps track of its attempts.
+- ``watching`` and ``mirrors`` follow changes, on the connections of ``resuming``.
+- ``locks``, ``leases`` and ``renewals`` hold locks and leases.
+
+``transports.interface`` explains how the same code runs in all three clients.
 
 The modules ``blocking``, ``asynchronous`` and ``twisted_client`` each define one client, and are imported on first use. Only the
-third needs Twisted. ``cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
+third needs Twisted. ``api.cluster`` collects the status of all members. ``deprecated`` keeps programs for minicloud 0.1
 working.
 """
 

@@ -72,7 +72,8 @@ class Feed:
 
     def start(self) -> None:
         """Begin the work. Raises RuntimeError if it needs an event loop, and none is running."""
-        self._is_following = self._is_guarding = True
+        self._is_following = True
+        self._is_guarding = True
         for make in (self._follow, self._guard):
             work = make()
             try:

@@ -88,7 +88,7 @@ class ClientRequest:
     overwrites: bool = False
     """Whether the request is an import, a restore or a large undo. It may stop midway. Repeating it writes the same values again."""
     silence_s: float | None = None
-    """How long a server may be silent before the next one is tried, if that differs from ``routing.SILENCE_S``."""
+    """How long a server may be silent before the next one is tried, if that differs from ``calls.SILENCE_S``."""
     connect_s: float | None = None
     """How long a new connection may take, once the usual time was too short for every server."""
     needs: str = "0.2"

@@ -230,7 +230,8 @@ class ResumingWatch:
         self.is_handing_over = bool(events)
         if parser.waiting_bytes > MAX_RESPONSE_BYTES:
             raise responses.invalid(connection.stream, "has an event that is too long")
-        now = self.heard_at = self._transport.now()
+        now = self._transport.now()
+        self.heard_at = now
         if parser.last_id not in ("", self._last_id):
             self._pause_s = FIRST_PAUSE_S
         self._last_id = parser.last_id

@@ -19,7 +19,8 @@ def parse_server(text: str) -> str:
     url = stripped if "://" in stripped else f"http://{stripped}"
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname or "", parts.port
+        host = parts.hostname or ""
+        port = parts.port
         if parts.scheme not in _DEFAULT_PORTS or not host or any(character.isspace() for character in url):
             raise ValueError(f"expected an address like {DEFAULT_SERVER}")
         if parts.path not in ("", "/") or parts.query or parts.fragment or parts.username is not None:

@@ -89,7 +89,8 @@ class BodyLines:
             if self._last:
                 self._complete.append(bytes(self._last))
         if self._has_batch and self._more is not None:
-            more, self._more = self._more, None
+            more = self._more
+            self._more = None
             more.callback(None)
         if self._has_batch and self._waiting_bytes > MAX_LINES_AHEAD_BYTES and not self._is_paused:
             self._pause(True)

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from minicloud.client import ForeignRedirect, OutcomeUnknown, TwistedClient, Unavailable
-from minicloud.client.routing import SILENCE_S, UNREACHABLE_S
+from minicloud.client.calls import SILENCE_S
+from minicloud.client.routing import UNREACHABLE_S
 from minicloud.client.shortcuts import FIRST_REST_S
 from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.scripted_servers import (
