@@ -107,7 +107,7 @@ def main() -> None:
     parts, folder = options.pop("parts") or PARTS, options.pop("folder")
     print(f"minicloud {__version__}, Python {platform.python_version()}, {platform.system()}, {os.cpu_count()} cores.")
     generator = "wrk" if shutil.which("wrk") else "cloudctl bench"
-    print(f"Medians of {options['rounds']} x {options['seconds']} s. HTTP load made by {generator}.")
+    print(f"Medians of {options['rounds']} x {options['seconds']} s. Plain HTTP load made by {generator}.")
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))  # also stops the nodes
     if failed := [name for name in parts if not measure(name, folder, options)]:
         raise SystemExit(f"failed: {', '.join(failed)}")

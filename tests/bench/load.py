@@ -8,6 +8,8 @@ import secrets
 import shutil
 import subprocess
 import sys
+import tempfile
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -27,6 +29,11 @@ KEY = f"{PREFIX}{0:09}"
 LISTED_PREFIX = f"{PREFIX}listed/"
 LISTED_KEYS = [f"{LISTED_PREFIX}{number:04}" for number in range(1000)]
 """The keys of a listing. Each has VALUE."""
+
+WARM_UP = "1s"
+"""How long several clients with TLS work before their requests count. Their handshakes would be a large part of a short load.
+
+h2load hangs if a handshake outlasts the whole load, which happens only on a very busy machine."""
 
 GRACE_S = 60
 """How long a generator may run beyond the length of its load, in seconds."""
@@ -67,7 +74,6 @@ def wrk(
     *,
     path: str = "/kv/%s",
     token: str = "",
-    scheme: str = "http",
     first_key: int = 0,
     keys: int = 1,
     in_series: bool = False,
@@ -83,25 +89,56 @@ def wrk(
     if in_series:
         options += ["-H", f"Idempotency-Key: minicloud:{secrets.token_hex(14)}SERIES"]
     arguments = [method, path, *map(str, (first_key, keys, *ports))]
-    command = [program("wrk", "Debian's wrk"), *options, f"{scheme}://127.0.0.1:{ports[0]}", "--", *arguments]
+    command = [program("wrk", "Debian's wrk"), *options, f"http://127.0.0.1:{ports[0]}", "--", *arguments]
     return msgspec.json.decode(_run(seconds, command).splitlines()[-1], type=Load)
 
 
-def h2load(url: str, message: Path, connections: int, streams: int, seconds: int, token: str = "") -> tuple[Load, int]:
+def grpc_load(
+    url: str, message: Path, connections: int, streams: int, seconds: int, token: str = ""
+) -> tuple[Load, int]:
     """Repeat a gRPC call, with ``streams`` calls at a time on each connection. Also return the bytes in the responses' bodies.
 
     h2load does not read ``grpc-status``, so it counts a call that has failed as a success.
     """
-    options = [f"-c{connections}", f"-m{streams}", f"-D{seconds}", "-d", str(message)]
-    options.append("--connection-inactivity-timeout=10s")  # or it waits for ever for a handshake that outlasts the load
-    headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
+    options = [f"-m{streams}", "-d", str(message), "-H", "content-type: application/grpc", "-H", "te: trailers"]
     if token:
-        headers += ["-H", f"token: {token}"]
-    printed = _run(seconds, [program("h2load", "Debian's nghttp2-client"), *options, *headers, url])
-    counts = re.search(r"(\d+) succeeded, (\d+) failed.*\((\d+)\) data", printed, re.DOTALL)
+        options += ["-H", f"token: {token}"]
+    return _h2load(url, connections, seconds, options)
+
+
+def https_load(
+    method: str, port: int, target: str, token: str, connections: int, seconds: int, *, requests: int = 0
+) -> Load:
+    """Repeat a PUT or a GET over TLS, with h2load: wrk cannot leave out the time for its handshakes.
+
+    If ``requests`` is given, make that many instead, and count all of them.
+    """
+    options = ["--h1", "-H", f":method: {method}", "-H", f"Authorization: Bearer {token}"]
+    with tempfile.TemporaryDirectory() as folder:
+        if method == "PUT":
+            body = Path(folder, "body")
+            body.write_bytes(VALUE)
+            options += ["-d", str(body)]
+        load, _ = _h2load(f"https://127.0.0.1:{port}{target}", connections, seconds, options, requests)
+    return load
+
+
+def _h2load(url: str, connections: int, seconds: int, options: Sequence[str], requests: int = 0) -> tuple[Load, int]:
+    command = [program("h2load", "Debian's nghttp2-client"), f"-c{connections}", *options]
+    if requests:
+        command.append(f"-n{requests}")
+    else:
+        command.append(f"-D{seconds}")
+        if url.startswith("https:") and connections > 1:
+            command.append(f"--warm-up-time={WARM_UP}")
+    began = time.monotonic()
+    printed = _run(seconds, [*command, url])
+    counts = re.search(r"(\d+) succeeded, (\d+) failed.* (\d+) 3xx.*\((\d+)\) data", printed, re.DOTALL)
     assert counts is not None, printed
-    succeeded, failed, body_bytes = map(int, counts.groups())
-    return Load(succeeded, failed, seconds), body_bytes
+    succeeded, failed, redirected, body_bytes = map(int, counts.groups())
+    return Load(
+        succeeded - redirected, failed + redirected, time.monotonic() - began if requests else seconds
+    ), body_bytes
 
 
 def cloudctl_bench(method: str, port: int, connections: int, seconds: int) -> Load:

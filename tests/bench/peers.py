@@ -16,7 +16,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, h2load, program, wrk
+from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, grpc_load, https_load, program, wrk
 from tests.support.certificates import Authority
 from tests.support.cluster import NAMES, wait_for
 from tests.support.plain_http import Response, ask_once
@@ -114,7 +114,7 @@ class Etcd:
         before = self._count_ok(port, name)
         connections, streams = (1, clients) if self.shares_connection else (clients, 1)
         url = f"{_scheme(self.https)}://127.0.0.1:{port}/etcdserverpb.KV/{name}"
-        load, body_bytes = h2load(url, file, connections, streams, seconds, self._log_in())
+        load, body_bytes = grpc_load(url, file, connections, streams, seconds, self._log_in())
         succeeded = min(load.succeeded, self._count_ok(port, name) - before)
         if body_bytes < succeeded * response_bytes:
             succeeded = 0
@@ -234,7 +234,9 @@ class Consul:
     def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> Load:
         """Load the leader, or a follower, with PUTs or consistent GETs."""
         port = self.follower() if on_follower else self.leader()
-        return load_as_consul(method, port, clients, seconds, _scheme(self.https), self.token)
+        if self.https is None:
+            return load_as_consul(method, port, clients, seconds)
+        return https_load(method, port, _consul_path(method) % KEY, self.token, clients, seconds)
 
     def write_listed_keys(self) -> None:
         for first in range(0, len(LISTED_KEYS), 50):  # A transaction may have 64 operations.
@@ -242,12 +244,12 @@ class Consul:
             self._put("/v1/txn", [{"KV": {"Verb": "set", "Key": key, "Value": _base64(VALUE)}} for key in keys])
 
     def load_with_listings(self, seconds: int) -> Load:
-        """Let one client list LISTED_KEYS with their values, again and again."""
+        """Let one client list LISTED_KEYS with their values, again and again. This needs TLS."""
         target = f"/v1/kv/{LISTED_PREFIX}?recurse&consistent"
         port = self.leader()
         # Consul leaves out the keys that a token may not read.
         assert len(self._ask(port, "GET", target, token=self.token).json()) == len(LISTED_KEYS)
-        return wrk("GET", [port], 1, seconds, path=target, scheme=_scheme(self.https), token=self.token)
+        return https_load("GET", port, target, self.token, 1, seconds)
 
     def with_token_for_loads(self) -> Consul:
         """Create a token that has only the keys under PREFIX, and wait until every server knows it."""
@@ -271,10 +273,14 @@ class Consul:
         return ask_once(port, method, target, body, {"X-Consul-Token": token}, https=self.https)
 
 
-def load_as_consul(method: str, port: int, clients: int, seconds: int, scheme: str = "http", token: str = "") -> Load:
-    """Load a node through Consul's routes. Without ``consistent``, Consul's reads are not linearizable."""
-    path = "/v1/kv/%s?consistent" if method == "GET" else "/v1/kv/%s"
-    return wrk(method, [port], clients, seconds, path=path, scheme=scheme, token=token)
+def load_as_consul(method: str, port: int, clients: int, seconds: int) -> Load:
+    """Load a node through Consul's routes."""
+    return wrk(method, [port], clients, seconds, path=_consul_path(method))
+
+
+def _consul_path(method: str) -> str:
+    """Return the path with ``%s`` for the key. Without ``consistent``, Consul's reads are not linearizable."""
+    return "/v1/kv/%s?consistent" if method == "GET" else "/v1/kv/%s"
 
 
 @contextlib.contextmanager

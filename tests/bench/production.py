@@ -8,7 +8,7 @@ from functools import partial
 from operator import methodcaller
 from statistics import median_low
 
-from tests.bench.load import LISTED_KEYS, Load
+from tests.bench.load import KEY, LISTED_KEYS, Load, https_load
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
 from tests.bench.rates import CLIENTS, LOADS
 from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
@@ -18,11 +18,17 @@ System = Minicloud | Etcd | Consul
 FORWARDED = "PUT through a follower"
 LISTING = f"listing of {len(LISTED_KEYS):,} keys"
 
+FORWARDING_CLIENTS = 16
+"""For the processor time. They are few, because their handshakes are counted, too."""
+
+FORWARDS_PER_SECOND = 1000
+"""Roughly, on two cores. It turns ``--seconds`` into a number of requests."""
+
 
 def _prepare(systems: Sequence[System]) -> None:
     for system in systems:
         system.write_listed_keys()
-        system.load("PUT", CLIENTS, 1)  # to warm up
+        system.load("PUT", 1, 1)  # writes the key that GET reads
 
 
 def measure_production(run: Run) -> None:
@@ -59,6 +65,13 @@ def measure_costs(run: Run) -> None:
             cells += [f"{median_low(ratios):.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"]
         print_row(what, *cells)
 
+    def forward(system: Minicloud) -> Load:
+        """Count the requests, not the time: a load that is timed has a warm-up, whose requests are not counted."""
+        count = FORWARDS_PER_SECOND * run.seconds
+        return https_load(
+            "PUT", system.follower(), f"/kv/{KEY}", system.token, FORWARDING_CLIENTS, run.seconds, requests=count
+        )
+
     with run.versions() as systems:
         _prepare(systems)
         print_head("processor time of all nodes", *rate_columns([system.name for system in systems]))
@@ -66,6 +79,5 @@ def measure_costs(run: Run) -> None:
             row(f"{what}, {CLIENTS} clients", systems, methodcaller("load", method, CLIENTS, run.seconds))
     with run.versions(as_in_production=True) as systems:
         _prepare(systems)
-        forwarded = methodcaller("load", "PUT", CLIENTS, run.seconds, on_follower=True)
-        row(f"{FORWARDED} with TLS, {CLIENTS} clients", systems, forwarded)
+        row(f"{FORWARDED} with TLS, {FORWARDING_CLIENTS} clients", systems, forward)
         row(f"{LISTING} with TLS", systems, methodcaller("load_with_listings", run.seconds))

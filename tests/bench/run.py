@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from attrs import define, field, frozen
 
-from tests.bench.load import LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, cloudctl_bench, wrk
+from tests.bench.load import KEY, LISTED_KEYS, LISTED_PREFIX, PREFIX, VALUE, Load, cloudctl_bench, https_load, wrk
 from tests.support.cluster import NAMES, Cluster, Node, cluster_in
 from tests.support.ports import free_range
 from tests.support.processes import PYTHON_M_CLOUDCTL, TWISTD, run
@@ -34,9 +34,8 @@ class Minicloud:
 
     name: str
     cluster: Cluster
-    scheme: str = "http"
     token: str = ""
-    """What the clients of a load send."""
+    """What the clients of a load send. If it is set, they also use TLS."""
 
     @property
     def leading_node(self) -> Node:
@@ -53,9 +52,11 @@ class Minicloud:
     def load(self, method: str, clients: int, seconds: int, *, on_follower: bool = False) -> Load:
         """Load the leader, or a follower, with PUTs or linearizable GETs."""
         port = self.follower() if on_follower else self.leader()
-        if shutil.which("wrk") is None and self.scheme == "http":
+        if self.token:
+            return https_load(method, port, f"/kv/{KEY}", self.token, clients, seconds)
+        if shutil.which("wrk") is None:
             return cloudctl_bench(method, port, clients, seconds)
-        return wrk(method, [port], clients, seconds, scheme=self.scheme, token=self.token)
+        return wrk(method, [port], clients, seconds)
 
     def import_keys(self, keys: Sequence[str], value: bytes = VALUE) -> None:
         """Give these keys a value. That is several times faster than with PUTs."""
@@ -70,10 +71,10 @@ class Minicloud:
         self.import_keys(LISTED_KEYS)
 
     def load_with_listings(self, seconds: int) -> Load:
-        """Let one client list LISTED_KEYS with their values, again and again."""
+        """Let one client list LISTED_KEYS with their values, again and again. This needs TLS."""
         target = f"/kv?prefix={LISTED_PREFIX}&limit={len(LISTED_KEYS)}"
         assert len(self.leading_node.json(target)["items"]) == len(LISTED_KEYS)
-        return wrk("GET", [self.leader()], 1, seconds, path=target, scheme=self.scheme, token=self.token)
+        return https_load("GET", self.leader(), target, self.token, 1, seconds)
 
     def cost_us(self, make_load: Callable[[], Load]) -> float:
         """Make a load, and return the processor time of all nodes together for each request."""
@@ -137,7 +138,7 @@ class Run:
             cluster.wait_voters(*NAMES)
             wanted = json.dumps({"name": "bench", "prefixes": [PREFIX]}).encode()
             token = cluster.up[0].succeed("POST", "/tokens", wanted).json()["token"]
-            yield Minicloud(name, cluster, "https", token)
+            yield Minicloud(name, cluster, token)
 
     @contextlib.contextmanager
     def versions(self, *, as_in_production: bool = False) -> Iterator[list[Minicloud]]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.load import KEY, PREFIX, VALUE, Load, wrk
+from tests.bench.load import KEY, PREFIX, VALUE, Load, https_load, wrk
 from tests.bench.peers import etcd_in
 from tests.bench.run import Run
 from tests.support.cluster import Cluster, cluster_in
@@ -62,3 +62,13 @@ def test_only_calls_that_etcd_has_carried_out_are_counted(tmp_path: Path) -> Non
             assert load.failed > load.succeeded == 0
         for load in (etcd.load("PUT", 2, 1), etcd.load("GET", 2, 1)):
             assert load.succeeded > load.failed == 0
+
+
+@pytest.mark.thorough
+@needs("h2load")
+def test_the_set_up_of_init_runs_and_only_requests_with_its_token_count(tmp_path: Path) -> None:
+    with Run(tmp_path).as_in_production() as system:
+        put = partial(https_load, "PUT", system.follower(), connections=2, seconds=1, requests=20)
+        loads = [put(f"/kv/{KEY}", system.token), put("/kv/outside", system.token), put(f"/kv/{KEY}", "wrong")]
+        assert [load.succeeded for load in loads] == [20, 0, 0]
+        assert system.leading_node.get(KEY) == VALUE

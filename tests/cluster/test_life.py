@@ -57,6 +57,7 @@ def test_the_first_lines_of_the_log_say_where_things_are(tmp_path: Path, config:
     ]
 
 
+@pytest.mark.quick
 def test_data_survives_a_restart(tmp_path: Path) -> None:
     with nodes_in(tmp_path) as nodes:
         node = nodes.add("n", bootstrap=True).start().wait_ready()
