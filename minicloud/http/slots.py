@@ -1,10 +1,14 @@
-"""Limits the requests of one kind that last long, such as watches or exports, and shares the places among their owners."""
+"""Limits the requests of one kind that last long, such as watches or exports, and shares the slots among their owners.
+
+An example, with 100 slots. One application leaks watches, and is stopped at 90. The last 10 go only to owners that have fewer than
+10, and to the administrator.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from math import ceil, inf
-from typing import Any
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 
@@ -13,12 +17,25 @@ from minicloud.http.messages import Request
 from minicloud.http.problems import Code, Problem
 
 
-class Slots:
-    """Room for ``limit`` requests. A request keeps its place until its response or its stream has ended, or its client is gone.
+class _Holder(NamedTuple):
+    """Whose slot it is."""
 
-    ``what`` explains a refusal, after the number of requests. ``owner_of`` tells whose request it is: the last places go only to
-    owners that have few (see KEPT_FOR_OTHERS), and to the owner None. With ``per_address``, each address has a room of its own.
-    A request also needs a place ``within``. A refusal ``closes`` the connection: a client that leaks requests would keep that, too.
+    address: str
+    """Empty unless each address has slots of its own."""
+    owner: Hashable
+
+
+class Slots:
+    """Room for ``limit`` requests. A request keeps its slot until its response or its stream has ended, or its client is gone.
+
+    Args:
+        limit: the number of slots.
+        what: the text of a refusal, which follows the number of requests: "clients watch keys."
+        owner_of: tells whose request it is. The last slots go only to owners that have few (see KEPT_FOR_OTHERS), and to the
+            owner None, who is the administrator.
+        within: wider slots, of which each request needs one, too.
+        per_address: whether each client address has ``limit`` slots of its own.
+        closes: whether a refusal closes the connection. A client that leaks requests would otherwise leak connections, too.
     """
 
     def __init__(
@@ -31,28 +48,34 @@ class Slots:
         closes: bool = True,
     ) -> None:
         self.limit = int(limit)
-        self._what, self._owner_of, self._within, self._per_address = what, owner_of, within, per_address
+        self._what = what
+        self._owner_of = owner_of
+        self._within = within
+        self._per_address = per_address
         self._closes = closes
-        self._holders: dict[Request, tuple[str, Hashable]] = {}
-        self._counts: dict[Hashable, int] = {}
-        """The number of holders, by room, and by room and owner."""
+        self._holders: dict[Request, _Holder] = {}
+        self._counts: dict[str | _Holder, int] = {}
+        """How many slots are taken: for each address, and for each holder. No count is 0."""
 
     def __len__(self) -> int:
         return len(self._holders)
 
-    def _holder(self, request: Request) -> tuple[str, Hashable]:
-        return request.network if self._per_address else "", self._owner_of(request)
+    def _holder(self, request: Request) -> _Holder:
+        return _Holder(request.network if self._per_address else "", self._owner_of(request))
 
-    def _has_room(self, holder: tuple[str, Hashable]) -> bool:
-        free, kept = self.limit - self._counts.get(holder[0], 0), ceil(self.limit * KEPT_FOR_OTHERS)
-        return free > kept or (free > 0 and (holder[1] is None or self._counts.get(holder, 0) < kept))
+    def _has_room(self, holder: _Holder) -> bool:
+        free = self.limit - self._counts.get(holder.address, 0)
+        kept_for_others = ceil(self.limit * KEPT_FOR_OTHERS)
+        if free > kept_for_others:
+            return True
+        return free > 0 and (holder.owner is None or self._counts.get(holder, 0) < kept_for_others)
 
-    def _refusal(self, holder: tuple[str, Hashable]) -> Problem:
-        own = "" if holder[1] is None else f" Of these, {self._counts.get(holder, 0)} are your own."
-        return Code.OVERLOADED(f"{self._counts.get(holder[0], 0)} {self._what}{own}")
+    def _refusal(self, holder: _Holder) -> Problem:
+        own = "" if holder.owner is None else f" Of these, {self._counts.get(holder, 0)} are your own."
+        return Code.OVERLOADED(f"{self._counts.get(holder.address, 0)} {self._what}{own}")
 
     def take(self, request: Request, may_exceed: bool = False) -> None:
-        """Give a request a place, unless it has one. Raises Problem (503)."""
+        """Give a request a slot, unless it has one. Raises Problem (503)."""
         if request in self._holders:
             return
         holder = self._holder(request)
@@ -62,27 +85,31 @@ class Slots:
         if self._within is not None:
             self._within.take(request, may_exceed)
         self._holders[request] = holder
-        for key in (holder[0], holder):
+        for key in (holder.address, holder):
             self._counts[key] = self._counts.get(key, 0) + 1
         request.on_end += (self.release,)
 
     def release(self, request: Request) -> None:
-        """Free the place of a request, if it has one."""
-        if (holder := self._holders.pop(request, None)) is not None:
-            for key in (holder[0], holder):
-                if count := self._counts.pop(key) - 1:
-                    self._counts[key] = count
+        """Free the slot of a request, if it has one."""
+        holder = self._holders.pop(request, None)
+        if holder is None:
+            return
+        for key in (holder.address, holder):
+            self._counts[key] -= 1
+            if not self._counts[key]:
+                del self._counts[key]
 
 
-class QueuedPlaces(Slots):
-    """Places for which a request may wait. Owners take turns. All who wait are refused if no place frees up for ``patience_s``."""
+class QueuedSlots(Slots):
+    """Slots for which a request may wait. Owners take turns. All who wait are refused if no slot frees up for ``patience_s``."""
 
     def __init__(
         self, limit: int, what: str, owner_of: Callable[[Any], Hashable], reactor: Any, patience_s: float
     ) -> None:
         super().__init__(limit, what, owner_of)
-        self._reactor, self._patience_s = reactor, patience_s
-        self._queues: dict[tuple[str, Hashable], dict[Request, Deferred[None]]] = {}
+        self._reactor = reactor
+        self._patience_s = patience_s
+        self._queues: dict[_Holder, dict[Request, Deferred[None]]] = {}
         self._timer: Any = None
         self._taken_at = -inf
 
@@ -97,12 +124,12 @@ class QueuedPlaces(Slots):
         self._taken_at = self._reactor.seconds()
 
     def is_open_to(self, request: Request) -> bool:
-        """Return whether a request has a place, or can take one without passing another."""
+        """Return whether a request has a slot, or can take one without passing another."""
         holder = self._holder(request)
         return request in self._holders or (holder not in self._queues and self._has_room(holder))
 
     def wait(self, request: Request) -> Deferred[None]:
-        """Fire when the request has a place. Fails with Problem (503)."""
+        """Fire when the request has a slot. Fails with Problem (503)."""
         holder = self._holder(request)
         queue = self._queues.setdefault(holder, {})
         queue[request] = Deferred(lambda _: self._leave(holder, request))
@@ -110,7 +137,7 @@ class QueuedPlaces(Slots):
         return queue[request]
 
     def release(self, request: Request) -> None:
-        """See Places. The next request begins in a later reactor turn, so that a long queue does not block the reactor."""
+        """See Slots. The next request begins in a later reactor turn, so that a long queue does not block the reactor."""
         if request in self._holders and self._timer is not None:
             self._set_timer(0, self._admit)
         super().release(request)
@@ -120,7 +147,7 @@ class QueuedPlaces(Slots):
             self._timer.cancel()
         self._timer = self._reactor.callLater(delay_s, act) if self._queues else None
 
-    def _leave(self, holder: tuple[str, Hashable], request: Request) -> None:
+    def _leave(self, holder: _Holder, request: Request) -> None:
         del self._queues[holder][request]
         if not self._queues[holder]:
             del self._queues[holder]
@@ -132,7 +159,8 @@ class QueuedPlaces(Slots):
         if holder is None:
             self._set_timer(self._patience_s, self._give_up)
             return
-        queue = self._queues[holder] = self._queues.pop(holder)  # now last
+        queue = self._queues.pop(holder)
+        self._queues[holder] = queue  # Its next turn comes after those of all other owners.
         request, waiting = next(iter(queue.items()))
         self._leave(holder, request)
         self.take(request)
@@ -140,7 +168,9 @@ class QueuedPlaces(Slots):
         waiting.callback(None)
 
     def _give_up(self) -> None:
-        queues, self._queues, self._timer = self._queues, {}, None
+        queues = self._queues
+        self._queues = {}
+        self._timer = None
         for holder, queue in queues.items():
             for waiting in queue.values():
                 waiting.errback(self._refusal(holder))

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 from minicloud.http.messages import Response, Result
 from minicloud.http.output import PieceSender, Stream
 from minicloud.http.problems import Code
-from minicloud.http.slots import QueuedPlaces
+from minicloud.http.slots import QueuedSlots
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import Record
@@ -30,7 +30,7 @@ def is_many(node: Node, keys: KeyRange) -> bool:
 
 
 def wait_for_export(
-    exports: QueuedPlaces, request: KvRequest[Any], reactor: Any, respond: Callable[[], Response]
+    exports: QueuedSlots, request: KvRequest[Any], reactor: Any, respond: Callable[[], Response]
 ) -> Result:
     """Respond when the request has one of the ``exports``. Fails with Problem (503).
 

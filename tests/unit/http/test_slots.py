@@ -1,4 +1,4 @@
-"""Places for lasting requests, and what else the server remembers for a client."""
+"""Slots for lasting requests, and what else the server remembers for a client."""
 
 import pytest
 from twisted.internet.defer import Deferred
@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from minicloud.http.limits import LIGHT_BYTES, LIGHT_HEADERS, MAX_MAYBE_GONE, MAX_UNREAD_BYTES, WAITED_S
 from minicloud.http.messages import UNCANCELLABLE, Request, Response
 from minicloud.http.problems import Problem
-from minicloud.http.slots import QueuedPlaces, Slots
+from minicloud.http.slots import QueuedSlots, Slots
 
 LARGE = {"Cookie": "x" * LIGHT_BYTES}
 
@@ -20,42 +20,42 @@ def owner_of(request):
     return request.headers[b"owner"]
 
 
-def fill(places, owner, network=""):
-    """Take places until one is refused, and return their requests."""
+def fill(slots, owner, network=""):
+    """Take slots until one is refused, and return their requests."""
     taken = []
     with pytest.raises(Problem):
         while True:
-            places.take(request := request_of(owner, network))
+            slots.take(request := request_of(owner, network))
             taken.append(request)
     return taken
 
 
 def test_the_last_tenth_goes_only_to_owners_that_have_little_and_to_the_administrator():
-    places = Slots(100, "wait.", owner_of)
-    assert len(fill(places, "greedy")) == 90
-    assert len(fill(places, "late")) == 10
+    slots = Slots(100, "wait.", owner_of)
+    assert len(fill(slots, "greedy")) == 90
+    assert len(fill(slots, "late")) == 10
     other = Slots(100, "wait.", owner_of)
     for _ in range(50):
         other.take(request_of("first"))
     assert [len(fill(other, owner)) for owner in ("greedy", "first", None)] == [40, 0, 10]
 
 
-def test_a_request_that_ends_frees_all_its_places():
+def test_a_request_that_ends_frees_all_its_slots():
     room = Slots(10, "last.", owner_of, per_address=True)
-    places = Slots(100, "wait.", owner_of, within=room)
-    first, second = fill(places, None, "10.0.0.1"), fill(places, None, "10.0.0.2")
+    slots = Slots(100, "wait.", owner_of, within=room)
+    first, second = fill(slots, None, "10.0.0.1"), fill(slots, None, "10.0.0.2")
     assert (len(first), len(second)) == (10, 10)
     for request in first + second:
         request.end()
-    assert (len(places), places._counts, room._counts) == (0, {}, {})
+    assert (len(slots), slots._counts, room._counts) == (0, {}, {})
 
 
 def test_owners_take_turns_in_the_queue_and_nothing_polls():
     clock, admitted = Clock(), []
-    places = QueuedPlaces(1, "read.", owner_of, clock, patience_s=10)
-    places.take(holder := request_of("a"))
+    slots = QueuedSlots(1, "read.", owner_of, clock, patience_s=10)
+    slots.take(holder := request_of("a"))
     requests = [request_of(owner) for owner in "aaab"]
-    waits = [places.wait(each).addCallback(lambda _, each=each: admitted.append(each)) for each in requests]
+    waits = [slots.wait(each).addCallback(lambda _, each=each: admitted.append(each)) for each in requests]
     waits[1].addErrback(lambda _: None).cancel()
     assert [call.getTime() for call in clock.getDelayedCalls()] == [10]
     for _ in range(3):
@@ -68,9 +68,9 @@ def test_owners_take_turns_in_the_queue_and_nothing_polls():
 
 def test_a_queue_that_does_not_move_is_refused():
     clock, failures = Clock(), []
-    places = QueuedPlaces(1, "read.", owner_of, clock, patience_s=10)
-    places.take(request_of("a"))
-    places.wait(request_of("b")).addErrback(failures.append)
+    slots = QueuedSlots(1, "read.", owner_of, clock, patience_s=10)
+    slots.take(request_of("a"))
+    slots.wait(request_of("b")).addErrback(failures.append)
     clock.advance(10)
     assert [failure.value.code for failure in failures] == ["overloaded"]
 
@@ -100,7 +100,7 @@ def test_requests_with_large_heads_are_limited_and_others_are_not(stage, headers
     assert not any(each.transport.value() for each in (light, park(stage, headers)))
 
 
-def test_a_write_keeps_its_place_while_the_application_holds_it_for_a_client_that_is_gone(stage):
+def test_a_write_keeps_its_slot_while_the_application_holds_it_for_a_client_that_is_gone(stage):
     held = []
     stage.echo.routes[b"/write"] = lambda request: held.append(request) or UNCANCELLABLE
     connection = stage.connect()
