@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from functools import cached_property
 from typing import Any
@@ -18,6 +19,8 @@ from tests.support.plain_http import Response
 ADMIN_TOKEN = "the-token-of-the-benchmark"
 
 PREPARE_TIMEOUT_S = 300
+
+LINES_AT_ONCE = 5000
 
 
 class Stage:
@@ -36,6 +39,7 @@ class Stage:
         self.session = ""
         """The id of the last :meth:`fill_session`."""
         self._owner_token = ""
+        self._numbers = itertools.count()
 
     def send(
         self,
@@ -76,16 +80,16 @@ class Stage:
         return self.send("GET", "/kv?prefix=big/&count").json()["count"]
 
     def fill(self) -> None:
-        """Have all keys."""
+        """Have all keys. They are sent in parts, so that no request runs out of time on a busy machine."""
         if self._count() != self.keys:
-            self.send("POST", "/kv", self.lines, "application/x-ndjson")
+            lines = self.lines.splitlines(keepends=True)
+            for first in range(0, len(lines), LINES_AT_ONCE):
+                self.send("POST", "/kv", b"".join(lines[first : first + LINES_AT_ONCE]), "application/x-ndjson")
         self.full_at = self.leader.status()["revision"]
 
-    def fill_anew(self) -> None:
-        """Have all keys with their first values. An apply changes only the first ones."""
-        self.fill()
-        if self.send("GET", "/kv/big/0000000").body != self.VALUE.encode():
-            self.send("POST", "/kv", self.lines, "application/x-ndjson")
+    def new_value(self) -> str:
+        """Return a value that no key has."""
+        return f"new {next(self._numbers)}"
 
     def delete_all(self) -> None:
         """Delete all keys. They were there at ``full_at``."""

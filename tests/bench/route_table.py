@@ -71,7 +71,7 @@ class Row:
     largest: MakeAsk
     beyond: MakeAsk
     prepare: Callable[[Stage], object] = lambda stage: None
-    """Runs before each measurement, and is not measured."""
+    """Runs before each measurement of ``largest``, and is not measured."""
 
     @property
     def method(self) -> str:
@@ -173,7 +173,8 @@ def as_json(target: str, document: object) -> Ask:
 
 def apply_of(stage: Stage, count: int, changed: int, query: str = "") -> Ask:
     """Return an apply of so many keys, of which the first get new values."""
-    values = {f"{number:07}": "new" if number < changed else stage.VALUE for number in range(count)}
+    new_value = stage.new_value()
+    values = {f"{number:07}": new_value if number < changed else stage.VALUE for number in range(count)}
     return as_json(f"/apply?prefix=big/{query}", {"values": values})
 
 
@@ -215,7 +216,7 @@ def too_long_line() -> bytes:
 
 def revisions(numbers: Iterable[int]) -> Ask:
     """Return an undo of some revisions."""
-    return Ask(f"/undo?revisions={format_revisions(numbers)}")
+    return Ask(f"/undo?revisions={format_revisions(numbers)}&partial")
 
 
 # The table
@@ -284,14 +285,14 @@ MANY_KEYS = [
         "one change among all keys",
         lambda stage: apply_of(stage, stage.keys, changed=1),
         lambda stage: apply_of(stage, MAX_APPLY_KEYS + 1, changed=1).refused(409),
-        lambda stage: stage.fill_anew(),
+        lambda stage: stage.fill(),
     ),
     Row(
         "POST /apply",
         "the most changes",
         lambda stage: apply_of(stage, stage.keys, changed=MAX_EDITS),
         lambda stage: apply_of(stage, max(stage.keys, MAX_EDITS + 1), changed=MAX_EDITS + 1).refused(409),
-        lambda stage: stage.fill_anew(),
+        lambda stage: stage.fill(),
     ),
     Row(
         "POST /apply",
@@ -300,14 +301,15 @@ MANY_KEYS = [
         lambda stage: full_of("/apply?prefix=big/&dry_run", b'{"values":{', b'"":0', b"}}", MAX_APPLY_BYTES).refused(
             409
         ),
-        lambda stage: stage.fill_anew(),
+        lambda stage: stage.fill(),
     ),
     of_all_keys("DELETE /kv", "all keys", Ask("/kv?prefix=big/&timeout=5m")),
     of_all_keys("DELETE /v1/kv/{key}", "all keys", Ask("/v1/kv/big/?recurse")),
+    # With 512 MiB, the history holds only a part of so many deleted keys. So each undo is partial.
     only_head(
         "POST /undo",
         "all keys return to a moment",
-        lambda stage: Ask(f"/undo?prefix=big/&at={stage.full_at}"),
+        lambda stage: Ask(f"/undo?prefix=big/&at={stage.full_at}&partial"),
         lambda stage: stage.delete_all(),
     ),
     Row(
@@ -346,7 +348,6 @@ MANY_KEYS = [
     Row(
         "POST /raft/restore",
         "a backup of all keys",
-        # Of several restores at once, only the newest counts.
         lambda stage: Ask("/raft/restore", stage.backup(), NDJSON),
         lambda stage: Ask("/raft/restore", stage.backup()[:-100], NDJSON).refused(400),
         lambda stage: stage.fill(),

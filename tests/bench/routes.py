@@ -80,7 +80,8 @@ def _best(run: Run, stage: Stage, row: Row, make: MakeAsk, copies: int) -> Measu
     name = f"{row.route}, {row.what}{', beyond the limit' if make is row.beyond else ''}, {copies} at once"
     runs: list[Measurement] = []
     while len(runs) < min(run.rounds, MOST_RUNS) and (not runs or runs[-1].turn_ms > GOAL_MS):
-        row.prepare(stage)
+        if make is row.largest:
+            row.prepare(stage)
         ask = make(stage)
         runs.append(_measure(stage, row.method, ask, copies))
         run.failures += [f"{name}: {fault}" for fault in faults_of(runs[-1], ask)]
