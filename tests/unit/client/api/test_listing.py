@@ -201,3 +201,12 @@ def test_a_large_later_page_is_read_like_any_other(network: Network, end: bytes)
         else:
             with pytest.raises(InvalidResponse):
                 network.result(reading)
+
+
+def test_an_export_that_ends_within_a_line_is_an_error_although_its_body_ends_properly(network: Network) -> None:
+    async def export() -> list[bytes]:
+        return [piece async for piece in network.client("a:9001").export()]
+
+    network.serve("a:9001", raw(200, b'{"key":"a","value":"1"}\n{"key":"b","val', content_type="application/x-ndjson"))
+    with pytest.raises(Unavailable, match="before the last key"):
+        network.result(export())
