@@ -19,6 +19,7 @@ from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
 
 bug = functools.partial(patchers.bug, needs_all_operations=True)
+bug_for_programs = functools.partial(patchers.bug, needs_programs=True)
 
 
 @bug("A key whose earlier versions are lost counts as absent before the oldest one.")
@@ -74,12 +75,12 @@ def undo_deletes_nothing(patcher: Patcher) -> None:
     patcher.set(Store, "_rewrite", rewrite)
 
 
-@bug("Repeats count against a rule like any version, so they push different values out.")
+@bug_for_programs("Repeats count against a rule like any version, so they push different values out.")
 def repeats_push_out_values(patcher: Patcher) -> None:
     patcher.set(key_histories, "drop_repeats", lambda versions, dropped, count: (versions, dropped))
 
 
-@bug("Dropped repeats all count as writes of the author whose value they repeated.")
+@bug_for_programs("Dropped repeats all count as writes of the author whose value they repeated.")
 def dropped_repeats_hide_authors(patcher: Patcher) -> None:
     def remember(earlier, original, repeat):
         return DroppedRepeats(original.revision, repeat.revision, repeat.time_ms, original.by)
@@ -87,7 +88,7 @@ def dropped_repeats_hide_authors(patcher: Patcher) -> None:
     patcher.set(repeats, "_remember", remember)
 
 
-@bug("An undo by author also takes back what others have written since.")
+@bug_for_programs("An undo by author also takes back what others have written since.")
 def undo_by_ignores_others(patcher: Patcher) -> None:
     original = undo._SelectiveUndo.take_back
 
@@ -98,7 +99,7 @@ def undo_by_ignores_others(patcher: Patcher) -> None:
     patcher.set(undo._SelectiveUndo, "take_back", take_back)
 
 
-@bug("A partial undo does not name the keys that it leaves out because they have changed.")
+@bug_for_programs("A partial undo does not name the keys that it leaves out because they have changed.")
 def partial_undo_hides_keys(patcher: Patcher) -> None:
     original = undo._SelectiveUndo.finish
 

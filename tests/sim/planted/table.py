@@ -213,21 +213,20 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "forgotten_versions_stay": (1, "forgotten versions are gone"),
     "guard_ignored": (6, "an undo restores the keys"),
     "undo_deletes_nothing": (0, "stores match the model"),
-    "repeats_push_out_values": (0, "the history keeps its promise"),
-    "dropped_repeats_hide_authors": (0, "an undo restores the keys"),
-    "undo_by_ignores_others": (0, "an undo restores the keys"),
-    "partial_undo_hides_keys": (0, "an undo restores the keys"),
+    "repeats_push_out_values": (4, "the history is bounded"),
+    "dropped_repeats_hide_authors": (4, "an undo restores the keys"),
+    "undo_by_ignores_others": (2, "an undo restores the keys"),
+    "partial_undo_hides_keys": (2, "an undo restores the keys"),
     "retry_has_a_new_key": (0, "a write counts once"),
-    "unknown_outcome_called_unavailable": (0, "a write that has failed changes nothing"),
+    "unknown_outcome_called_unavailable": (275, "a write that has failed changes nothing"),
     "attempts_ignore_the_deadline": (0, "no call outlives its timeout"),
-    "watch_reconnects_at_once": (0, "no client reconnects without a pause"),
-    "mirror_shows_half_a_revision": (0, "a mirror shows only states that existed"),
-    "mirror_stuck_after_forget": (0, "watches and mirrors catch up"),
-    "mirror_trusts_a_lagging_node": (0, "a mirror is current or stale"),
+    "mirror_shows_half_a_revision": (9, "a mirror shows only states that existed"),
+    "mirror_stuck_after_forget": (141, "watches and mirrors catch up"),
+    "mirror_trusts_a_lagging_node": (67, "a mirror is current or stale"),
     "forwarding_drops_the_key": (0, "a write counts once"),
-    "revoked_token_keeps_its_watch": (10, "a token works while it exists, and only within its prefixes"),
+    "revoked_token_keeps_its_watch": (63, "a token works while it exists, and only within its prefixes"),
 }
-"""For each bug, a seed of 3 or 5 nodes that catches it, and the violated invariant. Seeds change with the code under test;
+"""For each bug, a seed that catches it (see ``hunt.plan_for``), and the violated invariant. Seeds change with the code under test;
 ``python -m tests.sim.planted`` finds new ones.
 """
 
@@ -240,6 +239,7 @@ RARE: dict[str, Callable[[], None]] = {
     "removed_leader_confirms_a_read": reading.read_beside_a_leader_that_removes_itself,
     "follower_reads_before_the_first_commit": reading.read_before_the_no_op,
     "read_joins_an_earlier_request": reading.read_behind_a_request_under_way,
+    "watch_reconnects_at_once": calling.mirror_while_all_ports_are_closed,
     "holder_outstays_its_ttl": calling.hold_leases_while_cut_off,
     "consul_reads_are_stale": calling.read_from_a_lagging_follower_with_consul,
 }

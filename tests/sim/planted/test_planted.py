@@ -36,6 +36,13 @@ QUICK = (
     "watchers_never_resume",
     "watchers_miss_restores",
     "lost_versions_count_as_absent",
+    "undo_by_ignores_others",
+    "retry_has_a_new_key",
+    "attempts_ignore_the_deadline",
+    "mirror_shows_half_a_revision",
+    "forwarding_drops_the_key",
+    "mirror_stuck_after_forget",
+    "mirror_trusts_a_lagging_node",
 )
 """Bugs that are caught quickly. ``python -m tests.sim.planted`` hunts all bugs of the table."""
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
 from functools import partial
 from random import Random
 from typing import Any
@@ -22,9 +24,12 @@ from tests.sim.violation import Violation
 TIMEOUTS_S = (1.0, 3.0, 10.0)
 """The ``timeout_s`` of the clients. A host has one of them."""
 
-MAX_DIALS_A_SECOND = 80
-"""Limit on the connections that a host begins in one second, for each program that runs. A client that pauses tries all servers six
-times in its first second. One that does not begins hundreds of connections."""
+MAX_DIALS_A_SECOND = 160
+"""Limit on the connections that a program begins within a second. A call that pauses tries all servers six times in its first second,
+and may follow a redirect each time. A holder's renewals do the same meanwhile. A client that does not pause begins about 280."""
+
+_dials: ContextVar[deque[float]] = ContextVar("dials")
+"""When the current program has begun its newest connections. The tasks of its client inherit this."""
 
 
 class Host:
@@ -51,10 +56,6 @@ class Host:
         self._clients: list[AsyncClient | TwistedClient] = []
         self._work: list[asyncio.Task[None] | Deferred[None]] = []
         """All tasks and Deferreds, so that the garbage collector ends none."""
-        self._running = 0
-        self._second = 0
-        self._dials_in_second = 0
-        self._programs_in_second = 0
 
     def new_client(self, token: str) -> AsyncClient | TwistedClient:
         """Return a client with connections of its own."""
@@ -97,14 +98,11 @@ class Host:
         """Run a coroutine as a task of asyncio, or else as a Deferred."""
 
         async def watched() -> None:
-            self._running += 1
-            self._programs_in_second += 1
+            _dials.set(deque(maxlen=MAX_DIALS_A_SECOND))
             try:
                 await work
             except Exception as error:
                 self.failed(error)
-            finally:
-                self._running -= 1
 
         begin = self._loop.create_task if on_asyncio else Deferred.fromCoroutine
         self.run("start", lambda: self._work.append(begin(watched())))
@@ -122,14 +120,11 @@ class Host:
             self.world.violated("no unexpected exception in a program", detail)
 
     def _count_dial(self) -> None:
-        second = int(self.world.clock.rightNow)
-        if second != self._second:
-            self._second = second
-            self._dials_in_second = 0
-            self._programs_in_second = self._running
-        self._dials_in_second += 1
-        if self._dials_in_second > MAX_DIALS_A_SECOND * max(1, self._programs_in_second):
-            detail = f"{self.node_id} begins {self._dials_in_second} connections in a second"
+        now_s = self.world.clock.rightNow
+        dials = _dials.get(deque())
+        dials.append(now_s)
+        if len(dials) == MAX_DIALS_A_SECOND and now_s - dials[0] < 1.0:
+            detail = f"a program of {self.node_id} begins {len(dials)} connections in {now_s - dials[0]:.3f} s"
             self.world.violated("no client reconnects without a pause", detail)
 
     # Faults

@@ -51,7 +51,8 @@ def test_every_program_succeeds_without_faults_and_both_clients_take_part():
     requests = [request(kind, 0.3 * number, number % 3 / 3) for number, kind in enumerate(PROGRAMS)]
     result = run_plan(plan_of([], requests, 0.3 * len(PROGRAMS)), keeps_timeline=True)
     assert (result.violation, result.detail) == ("", "")
-    assert not result.faults["call: Unavailable"] and not result.faults["call: OutcomeUnknown"]
+    assert result.faults["call: Unavailable"] == 0
+    assert result.faults["call: OutcomeUnknown"] == 1, "only the blocking query that the end of the run cuts off"
     assert {"TwistedClient", "AsyncClient"} <= {line.split()[-1] for line in result.timeline if " uses " in line}
 
 
@@ -98,7 +99,12 @@ def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "scenario", [calling.hold_leases_while_cut_off, calling.read_from_a_lagging_follower_with_consul]
+    "scenario",
+    [
+        calling.hold_leases_while_cut_off,
+        calling.read_from_a_lagging_follower_with_consul,
+        calling.mirror_while_all_ports_are_closed,
+    ],
 )
 def test_the_promises_hold_in_a_rare_order_of_events(scenario):
     scenario()

@@ -30,3 +30,8 @@ def read_from_a_lagging_follower_with_consul() -> None:
     """Programs ask all nodes for a key that keeps changing, while one node gets no entries."""
     reads = [Request(0.2 + number / 20, "consul_cas", "k0", 0.0, amount=number) for number in range(12)]
     _run([Fault(0.1, "lagging_follower", 0.5, 1.0, 0.1)], reads, 1.1)
+
+
+def mirror_while_all_ports_are_closed() -> None:
+    """Each attempt to reconnect is refused at once."""
+    _run([Fault(0.5, "kill_all", 0.5, 2.0, 0.5)], [Request(0.1, "mirror", "k0", pick) for pick in HOST_PICKS], 2.5)
