@@ -1,4 +1,4 @@
-"""The past in a cluster: what the leader logs, and what a Forget leaves on the disks."""
+"""The history in a cluster: what the leader logs, and what a Forget leaves on the disks."""
 
 from base64 import b64encode
 
@@ -12,7 +12,7 @@ from minicloud.node import snapshots
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
 from minicloud.node.settings import HISTORY_SHARE
 from minicloud.storage.files import names_in
-from minicloud.wire.handshake import FORMAT, LEASES_FORMAT
+from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT, REPEATS_FORMAT
 from tests.sim.stage import ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
 
 SECRET = b"the password of the database!!"
@@ -34,9 +34,9 @@ def values(process, key="k"):
     return [version.value for version in versions_of(process.node.store, key)]
 
 
-def submit(world, command, *signature):
+def submit(world, command, *attribution):
     leader = leader_of(world)
-    response = ask(leader, lambda: leader.node.propose(command, 1.0, *signature))
+    response = ask(leader, lambda: leader.node.propose(command, 1.0, *attribution))
     world.until(lambda: response.is_there, 2.0)
     return response.error or response.result
 
@@ -60,9 +60,9 @@ def leak(world):
     assert all(map(has_secret, world.up))
 
 
-def test_writes_of_one_batch_keep_their_own_signatures():
+def test_writes_of_one_batch_keep_their_own_attributions():
     world = cluster()
-    signatures = [
+    attributions = [
         Attribution("a"),
         Attribution("a"),
         Attribution("a", "why"),
@@ -71,13 +71,13 @@ def test_writes_of_one_batch_keep_their_own_signatures():
         Attribution(),
     ]
     leader = leader_of(world)
-    leader.run("test", lambda: [leader.node.propose(Put("k", b""), 1.0, each) for each in signatures])
+    leader.run("test", lambda: [leader.node.propose(Put("k", b""), 1.0, each) for each in attributions])
     world.run(0.2)
     for process in world.up:
-        assert [Attribution(each.by, each.note) for each in versions_of(process.node.store, "k")] == signatures[::-1]
+        assert [Attribution(each.by, each.note) for each in versions_of(process.node.store, "k")] == attributions[::-1]
 
 
-def test_an_upgraded_cluster_keeps_no_past_until_a_rule_is_set():
+def test_an_upgraded_cluster_keeps_no_history_until_a_rule_is_set():
     world = world_of(all_operations=True, founding_format=LEASES_FORMAT)
     world.machines["n3"].format = LEASES_FORMAT
     world.restart("n3")
@@ -98,6 +98,33 @@ def test_an_upgraded_cluster_keeps_no_past_until_a_rule_is_set():
     check(world)
 
 
+def test_format_7_begins_after_the_last_upgrade_even_if_its_first_stamp_is_lost():
+    world = world_of(all_operations=True, founding_format=HISTORY_FORMAT)
+    world.machines["n3"].format = HISTORY_FORMAT
+    world.restart("n3")
+    leader = elect(world, "n1")
+    propose(world, Put("k", b"1"))
+    settle(world)
+    assert [process.node.store.history.format for process in world.up] == [0, 0, 0]
+
+    world.machines["n3"].format = FORMAT
+    world.restart("n3")
+    world.until(lambda: leader.node.cluster_format == FORMAT, 5.0)
+    settle(world)
+    isolate(world, "n1")
+    leader.run("test", lambda: leader.node.submit(Put("k", b"lost"), 0.1, lambda _: None))
+    world.until(lambda: world.leader not in (None, leader), 5.0)
+    rejoin(world, "n1")
+    settle(world)
+    elect(world, "n1")
+    assert leader.node.store.history.format == 0
+
+    propose(world, Put("k", b"2"))
+    settle(world)
+    assert [process.node.store.history.format for process in world.up] == [REPEATS_FORMAT] * 3
+    check(world)
+
+
 def test_versions_age_in_an_idle_cluster_which_then_stays_idle():
     world = cluster()
     assert leader_of(world).node.store.history.rules == [DEFAULT_RULE]
@@ -114,7 +141,7 @@ def test_versions_age_in_an_idle_cluster_which_then_stays_idle():
     assert leader_of(world).node.store.revision == revision
 
 
-def test_the_smallest_voter_limits_the_past_and_a_rewrite_counts_against_the_quota():
+def test_the_smallest_voter_limits_the_history_and_a_rewrite_counts_against_the_quota():
     world = cluster(store_limits=(("n3", 40_000),))
     world.run(1.0)
     for _ in range(10):
