@@ -124,7 +124,7 @@ def test_an_import_stops_when_the_lock_under_which_it_runs_is_lost(
     done = cloudctl("import", file)
     assert (done.status, done.err) == (
         4,
-        "Keys written before this error: at least 2.\ncloudctl: The lock 'l' is not held.\n",
+        "Keys written before this error: at least 3.\ncloudctl: The lock 'l' is not held.\n",
     )
     assert ["fence=l%3A7" in seen.uri for seen in network.seen] == [True, True]
 
