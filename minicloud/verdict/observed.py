@@ -4,18 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import Annotated, Any, TypeAlias
+from types import UnionType
+from typing import Any, get_args, get_origin, get_type_hints
 
-import msgspec
 from attrs import field, frozen
 
-from minicloud.status import PlacesDocument
-
-Whole: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+MAX_NUMBER = 2**63
 """A larger number is no real measurement, and may not even fit into a float."""
 
 
-class ReportedStatus(msgspec.Struct, frozen=True, kw_only=True):
+@frozen(kw_only=True)
+class ReportedCapacity:
+    """The fields of :class:`minicloud.status.PlacesDocument`."""
+
+    used: int
+    limit: int
+    owner: str | None = None
+    owner_used: int | None = None
+
+
+@frozen(kw_only=True)
+class ReportedStatus:
     """The fields of :class:`minicloud.status.RaftStatusDocument` that a verdict needs. The default of each means unknown."""
 
     node_id: str = ""
@@ -24,37 +33,37 @@ class ReportedStatus(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str | None = None
     """Empty if the node is in no cluster."""
     leader_id: str = ""
-    term: Whole = 0
-    commit_index: Whole | None = None
-    applied_index: Whole | None = None
-    lag_entries: dict[str, Whole] = {}
-    last_contact_ms: Whole | None = None
+    term: int = 0
+    commit_index: int | None = None
+    applied_index: int | None = None
+    lag_entries: dict[str, int] = field(factory=dict)
+    last_contact_ms: int | None = None
     uptime_seconds: float | None = None
 
     problem: str = ""
     problem_code: str = ""
-    other_clusters: dict[str, str] = {}
-    refused_ids: list[str] = []
+    other_clusters: dict[str, str] = field(factory=dict)
+    refused_ids: list[str] = field(factory=list)
     failed_links: dict[str, str] | None = None
     """None if the node's version is too old to report links, secrets, space and certificates."""
-    unlinked_ids: list[str] = []
-    other_token_ids: list[str] = []
+    unlinked_ids: list[str] = field(factory=list)
+    other_token_ids: list[str] = field(factory=list)
 
-    store_bytes: Whole | None = None
-    max_store_bytes: Whole = 0
+    store_bytes: int | None = None
+    max_store_bytes: int = 0
     keeps_history: bool | None = None
-    history_bytes: Whole | None = None
-    max_history_bytes: Whole | None = None
-    history_cut_seconds_ago: Whole | None = None
-    places: dict[str, PlacesDocument] = {}
-    data_dir_bytes: Whole = 0
-    disk_free_bytes: Whole | None = None
-    disk_total_bytes: Whole | None = None
+    history_bytes: int | None = None
+    max_history_bytes: int | None = None
+    history_cut_seconds_ago: int | None = None
+    places: dict[str, ReportedCapacity] = field(factory=dict)
+    data_dir_bytes: int = 0
+    disk_free_bytes: int | None = None
+    disk_total_bytes: int | None = None
 
-    certificate_expires_in_seconds: Whole | None = None
-    certificate_renew_in_seconds: Whole | None = None
-    certificate_flaws: list[str] = []
-    refused_files: list[str] = []
+    certificate_expires_in_seconds: int | None = None
+    certificate_renew_in_seconds: int | None = None
+    certificate_flaws: list[str] = field(factory=list)
+    refused_files: list[str] = field(factory=list)
 
     def failed_peers(self, *causes: str) -> list[str]:
         """Return the members with which a handshake has failed for one of these causes."""
@@ -64,9 +73,7 @@ class ReportedStatus(msgspec.Struct, frozen=True, kw_only=True):
 NO_STATUS = ReportedStatus()
 """Stands for the status of a node that has sent none."""
 
-_TYPES = {each.name: each.type for each in msgspec.structs.fields(ReportedStatus)}
-
-_WRONG_TYPE = (msgspec.ValidationError, ValueError, OverflowError)
+_FIELD_TYPES: dict[type, dict[str, Any]] = {kind: get_type_hints(kind) for kind in (ReportedStatus, ReportedCapacity)}
 
 
 def read_status(document: Mapping[str, Any] | ReportedStatus | None) -> ReportedStatus:
@@ -75,14 +82,42 @@ def read_status(document: Mapping[str, Any] | ReportedStatus | None) -> Reported
         return NO_STATUS
     if isinstance(document, ReportedStatus):
         return document
-    told = {name: value for name, value in document.items() if name in _TYPES and value is not None}
-    with suppress(*_WRONG_TYPE):
-        return msgspec.convert(told, ReportedStatus)
+    return ReportedStatus(**_known_fields(document, ReportedStatus))
+
+
+def _known_fields(document: Mapping[str, Any], kind: type) -> dict[str, Any]:
     known = {}
-    for name, value in told.items():
-        with suppress(*_WRONG_TYPE):
-            known[name] = msgspec.convert(value, _TYPES[name])
-    return ReportedStatus(**known)
+    for name, field_type in _FIELD_TYPES[kind].items():
+        with suppress(TypeError):
+            known[name] = _converted(document.get(name), field_type)
+    return known
+
+
+def _converted(value: object, kind: Any) -> Any:
+    """Return a JSON value as the annotated type. Raises TypeError, also for null.
+
+    msgspec could do this, but importing it would slow down each ``cloudctl status``.
+    """
+    origin = get_origin(kind)
+    arguments = get_args(kind)
+    if origin is UnionType:  # always with None
+        return _converted(value, arguments[0])
+    if origin is list and isinstance(value, list | tuple):
+        return [_converted(item, arguments[0]) for item in value]
+    if origin is dict and isinstance(value, Mapping):
+        return {_converted(name, str): _converted(item, arguments[1]) for name, item in value.items()}
+    if kind in _FIELD_TYPES and isinstance(value, Mapping):
+        return kind(**_known_fields(value, kind))
+    if kind in (str, bool) and type(value) is kind:
+        return value
+    if (
+        kind in (int, float)
+        and isinstance(value, int | float)
+        and type(value) in (int, kind)
+        and abs(value) < MAX_NUMBER
+    ):
+        return value
+    raise TypeError(f"expected {kind}")
 
 
 @frozen

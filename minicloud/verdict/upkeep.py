@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from minicloud.limits import CERTIFICATE_WARNING_S
-from minicloud.status import PlacesDocument
 from minicloud.text import size
 from minicloud.verdict.findings import Verdict, names_by, quote
 from minicloud.verdict.health import ClusterHealth
-from minicloud.verdict.observed import Observed, ReportedStatus, with_problem
+from minicloud.verdict.observed import Observed, ReportedCapacity, ReportedStatus, with_problem
 
 STORE_WARNING_PERCENT = 80
 """From this share of ``max_store_bytes`` on, a store is nearly full. The alert MinicloudStoreNearlyFull uses the same number."""
@@ -89,7 +88,7 @@ def _crowding(cluster: ClusterHealth) -> Iterator[Verdict]:
         yield Verdict("crowded", "warn", "Too many waiters for locks", text, stop)
 
 
-def _crowding_text(capacity: PlacesDocument, what: str) -> str:
+def _crowding_text(capacity: ReportedCapacity, what: str) -> str:
     who_has = f"The token {capacity.owner} has" if capacity.owner else "Clients without an application's token have"
     return f"There are {capacity.used:,} {what}, and there is room for {capacity.limit:,}. {who_has} {capacity.owner_used:,}."
 

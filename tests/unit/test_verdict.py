@@ -3,6 +3,7 @@
 import ast
 from typing import Any
 
+import attrs
 import pytest
 from attrs import evolve
 
@@ -219,7 +220,7 @@ def test_an_election_that_does_not_end_is_a_lost_quorum() -> None:
     ids=lambda value: type(value).__name__,
 )
 def test_a_field_of_any_type_gives_a_verdict(value: object) -> None:
-    fields = set(ReportedStatus.__struct_fields__)
+    fields = set(attrs.fields_dict(ReportedStatus))
     assert fields < set(RaftStatusDocument.__struct_fields__)
     for changes in (dict.fromkeys(fields - {"node_id"}, value), *({name: value} for name in fields)):
         assert judge([node("n1", **changes), node("n2", **changes), node("n3")]).code in GUIDES

@@ -71,7 +71,7 @@ class Overview:
 
     def _polled(self, member: Member, own: RaftStatusDocument) -> PollResult:
         if member.node_id == own.node_id:
-            return PollResult(True, 0, msgspec.structs.asdict(own))
+            return PollResult(True, 0, msgspec.to_builtins(own))
         return self._poller.result(member)
 
     def _observed(
@@ -88,7 +88,7 @@ class Overview:
                 Observed(member.node_id, member.suffrage.value, document, responds, each.healthy, each.lag_entries)
             )
         if all(node.node_id != own.node_id for node in observed):
-            observed.append(Observed(own.node_id, "", msgspec.structs.asdict(own), responds=True))
+            observed.append(Observed(own.node_id, "", msgspec.to_builtins(own), responds=True))
         return observed
 
     def _outage(self, status: MemberStatus, leader_id: str | None) -> dict[str, Any]:
