@@ -35,7 +35,8 @@ _PERCENT_ENCODED = {byte: b"%%%02X" % byte for byte in range(0x80, 0x100)}
 
 
 _header_cache: dict[bytes | tuple[bytes, bytes], tuple[dict[bytes, bytes], bool, int]] = {}
-"""Maps a raw header block to ``(headers, keeps_alive, body length)``. Most clients repeat the same headers."""
+"""Maps a raw header block to ``(headers, keeps_alive, body length)``. Most clients repeat the same headers. These are plain tuples,
+because every request unpacks one."""
 
 
 class Reader:
@@ -75,11 +76,14 @@ class Reader:
     # The head
 
     def read_head(self) -> bool:
-        """Read the request line and the header; return False if they have not fully arrived."""
+        """Read the request line and the header; return False if they have not fully arrived.
+
+        Parsing is a large part of a small request. So the header of a usual request is first looked up in ``_header_cache``.
+        """
         data = self._data
         at = self._at
         end = data.find(_HEAD_END, at) + _HEAD_END_BYTES
-        if end < _HEAD_END_BYTES:
+        if end < _HEAD_END_BYTES:  # ``find`` has returned -1
             self._check_unfinished(data[at:])
             return False
         self._at = end
@@ -97,7 +101,8 @@ class Reader:
         unique = None
         if cached is None and (unique := _UNIQUE_LINE.search(lines)) is not None:
             start, stop = unique.span(1)
-            cached = _header_cache.get(block := (lines[:start], lines[stop:]))
+            block = (lines[:start], lines[stop:])
+            cached = _header_cache.get(block)
         if cached is not None:
             self.method, self.target = common.groups()
             self.headers, self.keeps_alive, self.missing_bytes = cached

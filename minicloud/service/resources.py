@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from types import ModuleType
 
-from attrs import frozen
+from attrs import define, frozen
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
@@ -221,6 +221,16 @@ else:
                 yield max(1, soft - unused)
 
 
+@define
+class _Usage:
+    """One measurement. None is what could not be measured."""
+
+    memory_bytes: int | None = None
+    data_dir_bytes: int | None = None
+    disk_free_bytes: int | None = None
+    disk_total_bytes: int | None = None
+
+
 class ResourceMeter:
     """Measures on demand. ``now`` returns a monotonic time in seconds."""
 
@@ -228,6 +238,7 @@ class ResourceMeter:
         self._data_dir = data_dir
         self._now = now
         self._measured_s: float | None = None
+        self._last = _Usage()
         self._set_aside: list[str] = []
 
     def describe(self, status: RaftStatusDocument) -> None:
@@ -238,19 +249,21 @@ class ResourceMeter:
             with suppress(OSError):
                 self._set_aside = sorted(filter(is_set_aside, os.listdir(self._data_dir)))
         status.set_aside_folders = self._set_aside
-        status.memory_bytes, status.data_dir_bytes, status.disk_free_bytes, status.disk_total_bytes = self._last
+        status.memory_bytes = self._last.memory_bytes
+        status.data_dir_bytes = self._last.data_dir_bytes
+        status.disk_free_bytes = self._last.disk_free_bytes
+        status.disk_total_bytes = self._last.disk_total_bytes
 
-    def _measure(self) -> tuple[int | None, int | None, int | None, int | None]:
-        memory = None
-        data = None
-        free = None
-        total = None
+    def _measure(self) -> _Usage:
+        usage = _Usage()
         with suppress(OSError):
-            memory = _resident_bytes()
+            usage.memory_bytes = _resident_bytes()
         with suppress(OSError):
-            total, _, free = shutil.disk_usage(self._data_dir)
-            data = _folder_bytes(self._data_dir)
-        return memory, data, free, total
+            disk = shutil.disk_usage(self._data_dir)
+            usage.disk_free_bytes = disk.free
+            usage.disk_total_bytes = disk.total
+            usage.data_dir_bytes = _folder_bytes(self._data_dir)
+        return usage
 
 
 def _folder_bytes(folder: str | Path) -> int:
