@@ -89,7 +89,7 @@ takes a few milliseconds."""
 
 # The history
 
-FREE_SEARCH_STEPS = 5
+FREE_SEARCH_STEPS = 10
 """A longer search of the history counts as an export. A step takes a few milliseconds."""
 
 MAX_CLOCK_SKEW_S = 5.0
@@ -113,8 +113,11 @@ MAX_PLANS = 5
 SET_ASIDE_TIMEOUT_S = 1.0
 """How long ``POST /forget`` waits for a member to name the folders that it has set aside. A healthy member responds at once."""
 
+SMALL_APPLY_BYTES = 64 * 1024
+"""The keys of such a body take about a megabyte once they are decoded, however short they are."""
+
 MAX_LARGE_APPLIES = 3
-"""Limit on concurrent applies that take more than FREE_SEARCH_STEPS. The largest needs about 50 MB."""
+"""Limit on concurrent applies that have a longer body, or take more than FREE_SEARCH_STEPS. The largest needs about 50 MB."""
 
 # Imports
 

@@ -9,6 +9,7 @@ from minicloud.kv.history import plans
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
 from minicloud.node.errors import NotLeader
+from minicloud.web.limits import MAX_LARGE_APPLIES
 from minicloud.web.options import parse_options
 from minicloud.web.routes.undo import UndoOptions
 from tests.support.world import RealWorld, new_cluster
@@ -336,3 +337,13 @@ def test_an_apply_refuses_what_is_empty_too_much_or_no_key(world, monkeypatch):
     assert world.ask("POST", "/apply?prefix=app", JSON, b'{"values":{"a":"1"}}').problem == "bad_parameter"
     assert state(world) == {"app/k": b"value"}
     assert counts(apply(world, {}, "allow_empty")) == (0, 1)
+
+
+@pytest.mark.thorough
+def test_only_a_few_large_applies_are_decoded_at_a_time(world, monkeypatch):
+    monkeypatch.setattr("minicloud.web.routes.apply.SMALL_APPLY_BYTES", 20)
+    bodies = [b'{"values":{"large":"enough"}}'] * (MAX_LARGE_APPLIES + 1) + [b'{"values":{"a":"1"}}']
+    connections = [world.connect() for _ in bodies]
+    for connection, body in zip(connections, bodies, strict=True):
+        connection.request("POST", "/apply?prefix=app/&dry_run", JSON, body)
+    assert [connection.response().code for connection in connections] == [200] * MAX_LARGE_APPLIES + [503, 200]
