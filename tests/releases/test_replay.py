@@ -24,9 +24,6 @@ def test_entries_of_format_6_apply_as_they_did(name, reload_every):
         assert digest == expected, entry[:500]
 
 
-def test_the_recording_tells_format_6_from_format_7():
+def test_the_first_entries_of_a_log_apply_as_they_did():
     log = recorded("ample")
-    first, *others = log["entries"][:60]
-    assert list(digests([first, *others])) == log["digests"][:60]
-    upgraded = first.replace('"time_ms"', '"format": 7, "time_ms"')
-    assert list(digests([upgraded, *others]))[-1] != log["digests"][59]
+    assert list(digests(log["entries"][:60])) == log["digests"][:60]

@@ -102,7 +102,7 @@ def commands(random, store):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(6, 60))]
+    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 60))]
 )
 def test_the_history_agrees_with_the_model_and_outlasts_snapshots(seed):
     random, model, store = Random(seed), Model(), Store(changes=[] if seed % 2 else None)
