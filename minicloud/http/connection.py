@@ -31,7 +31,8 @@ A small PUT usually arrives in one piece, so it goes from IDLE to RESPONDING and
 A large PUT without a token goes from IDLE through BODY and DRAINING to CLOSING. Its 401 is known from the head alone: it is an *early
 response*. The body is read and dropped, because closing with unread bytes would reset the connection, and destroy the response.
 
-We can end a connection in four ways, from any phase. The first three lead to one of the last three phases.
+We can end a connection in four ways, from any phase. The first three lead to one of the last three phases. But ``shed`` aborts
+if it cannot send its 503, for example in the middle of a stream.
 
 ============  ====================================  ============================================================
 way           the client gets                       when
@@ -421,7 +422,8 @@ class Connection(Protocol):
             self._pending = result
             result.addBoth(self._finish)
         elif self.request is request_before and self._pending is pending_before:
-            # ``step`` has returned a Pending. It is out of date if ``step`` has called ``Request.resume`` meanwhile.
+            # ``step`` has returned a Pending. If it has called ``Request.resume`` before it returned, the request has gone on
+            # already: it has its response, or a newer Pending. The two conditions rule that out.
             self._pending = result
 
     def _finish(self, outcome: Response | Failure) -> None:

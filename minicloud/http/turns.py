@@ -57,7 +57,8 @@ class TurnBudget:
         if self._spent_s >= TURN_BUDGET_S:
             self.do_next_turn(work)
             return
-        begun_at = self._begun_at = self._now()
+        begun_at = self._now()
+        self._begun_at = begun_at
         try:
             work()
         finally:

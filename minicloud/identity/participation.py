@@ -16,7 +16,8 @@ replace  when the data folder turns out a copy (1)   asks to be listed with a ne
 remind   when this process turns out a twin (1)      lets the leader's status show the twin, for ever
 =======  ==========================================  ========================================================  =======================
 
-(1) See :mod:`minicloud.identity.presence`. It ends ``join``.
+(1) A *copy* is a data folder that was restored or cloned, and may lack what its original has acknowledged. A *twin* is a process that
+runs at the same time as the member whose id it has. :mod:`minicloud.identity.presence` notices both, and either ends ``join``.
 
 The steps of ``start``, and what a request gets meanwhile:
 
@@ -43,7 +44,8 @@ What always holds:
 
 - A node that could acknowledge a write alone serves nothing before it has asked the members.
 - No data is deleted. Only a cluster that has never stored a key is left, and a copied folder is set aside.
-- A suspension is on disk. It ends when the rival is dismissed or the cluster is left, never because the rival falls silent.
+- A suspension for a rival is on disk. It ends when the rival is dismissed or the cluster is left, never because the rival falls silent.
+  A node that waits in ``choose`` is suspended, too, but only in memory, and only until it has decided.
 - The node is stopped while its data folder is changed, and is then loaded anew.
 """
 
@@ -154,6 +156,8 @@ class Participation:
         """How many empty nodes it tells them that it waits for; 0 once it has decided."""
         self._first_content: FirstContent | None = None
         """The backup to load if this node founds a cluster; None unless ``bootstrap_from`` is set."""
+        self._links: PeerLinks
+        """Set by ``start``."""
         self._is_listening = False
         """Whether this node accepts peers."""
         node.use_identity(self)
@@ -261,7 +265,8 @@ class Participation:
             if decision.action is Action.CREATE and is_old and old_rounds < MAX_OLD_ROUNDS:
                 old_rounds += 1
                 continue
-            # With YIELD and EXPECT, this node takes back its announcement, or the other founder would wait for it.
+            # WAIT means that this node still wants to found a cluster, so it announces that. With YIELD and EXPECT, it takes back its
+            # announcement, or the other founder would wait for it.
             self._is_founding = decision.action is Action.WAIT
             if decision.action not in (Action.WAIT, Action.YIELD, Action.EXPECT):
                 break
@@ -416,9 +421,9 @@ class Participation:
                     rivals.end_search()
 
     def claimed(self, node_id: str, cluster_id: str, claim: Claim = Claim()) -> None:  # noqa: B008
-        """React to a node of another cluster that treats this node as a member. It dials again in two seconds."""
+        """React to a node of another cluster that treats this node as a member."""
         if self._is_loading or self._is_stopped:
-            return
+            return  # No claim is lost: that node dials again in two seconds.
         report = MemberReport(
             "" if claim.http_addr is None else self._base(claim.http_addr),
             node_id=node_id,
@@ -459,7 +464,8 @@ class Participation:
         """Give way if these reports demand it, and update the warnings."""
         self.meetings.record(self._own(), reports)
         if self.rivals.known.suspended_for:
-            # To leave, a node needs its members' reports and the rival's together. But a rival that only dials is in none of these.
+            # The decision to leave needs the reports of our members and of the rival together. A rival that is not in join_url is
+            # never asked, so add what it said when it last dialled.
             reports = [*reports, *self.meetings.reports]
         self._carry_out(decide_member(self._own(), reports))
 

@@ -100,4 +100,6 @@ class DiskBudget:
         if not (fits and is_tight):
             return False
         shrinkage_bytes = max(0, storage.snapshot_bytes - snapshot_bytes_of(self._store()))
-        return storage.log_bytes + shrinkage_bytes > max(self.reserve_bytes / 2, spare_bytes)
+        freed_bytes = storage.log_bytes + shrinkage_bytes
+        # A snapshot is worth writing only if it frees half a reserve, and at least doubles what is spare.
+        return freed_bytes > max(self.reserve_bytes / 2, spare_bytes)

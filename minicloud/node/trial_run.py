@@ -15,7 +15,7 @@ from minicloud.node.store_limit import StoreLimit
 from minicloud.node.vital import MAX_LOCK_BYTES, Purpose, purpose_of, unwrapped
 
 MAX_TRIED_KEYS = 5000
-"""Limit on the keys that one drain tries out. That takes about 20 ms. Further commands wait for the next drain."""
+"""Limit on the keys that one TrialRun tries out. That takes about 20 ms. Further commands wait for the next one."""
 
 BULKY_SHARE = 0.75
 """Share of the room for remembered results that any transaction may fill. The rest is kept for smaller results."""

@@ -1,7 +1,8 @@
 """Which commands are *vital*: those that must still work when bulk writes have used up a limit.
 
-Without them, a full store could never be emptied, and locks would be lost although their holders are well. So every limit keeps a
-*reserve* for them. :func:`purpose_of` classifies a command for all these reserves:
+Without them, a full store could never be emptied, and locks would be lost although their holders are well. So the disk, the store and
+the number of remembered outcomes each have a *reserve* for them. :func:`purpose_of` classifies a command for all three. The last column
+is about the limits on pending writes in :mod:`minicloud.node.proposals`.
 
 ========  =========================  ===================  ================  ===================  ========================
 purpose   examples                   disk's reserve       store's reserve   outcomes' reserve    limits on proposals
@@ -15,6 +16,8 @@ BULK      all other writes           no                   no                no  
 
 (1) At most MAX_LOCK_BYTES for one command.
 (2) Only if every key that it writes expires, so that the reserve comes back by itself.
+
+The first three purposes are vital. READS is not, but it may use the disk's reserve, so that a full disk does not end reading.
 
 The grant of a lease HOLDS, in all reserves: Consul's tools cannot take a lock without a session, which is a lease.
 :mod:`minicloud.node.fair_share` keeps one token from taking all leases.

@@ -8,7 +8,8 @@ A *key history* is the newest versions of one key. For example, a rule keeps two
     6         delete      3:"a"  5:"b"  6:deleted     True      "a"
     9         put "c"     5:"b"  6:deleted  9:"c"     False     nothing: it is not kept
 
-Up to revision 6, a read at revision 2 finds that the key was absent, because the history *is whole*. Afterwards, that is unknown.
+As long as no version was dropped, the key history *is whole*: a read at revision 2 finds that the key was absent. Once revision 9 has
+dropped "a", the answer to that read is unknown, too.
 
 These invariants hold:
 
@@ -121,7 +122,7 @@ class KeyHistories:
         elif (group := self.groups.of(key)).versions:
             self.begin(key, group, Version.of(old), version)
         else:
-            _note_loss(group, version, is_whole=False)
+            _record_loss(group, version, is_whole=False)
 
     def begin(self, key: str, group: RetentionGroup, first: Version, second: Version) -> None:
         """Give a key its first history: the value of its record, and the version that replaces it.
@@ -172,7 +173,7 @@ class KeyHistories:
         if self.drops_repeats_first and group.versions:
             versions, dropped_repeats = drop_repeats(versions, dropped_repeats, len(versions) - most)
             if versions[-1].repeats(versions[-2]):
-                most += 1
+                most += 1  # The current version cannot be dropped. As a repeat, it must not push out a different value.
         if len(versions) > most:
             versions = versions[-most:]
             is_whole = False
@@ -208,7 +209,7 @@ class KeyHistories:
         if history is not None:
             self._unlink(key, history)
             self.by_key.remove(key)
-        _note_loss(self.groups.of(key), last, is_whole)
+        _record_loss(self.groups.of(key), last, is_whole)
 
     # Dropping versions by age and by size. Both methods drop at most ``budget`` versions, and return what is left of it.
 
@@ -218,6 +219,7 @@ class KeyHistories:
             due = [item for item in _head_of_queue(group, _AGEING) if item.revision <= through]
             if not due:
                 break
+            # Old versions go however small the group is.
             budget = self._drop_from_each(group, due, budget, size_bytes=0, repeats_first=False)
         return budget
 
@@ -286,13 +288,17 @@ def size_of(key: str, versions: tuple[Version, ...]) -> int:
 
 
 def _record_tells_all(kept: Kept) -> bool:
-    """Return whether the key's record tells the same. Unless that is a creation, it says that earlier times are unknown."""
+    """Return whether a key needs no key history for these versions, because its record tells the same (invariant 3).
+
+    A record has one value and no note. If it created the key, readers take the key as absent before it. Otherwise, they take the time
+    before it as unknown. ``kept.is_whole`` must agree with that.
+    """
     last = kept.versions[-1]
     return len(kept.versions) == 1 and last.value is not None and not last.note and kept.is_whole == last.is_creation
 
 
-def _note_loss(group: RetentionGroup, last: Version, is_whole: bool) -> None:
-    """Keep invariant 4 for a key that is left without a history."""
+def _record_loss(group: RetentionGroup, last: Version, is_whole: bool) -> None:
+    """Move a group's ``since`` up, if a key that is left without a history would look as if it had not existed (invariant 4)."""
     is_absent = last.value is None
     hides_earlier_life = last.is_creation and not is_whole
     if (is_absent or hides_earlier_life) and last.revision > group.since.revision:

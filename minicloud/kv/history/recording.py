@@ -209,7 +209,7 @@ class StoreHistory:
         return old.free_in_steps()
 
     def recover(self, revision: int, time_ms: int) -> None:
-        """Like :meth:`begin_anew`, for ``cloudctl recover``. It replaces all files, so there is nothing to clear."""
+        """Like :meth:`begin_anew`, for ``cloudctl recover``. That replaces all files, so none is left with a forgotten value."""
         self._stamp_time_ms = time_ms
         self._stamp_by = None
         self._stamp_note = ""
@@ -268,12 +268,15 @@ class StoreHistory:
             key: the key.
             old: its record before the entry.
             new: its record now.
-            key_count: ``Version.keys`` if the entry may change several keys, and then the caller makes room. Otherwise 0.
+            key_count: 0 if the entry changes only this key. Otherwise, it is ``Version.keys``, and the caller shrinks the history
+                after the last key.
         """
         histories = self.key_histories
         block = histories.by_key.block_of(key)
         history = block.get(key)
         note = self._note
+        # These writes must put the key where it belongs in its queue. See ``KeyHistories.append`` for the first three conditions.
+        # The fourth, a single write with a note, has always moved its key, and all members must keep the same order.
         if history is None or (count := len(history.versions)) < 2 or self.purges or (note and not key_count):
             self._record(revision, key, old, new)
             if histories.bytes_used > self.limit_bytes and not key_count:
@@ -515,7 +518,8 @@ class StoreHistory:
             format=self.format or UNSET,
             removed_rules=tuple(groups.removed_rules.items()) or UNSET,
         )
-        return FrozenHistory(head, self.key_count, self.key_histories.by_key.freeze()[::-1])
+        last_block_first = self.key_histories.by_key.freeze()[::-1]
+        return FrozenHistory(head, self.key_count, last_block_first)
 
     def load(self, head: HistoryHead) -> None:
         """Take the head of a snapshot."""

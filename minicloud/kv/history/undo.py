@@ -63,7 +63,7 @@ def undo_key(store: Store, key: str, at: int | None) -> EditPlan | None:
         plan.left_out.append(LeftOut(key, "unknown"))
         return plan
     if at is None:
-        return None
+        return None  # The key has no versions, and the store knows that it has lost none.
     _go_back(plan, known, then)
     return plan
 
@@ -195,8 +195,8 @@ class _SelectiveUndo:
     def finish(self) -> EditPlan:
         """Return the plan.
 
-        An undo of several steps may stop half way, and is then repeated. Its own earlier steps must not be in its way. So there, a key
-        that has its old value again counts as done.
+        An undo of several steps may stop half way, and is then repeated. Its own earlier steps must not be in its way. So in such an
+        undo, a key that has its old value again counts as done. In an undo of one step, it counts as changed by somebody else.
         """
         if self._back_already and plans.fits_one_step(self._key_count, self._size_bytes):
             self.plan.left_out += self._back_already
@@ -329,6 +329,5 @@ def _may_be_in(store: Store, known: KnownKey, unknown_revisions: list[int]) -> b
         return False
     first = unknown_revisions[0]
     is_before_all_versions = first < known.versions[0].revision
-    return (is_before_all_versions and first <= known.known_since(store).revision) or _may_have_lost(
-        known, unknown_revisions
-    )
+    may_have_lived_before = is_before_all_versions and first <= known.known_since(store).revision
+    return may_have_lived_before or _may_have_lost(known, unknown_revisions)

@@ -185,7 +185,11 @@ class Rewriter(ABC, Generic[_Options]):
         return any(self._steps.earlier_outcome(self.site.node.store, number) is not None for number in numbers)
 
     async def _compared_plan(self) -> EditPlan:
-        """Return the plan. Raises Problem (409) if it is not the one that was shown. Of a plan with several steps, any rest will do."""
+        """Return the plan. Raises Problem (409) if it is not the one that the dry run has shown.
+
+        A retry of a plan with several steps has only the edits that are left. So the edits of such a plan are not compared. It is
+        enough that none of their keys has changed since the dry run, and that the same keys are skipped.
+        """
         plan = await self.make_plan()
         shown = self.options.if_plan
         if shown is None:
@@ -265,7 +269,10 @@ class Rewriter(ABC, Generic[_Options]):
     # Responses
 
     def _finished_document(self, final: RewriteDone) -> ChangesDocument:
-        """The counts come from the memo, because the store forgets the first steps before the final one."""
+        """Return the response to a finished request.
+
+        Its counts come from the memo of the final step, because the store may have forgotten the outcomes of the earlier steps.
+        """
         progress = self.progress
         if final.memo is not None:
             progress.at = final.memo.at

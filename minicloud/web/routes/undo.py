@@ -149,12 +149,11 @@ class _Undo(Rewriter[UndoOptions]):
             document.incomplete = plan.incomplete
 
     async def describe_again(self, document: ChangesDocument) -> None:
-        """The keys that stay may be too many to remember, so they are looked up again."""
+        """See Rewriter. The keys that stay may be too many for the store to remember, so they are searched for again."""
         if self.is_partial:
             plan = await self._find()
-            self.describe(
-                await self._run(_left_alone_since(self.site.node.store, plan, self.progress.revisions)), document
-            )
+            left_alone = await self._run(_left_alone_since(self.site.node.store, plan, self.progress.revisions))
+            self.describe(left_alone, document)
         elif self.options.prefix is not None and not self.options.by:
             with suppress(Problem):
                 self.describe(await self._find(), document)
@@ -229,7 +228,9 @@ class _Undo(Rewriter[UndoOptions]):
             return await resolve(self.site, self.request, at, self.options.name, is_prefix=not self.options.key)
         except Problem as problem:
             if self.is_partial and problem.code == Code.NOT_KEPT:
-                return 0  # The time is before all that is kept. So is this revision, and the plan names the keys.
+                # The time is earlier than all that is kept, so no revision is known for it. Revision 0 is at least as early.
+                # A plan for it leaves out each key whose state at that time is unknown.
+                return 0
             raise
 
     async def _since(self, given: PointInTime) -> int:
@@ -266,9 +267,8 @@ class _Undo(Rewriter[UndoOptions]):
             reach = await reach_of(self.site, self.request, key, is_prefix=False)
         else:
             reach = await reach_of(self.site, self.request, self.options.name, is_prefix=not self.options.key)
-        if (
-            reach.earliest is not None and reach.earliest.revision <= plan.at
-        ):  # The values are kept, but not who wrote them.
+        if reach.earliest is not None and reach.earliest.revision <= plan.at:
+            # The values of that moment are kept, but not who wrote them. So naming an earliest moment would mislead.
             return Reach(reach.keeps_history, None)
         return reach
 
