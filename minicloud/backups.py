@@ -78,7 +78,8 @@ class BadBackup(Exception):
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(f"line {line}: {reason}")
-        self.line, self.reason = line, reason
+        self.line = line
+        self.reason = reason
 
 
 class BackupReader:
@@ -141,7 +142,8 @@ class BackupReader:
         if self.start is None:
             _read_start(self._last[0] if self._last else b"")
             raise BadBackup(1, "the backup is truncated after its first line")
-        number, end = self.line_number(self.keys + FIRST_KEY_LINE), read_object(self._last[0])
+        number = self.line_number(self.keys + FIRST_KEY_LINE)
+        end = read_object(self._last[0])
         if set(end) != set(end_document(0, "")):
             raise BadBackup(number, "the backup is truncated: the checksum line is missing")
         if end != end_document(self.keys, self._checksum.hexdigest()):

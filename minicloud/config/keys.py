@@ -135,7 +135,8 @@ class Section:
                 raise ConfigError(f"{sourced.origin}: expected a known key{hint}")
 
     def _convert(self, declared: Attribute[Any]) -> Any:
-        value, kind = self.values[declared.name].value if self.has(declared.name) else "", declared.metadata["kind"]
+        value = self.values[declared.name].value if self.has(declared.name) else ""
+        kind = declared.metadata["kind"]
         if isinstance(kind, type):
             return self._nested(declared.name, value).read(kind)
         if kind.form is Form.YAML:
@@ -148,7 +149,8 @@ class Section:
         try:
             if kind.is_valid(value):
                 return kind.convert(value)
-            expected, wrong = kind.expected, value
+            expected = kind.expected
+            wrong = value
         except ValueError as error:
             expected, wrong = error.args if len(error.args) == 2 else (str(error), value)
         found = f", got {describe(wrong)}" if declared.repr else ""

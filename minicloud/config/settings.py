@@ -198,7 +198,8 @@ def _check_addresses(section: Section, settings: Settings) -> None:
         raise section.error(
             "raft_addr", f"host:port, because the default (the HTTP port + {RAFT_PORT_OFFSET}) is above {MAX_PORT}"
         )
-    http, raft = settings.listen_addr, settings.raft_listen_addr
+    http = settings.listen_addr
+    raft = settings.raft_listen_addr
     if (raft.host == http.host or http.is_wildcard or raft.is_wildcard) and raft.port == http.port:
         name = "raft_listen_addr" if section.has("raft_listen_addr") else "raft_addr"
         raise section.error(name, f"another port than listen_addr ({http})")

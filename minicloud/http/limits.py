@@ -111,7 +111,7 @@ STOP_LINGER_S = 0.3
 """How long a stopping server still accepts requests on idle connections, in seconds. If it closed them at once, a client that has
 just sent a request would get a TCP reset, and could not tell whether the request was executed."""
 
-SWEEP_INTERVAL_S = 1.0
+CHECK_INTERVAL_S = 1.0
 """How often deadlines are checked, in seconds. One timer for all connections is cheaper than a timer per request."""
 
 # How many connections there may be

@@ -66,7 +66,7 @@ class Application(Protocol):
         """
 
     def respond(self, request: Any) -> Result:
-        """Execute the request. If the client disconnects, the server cancels a GET, a HEAD, or a request with a streamed body."""
+        """Execute the request. If the client disconnects, the server cancels a read, an upload, or a request with ``needs_client``."""
 
     def identity_lines(self) -> bytes:
         """Return the header lines that identify the node."""
@@ -194,12 +194,12 @@ class Server(protocol.Factory):
     def _check_all(self) -> None:
         """Check the deadlines of all connections, update the Date header, and report the finished requests.
 
-        This repeats every SWEEP_INTERVAL_S while there are connections.
+        This repeats every CHECK_INTERVAL_S while there are connections.
         """
         date = formatdate(self._wall_clock(), usegmt=True).encode("ascii")
         self.common_lines = b"Date: %b\r\nServer: minicloud\r\nX-Content-Type-Options: nosniff\r\n" % date
         # Schedule the next check first, so that it runs even if the code below raises.
-        self._check_call = self._reactor.callLater(limits.SWEEP_INTERVAL_S, self._check_again)
+        self._check_call = self._reactor.callLater(limits.CHECK_INTERVAL_S, self._check_again)
         self.report_requests()
         now = self.now()
         overdue = [connection for connection in self.connections if connection.is_overdue(now)]

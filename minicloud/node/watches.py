@@ -87,7 +87,7 @@ class Watch:
         """Whether some of the changes that are left may have a forgotten value. :meth:`take` fails at such a change."""
         return self.position < Position(self._watches.forgotten_through)
 
-    def skip_past_forgets(self) -> Generator[None, None, None]:
+    def skip_forgotten_changes(self) -> Generator[None, None, None]:
         """Drop all changes that may have a forgotten value, in short steps. Raises like :meth:`take`, for example if one has."""
         parts = 0
         while self.has_more and self.precedes_forget:

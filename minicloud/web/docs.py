@@ -159,7 +159,8 @@ def _text(tokens: list[Token]) -> str:
 
 
 def _replace(token: Token, html: str) -> None:
-    token.type, token.content = "html_inline", html
+    token.type = "html_inline"
+    token.content = html
 
 
 @cache

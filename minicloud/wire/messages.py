@@ -65,13 +65,15 @@ def _read_append(line: lines.AppendEntriesLine) -> raft.AppendEntries:
     if encoded == b"[]":
         return raft.AppendEntries(line.term, line.prev_log_index, line.prev_log_term, (), line.commit_index, line.round)
     entries = decode_entries(encoded)
-    last_index, last_term = line.prev_log_index, line.prev_log_term
+    last_index = line.prev_log_index
+    last_term = line.prev_log_term
     for entry in entries:
         if entry.index != last_index + 1:
             raise WireError(f"append_entries: entry {entry.index} comes after {last_index}")
         if entry.term < last_term:
             raise WireError(f"append_entries: entry {entry.index} goes back from term {last_term} to {entry.term}")
-        last_index, last_term = entry.index, entry.term
+        last_index = entry.index
+        last_term = entry.term
     if last_term > line.term:
         raise WireError(f"append_entries: a leader of term {line.term} with an entry of term {last_term}")
     return raft.AppendEntries(

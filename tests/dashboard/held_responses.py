@@ -14,7 +14,7 @@ from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.keys_page import KeysPage
 
 LISTING = "path.startsWith('/kv?') && path.includes('keys_only')"
-"""A condition for ``Requests.hold``. Reads of a key's past have ``keys_only``, too."""
+"""A condition for ``Requests.hold``. Reads of a key's history have ``keys_only``, too."""
 
 INTERCEPT = """(() => {
     const real = window.fetch;

@@ -129,7 +129,7 @@ async def test_everything_is_read_again_if_the_history_does_not_reach_back(brows
     await hide(keys.page, True)
     nodes.put("a", b"new")
     nodes.put("b")
-    nodes.cluster.watches.replaced(nodes.cluster.store)  # This begins a new history.
+    nodes.cluster.watches.replaced(nodes.cluster.store)  # This empties the watch buffer.
     await hide(keys.page, False)
     await keys.page.until(f"{COUNT} === '2 keys' && document.getElementById('value-text').textContent === 'new'")
     await keys.page.until(FOLLOWING)

@@ -118,10 +118,10 @@ class StandInNode:
         except NodeError as error:
             return fail(error)
 
-    def propose(self, command, timeout_s, signature=None):
+    def propose(self, command, timeout_s, attribution=None):
         return self._scripted(("propose", command, timeout_s), lambda: self.cluster.apply(command))
 
-    def submit(self, command, timeout_s, on_outcome, signature=None):
+    def submit(self, command, timeout_s, on_outcome, attribution=None):
         self.propose(command, timeout_s).addErrback(lambda failure: failure.value).addCallback(on_outcome)
 
     def begin_read(self, timeout_s, on_readable):

@@ -63,7 +63,7 @@ def test_a_learner_that_is_down_costs_no_tolerance_but_is_not_healthy() -> None:
 
 
 @pytest.mark.parametrize("kind", ["leases", "lock_waiters"])
-def test_the_verdict_names_the_token_that_holds_most_places(kind: str) -> None:
+def test_the_verdict_names_the_token_that_holds_most_of_a_capacity(kind: str) -> None:
     roomy = {"used": 79, "limit": 100, "owner": None, "owner_used": None}
     assert codes(node("n1", places={kind: roomy})) == ["healthy"]
     verdict = judge([node("n1", places={kind: {"used": 80, "limit": 100, "owner": "leaky", "owner_used": 75}})])

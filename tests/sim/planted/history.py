@@ -40,7 +40,7 @@ def snapshot_forgets_notes(patcher: Patcher) -> None:
 
 
 @bug("All writes of a batch get the author and the note of the first.")
-def batch_has_one_signature(patcher: Patcher) -> None:
+def batch_has_one_attribution(patcher: Patcher) -> None:
     original = Stamps.stamp
     patcher.set(Stamps, "stamp", lambda stamps, commands, attributions: original(stamps, commands, attributions[:1]))
 

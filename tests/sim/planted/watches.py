@@ -110,7 +110,7 @@ def snapshot_skips_changes(patcher: Patcher) -> None:
 
 
 @bug("A slow watcher does not notice that the watch buffer has dropped changes.")
-def lost_history_not_reported(patcher: Patcher) -> None:
+def lost_changes_not_reported(patcher: Patcher) -> None:
     patcher.set(WatchBuffer, "covers", lambda buffer, position: True)
 
 

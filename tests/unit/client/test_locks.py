@@ -263,7 +263,7 @@ def test_a_waiter_that_gives_up_leaves_the_queue(world: LockWorld, timeout_s: fl
     assert (waiters(world), world.value("lock")) == (0, b"me")
 
 
-def refuse(command: object, timeout_s: float, on_outcome: Any, signature: object = None) -> None:
+def refuse(command: object, timeout_s: float, on_outcome: Any, attribution: object = None) -> None:
     on_outcome(UpgradeNeeded())
 
 

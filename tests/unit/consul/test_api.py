@@ -60,7 +60,7 @@ def test_the_checks_of_all_routes_apply_and_speak_plain_text(make_client, monkey
         code, said = error(response)
         assert (code, "is too large" in said) == (413, True)
     monkeypatch.setattr(
-        consul.world.node(), "submit", lambda command, timeout_s, done, signature: done(StoreFull(9, 8, "node1"))
+        consul.world.node(), "submit", lambda command, timeout_s, done, attribution: done(StoreFull(9, 8, "node1"))
     )
     assert error(consul.ask("PUT", "kv/a"))[0] == 507
 
@@ -68,7 +68,7 @@ def test_the_checks_of_all_routes_apply_and_speak_plain_text(make_client, monkey
 def test_a_write_with_an_unknown_outcome_is_not_repeated(consul, monkeypatch):
     submitted = []
 
-    def submit(command, timeout_s, done, signature):
+    def submit(command, timeout_s, done, attribution):
         submitted.append(command)
         done(ProposalUnresolved())
 
@@ -81,7 +81,7 @@ def test_a_write_outlasts_a_leader_that_steps_down_or_stops(consul, monkeypatch)
     leader = consul.world.node()
     for target, name, value in (
         (consul.world.servers[leader.node_id], "is_stopping", True),
-        (leader, "submit", lambda command, timeout_s, done, signature: done(NotLeader(None))),
+        (leader, "submit", lambda command, timeout_s, done, attribution: done(NotLeader(None))),
     ):
         monkeypatch.setattr(target, name, value)
         waiting = consul.send("PUT", f"kv/{name}")

@@ -42,7 +42,7 @@ def test_the_index_is_the_same_after_a_quiet_wait(consul, path):
     assert (response.code, response.body, index_of(response)) == (first.code, first.body, index_of(first))
 
 
-def test_a_short_history_counts_as_a_change_unless_the_node_has_watched(consul, monkeypatch):
+def test_a_short_watch_buffer_counts_as_a_change_unless_the_node_has_watched(consul, monkeypatch):
     index = consul.world.put("p/a")
     waiting = consul.blocked(f"kv/p/?recurse&index={index}&wait=100ms")
     newest = consul.world.put("other")

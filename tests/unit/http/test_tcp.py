@@ -128,7 +128,7 @@ async def test_a_client_that_ends_its_side_of_tls_gets_its_response(port):
 @pytest.mark.parametrize("target", ["/waits", "/silent"])
 @pytest_twisted.ensureDeferred
 async def test_a_client_that_is_gone_is_not_mistaken_for_one_that_half_closes(port, target, monkeypatch):
-    monkeypatch.setattr(limits, "SWEEP_INTERVAL_S", 0.05)
+    monkeypatch.setattr(limits, "CHECK_INTERVAL_S", 0.05)
     monkeypatch.setattr(limits, "PROBE_AFTER_S", 0.0)
     port.echo.routes[b"/waits"] = lambda request: Deferred()
     port.echo.routes[b"/silent"] = lambda request: StreamedResponse(200, begin=lambda stream: None, filler=b" ")

@@ -1,4 +1,4 @@
-"""The history of changes, against a plain list of all changes."""
+"""The watch buffer, against a plain list of all changes."""
 
 import pytest
 from hypothesis import given
@@ -16,11 +16,11 @@ def change(revision, number=0, key="k", value=b"1"):
     return Change(revision, number, key, "delete" if value is None else "put", record, None)
 
 
-def read(history, position, keys=ALL):
+def read(buffer, position, keys=ALL):
     """Return everything after a position, as a watcher reads it: part by part."""
     found = []
     while position is not None:
-        part, position = history.after(position, keys)
+        part, position = buffer.after(position, keys)
         found += part
     return found
 
@@ -48,7 +48,9 @@ watched = st.builds(WatchedKeys, st.sampled_from(["", "a", "a/", "b", "c"]), st.
 def test_a_watcher_gets_every_change_of_its_keys_once_and_in_order_or_learns_that_some_are_gone(
     turns, wanted, max_changes, max_bytes, first
 ):
-    history, everything, revision = WatchBuffer(first, max_changes, max_bytes), [], first
+    buffer = WatchBuffer(first, max_changes, max_bytes)
+    everything = []
+    revision = first
     for turn in turns:
         changes = []
         for entry in turn:
@@ -56,57 +58,58 @@ def test_a_watcher_gets_every_change_of_its_keys_once_and_in_order_or_learns_tha
             numbers = [0] if len(entry) == 1 else range(1, len(entry) + 1)
             changes += [change(revision, n, *each) for n, each in zip(numbers, entry, strict=True)]
         if changes:
-            history.add(changes)
+            buffer.add(changes)
         everything += changes
-    assert len(history) <= max_changes
+    assert len(buffer) <= max_changes
     assert (
-        sum(len(each.key) + len(each.record.value if each.record else b"") for each in read(history, history.start))
+        sum(len(each.key) + len(each.record.value if each.record else b"") for each in read(buffer, buffer.start))
         <= max_bytes
     )
-    places = [Position(first), *(Position(each.revision, each.number) for each in everything), Position(revision)]
-    for place in places:
-        after = [each for each in everything if (each.revision, each.number) > place]
-        assert history.covers(place) == (len(after) <= len(history))
-        if history.covers(place):
+    positions = [Position(first), *(Position(each.revision, each.number) for each in everything), Position(revision)]
+    for position in positions:
+        after = [each for each in everything if (each.revision, each.number) > position]
+        assert buffer.covers(position) == (len(after) <= len(buffer))
+        if buffer.covers(position):
             expected = [
                 each
                 for each in after
                 if each.key == wanted.name or (wanted.is_prefix and each.key.startswith(wanted.name))
             ]
-            assert read(history, place, wanted) == expected
+            assert read(buffer, position, wanted) == expected
 
 
-def test_a_new_history_covers_only_what_follows():
-    history = WatchBuffer(7)
-    assert not history.covers(Position(6))
-    assert not history.covers(Position(7, 2))
-    assert history.covers(Position(7))
-    assert read(history, Position(7)) == []
+def test_a_new_buffer_covers_only_what_follows():
+    buffer = WatchBuffer(7)
+    assert not buffer.covers(Position(6))
+    assert not buffer.covers(Position(7, 2))
+    assert buffer.covers(Position(7))
+    assert read(buffer, Position(7)) == []
 
 
 def test_a_position_without_a_number_is_after_all_changes_of_its_revision():
-    history = WatchBuffer(0)
-    history.add([change(3, 1, "a"), change(3, 2, "b"), change(4)])
-    assert [each.revision for each in read(history, Position(3))] == [4]
-    assert [each.key for each in read(history, Position(3, 1))] == ["b", "k"]
+    buffer = WatchBuffer(0)
+    buffer.add([change(3, 1, "a"), change(3, 2, "b"), change(4)])
+    assert [each.revision for each in read(buffer, Position(3))] == [4]
+    assert [each.key for each in read(buffer, Position(3, 1))] == ["b", "k"]
     assert [Position(3).ends_revision, Position(4, 0).ends_revision] == [True, True]
     assert not Position(3, 1).ends_revision
 
 
 def test_one_part_has_a_few_changes_of_limited_size_or_a_single_large_one():
-    history = WatchBuffer(0)
+    buffer = WatchBuffer(0)
     large = bytes(buffer_module.MAX_PART_BYTES)
-    history.add([change(n, value=b"") for n in range(1, 2500)] + [change(2500, value=large), change(2501, value=large)])
+    buffer.add([change(n, value=b"") for n in range(1, 2500)] + [change(2500, value=large), change(2501, value=large)])
     sizes, position = [], Position(0)
     while position is not None:
-        part, position = history.after(position, ALL)
+        part, position = buffer.after(position, ALL)
         sizes.append(len(part))
     assert sum(sizes) == 2501
     assert max(sizes) <= buffer_module.MAX_PART_CHANGES
     assert sizes[-2:] == [1, 1]
 
 
-def test_the_history_shares_values_with_the_store():
-    history, written = WatchBuffer(0), change(1)
-    history.add([written])
-    assert read(history, Position(0))[0].record is written.record
+def test_the_buffer_shares_values_with_the_store():
+    buffer = WatchBuffer(0)
+    written = change(1)
+    buffer.add([written])
+    assert read(buffer, Position(0))[0].record is written.record

@@ -175,7 +175,7 @@ def test_a_watcher_of_a_prefix_comes_and_goes_without_counting_the_others():
     assert len(measured) == 2 * 1000, "each prefix when it comes and when it goes"
 
 
-def test_a_slow_watcher_has_no_queue_and_reads_the_history():
+def test_a_slow_watcher_has_no_queue_and_reads_the_watch_buffer():
     stage = Watched()
     reader = Reader(stage.watch, K)
     reader.is_busy = True
@@ -201,7 +201,7 @@ def test_a_watcher_that_is_too_slow_gets_an_error(monkeypatch):
     assert idle.seen == [(7, 0, "idle")]
 
 
-def test_a_restore_ends_all_watches_and_begins_a_new_history():
+def test_a_restore_ends_all_watches_and_begins_a_new_watch_buffer():
     stage = Watched()
     stage.drain(Put("k", b"1"), Stage("r", 0, (("a", b"", 0), ("k", b"2", 0))))
     reader, other = Reader(stage.watch), Reader(stage.watch, WatchedKeys("other", is_prefix=False))
@@ -320,7 +320,7 @@ def test_after_a_failover_a_watcher_resumes_on_another_node():
     assert [key for _, _, key in reader.seen + resumed.seen] == ["a", "b", "c"]
 
 
-def test_own_snapshots_do_not_shorten_the_history():
+def test_own_snapshots_do_not_shorten_the_watch_buffer():
     world = world_of(1, snapshot_entries=2, snapshot_trailing_entries=0)
     elect(world)
     start = Position(leader_of(world).node.store.applied_index)
@@ -331,7 +331,7 @@ def test_own_snapshots_do_not_shorten_the_history():
     assert len(watch_on(world, "n1", after=start).seen) == 10
 
 
-def test_after_a_restart_the_history_begins_at_the_newest_snapshot():
+def test_after_a_restart_the_watch_buffer_begins_at_the_newest_snapshot():
     world = world_of(1, snapshot_entries=5, snapshot_trailing_entries=0)
     node = elect(world).node
     for _ in range(5):

@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.defer import Deferred
 
-from minicloud.http.limits import DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, SWEEP_INTERVAL_S, TIMEOUTS_S, Phase
+from minicloud.http.limits import CHECK_INTERVAL_S, DRAIN_LIMIT_BYTES, MAX_BODY_BYTES, TIMEOUTS_S, Phase
 from minicloud.kv.outcomes import PutDone
 from tests.support.memory_http import encode_request
 
@@ -21,10 +21,10 @@ def chunk(data):
 
 
 def pass_time(scripted, seconds):
-    """Let time pass in steps, so that each sweep runs in time."""
-    for _ in range(int(seconds / SWEEP_INTERVAL_S)):
-        scripted.clock.advance(SWEEP_INTERVAL_S)
-    scripted.clock.advance(seconds % SWEEP_INTERVAL_S)
+    """Let time pass in steps, so that each check of the deadlines runs in time."""
+    for _ in range(int(seconds / CHECK_INTERVAL_S)):
+        scripted.clock.advance(CHECK_INTERVAL_S)
+    scripted.clock.advance(seconds % CHECK_INTERVAL_S)
 
 
 # Bodies
@@ -172,10 +172,10 @@ def rejected(scripted):
 
 def test_a_rejected_body_has_a_deadline(scripted):
     connection = rejected(scripted)
-    pass_time(scripted, TIMEOUTS_S[Phase.DRAINING] - SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.DRAINING] - CHECK_INTERVAL_S)
     connection.send(b"x" * 1000)
     assert not connection.closing
-    pass_time(scripted, 2 * SWEEP_INTERVAL_S)
+    pass_time(scripted, 2 * CHECK_INTERVAL_S)
     assert connection.closing
 
 
@@ -198,7 +198,7 @@ def test_a_slow_header_times_out(scripted):
         scripted.clock.advance(1)
         connection.send(b"X-%d: 1\r\n" % second)
     assert not connection.closing
-    pass_time(scripted, 1 + SWEEP_INTERVAL_S)
+    pass_time(scripted, 1 + CHECK_INTERVAL_S)
     assert connection.closing
     response = connection.responses[0]
     assert (response.code, response.problem, response["Connection"]) == (408, "request_timeout", "close")
@@ -211,7 +211,7 @@ def test_a_slow_body_times_out(scripted):
         scripted.clock.advance(1)
         connection.send(b"x")
     assert not connection.closing
-    pass_time(scripted, 1 + SWEEP_INTERVAL_S)
+    pass_time(scripted, 1 + CHECK_INTERVAL_S)
     assert connection.closing
     assert connection.responses[0].problem == "request_timeout"
     connection.disconnect()
@@ -221,9 +221,9 @@ def test_a_slow_body_times_out(scripted):
 def test_an_idle_connection_is_closed_without_a_response(scripted):
     silent, used = scripted.connect(), scripted.connect()
     used.request("GET", "/health")
-    pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - CHECK_INTERVAL_S)
     assert not silent.closing
-    pass_time(scripted, 2 * SWEEP_INTERVAL_S)
+    pass_time(scripted, 2 * CHECK_INTERVAL_S)
     assert silent.closing
     assert used.closing
     assert silent.transport.value() == b""
@@ -233,7 +233,7 @@ def test_an_idle_connection_is_closed_without_a_response(scripted):
 def test_each_request_extends_the_idle_time(scripted):
     connection = scripted.connect()
     for _ in range(3):
-        pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - 2 * SWEEP_INTERVAL_S)
+        pass_time(scripted, TIMEOUTS_S[Phase.IDLE] - 2 * CHECK_INTERVAL_S)
         connection.request("GET", "/health")
         assert connection.response().code == 200
 
@@ -251,10 +251,10 @@ def test_a_pending_request_only_has_its_own_timeout(scripted):
 
 def test_a_connection_that_does_not_close_is_aborted(scripted):
     connection = scripted.connect()
-    pass_time(scripted, TIMEOUTS_S[Phase.IDLE] + SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.IDLE] + CHECK_INTERVAL_S)
     assert connection.closing
     assert not connection.transport.aborted
-    pass_time(scripted, TIMEOUTS_S[Phase.CLOSING] + SWEEP_INTERVAL_S)
+    pass_time(scripted, TIMEOUTS_S[Phase.CLOSING] + CHECK_INTERVAL_S)
     assert connection.transport.aborted
 
 
@@ -267,16 +267,16 @@ def test_the_deadlines_still_work_after_a_fault(scripted, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr("minicloud.http.connection.Connection.expire", broken)
         with pytest.raises(RuntimeError):  # a reactor logs it and continues
-            pass_time(scripted, TIMEOUTS_S[Phase.IDLE] + SWEEP_INTERVAL_S)
+            pass_time(scripted, TIMEOUTS_S[Phase.IDLE] + CHECK_INTERVAL_S)
     assert not connection.closing
-    pass_time(scripted, SWEEP_INTERVAL_S)
+    pass_time(scripted, CHECK_INTERVAL_S)
     assert connection.closing
 
 
 def test_without_connections_there_is_no_timer(scripted):
     connection = scripted.connect()
     connection.disconnect()
-    pass_time(scripted, 2 * SWEEP_INTERVAL_S)
+    pass_time(scripted, 2 * CHECK_INTERVAL_S)
     assert scripted.clock.getDelayedCalls() == []
 
 

@@ -1,4 +1,4 @@
-"""The past over HTTP: versions, reads with ``at``, rules and forgetting."""
+"""The history over HTTP: versions, reads with ``at``, rules and forgetting."""
 
 import json
 from urllib.parse import quote
@@ -18,7 +18,7 @@ NDJSON = {"Accept": "application/x-ndjson"}
 
 @pytest.fixture
 def world():
-    """A cluster of its own, because a reused one would have a past."""
+    """A cluster of its own, because a reused one would have a history."""
     return RealWorld(new_cluster())
 
 
@@ -102,7 +102,7 @@ def test_a_listing_a_count_and_an_export_show_one_moment(world, monkeypatch):
     assert export["Minicloud-Revision"] == str(at)
 
 
-def test_a_search_in_the_past_does_not_end_early_if_its_last_keys_match(world, monkeypatch):
+def test_a_search_in_the_history_does_not_end_early_if_its_last_keys_match(world, monkeypatch):
     monkeypatch.setattr(history_reads, "MAX_SEARCHED", 1)
     monkeypatch.setattr(listing, "MAX_SEARCHED_KEYS", 2)
     world.fill(["a", "bx", "cx", "d", "ex"])
@@ -114,7 +114,7 @@ def test_a_search_in_the_past_does_not_end_early_if_its_last_keys_match(world, m
     assert found == ["bx", "cx", "ex"]
 
 
-def test_a_read_of_the_past_has_the_flags_of_then(world):
+def test_a_read_of_the_history_has_the_flags_of_then(world):
     world.apply(Rewrite((Edit("k", 0, b"v", 7),)))
     at = world.revision()
     world.ask("DELETE", "/kv/k")
@@ -157,7 +157,7 @@ def test_a_wrong_moment_or_cursor_is_refused(make_world, target):
 @pytest.mark.parametrize(
     "target", ["/kv/k?at=1", "/kv/k?%61t=1", "/kv?at=1", "/kv?at=1&count", "/history/k", "/history"]
 )
-def test_the_past_needs_a_token_even_if_reads_do_not(target):
+def test_the_history_needs_a_token_even_if_reads_do_not(target):
     world = RealWorld(new_cluster(), auth_token=TOKEN)
     assert world.ask("GET", target).problem == "unauthorized"
     assert world.ask("GET", target, new_token(world, "app", prefixes=["app/"]), node="follower").problem == "forbidden"

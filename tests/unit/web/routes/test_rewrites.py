@@ -289,12 +289,12 @@ def test_a_prefix_becomes_equal_to_the_values(world, node):
 
 
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("keeps_past", [True, False])
+@pytest.mark.parametrize("keeps_history", [True, False])
 @pytest.mark.parametrize(
     "meanwhile", [Put("app/same", b"v"), Put("app/unseen", b"x"), Delete("app/same"), Delete("app/removed")]
 )
-def test_nothing_is_applied_if_a_key_has_changed_since_the_dry_run(world, meanwhile, keeps_past):
-    if not keeps_past:
+def test_nothing_is_applied_if_a_key_has_changed_since_the_dry_run(world, meanwhile, keeps_history):
+    if not keeps_history:
         world.ask("DELETE", "/history-rules?prefix=")
     world.fill(["app/same", "app/removed"])
     values = {"same": "v", "new": "1"}
