@@ -22,7 +22,9 @@ else:
     from minicloud.cli.shared_terminal import SharedTerminal
 
     _STOPPING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    """The signals that ask cloudctl to end. All processes of the job get them."""
+    """The signals that ask cloudctl to end. All processes of the job then get SIGTERM, or SIGINT if it may be Ctrl+C.
+
+    SIGHUP is not passed on as it is: a server would only reload its config, and then be killed without a warning."""
 
     _FROM_THE_TERMINAL = (signal.SIGQUIT, signal.SIGWINCH)
     """A terminal sends these to a whole process group, so all processes of the job get them, too."""
@@ -46,6 +48,7 @@ class Job:
         """Whether Ctrl+C has followed. A second SIGTERM does not count, because programs such as ``timeout`` send two."""
         self._signals: deque[int] = deque()
         """Those that are still to be passed on."""
+        self._passed_on: set[int] = set()
         self._handlers: dict[int, Any] = {}
         for number in _CAUGHT:
             if signal.getsignal(number) is not signal.SIG_IGN:  # As under nohup, the job then ignores it, too.
@@ -68,7 +71,13 @@ class Job:
                 self.is_asked_to_stop_now |= self.is_asked_to_stop and number == signal.SIGINT
                 self.is_asked_to_stop = True
             self._pass_on(number)
+            self._passed_on.add(number)
         self._share_terminal()
+
+    def has_died_of_our_signal(self) -> bool:
+        """Return whether a signal that cloudctl has passed on has killed the program. Its children may still run."""
+        code = self._program.process.returncode
+        return code is not None and -code in self._passed_on
 
     def kill(self) -> None:
         """End all processes of the job at once."""
@@ -138,9 +147,11 @@ class Job:
             if number in _FOR_THE_PROGRAM:
                 with suppress(PermissionError):  # It has become another user.
                     self._program.process.send_signal(number)
-                return
-            self._program.signal_all(number)
-            if number in _STOPPING:
+            elif number in _FROM_THE_TERMINAL:
+                self._program.signal_all(number)
+            else:
+                is_ctrl_c = number == signal.SIGINT and self._terminal is not None
+                self._program.signal_all(signal.SIGINT if is_ctrl_c else signal.SIGTERM)
                 self._program.signal_all(signal.SIGCONT)  # A suspended process cannot react.
 
         def _share_terminal(self) -> None:

@@ -148,6 +148,25 @@ def test_after_sigterm_the_child_of_a_shell_may_finish_and_keeps_the_lock(node: 
     assert revision_of_lock(node) is None
 
 
+@pytest.mark.parametrize("name", ["SIGHUP", "SIGINT"])
+def test_without_a_terminal_every_request_to_stop_reaches_the_job_as_sigterm(node: Node, name: str) -> None:
+    with running(node, "--grace", "1h", "--", *shlex.split(CLEANS_UP)) as lock:
+        lock.send_signal(getattr(signal, name))
+        assert lock.stdout.readline() == "cleans up\n"
+        assert lock.communicate("well\n", START_LIMIT_S)[0] == "finished well\n"
+        assert lock.returncode == 130
+
+
+def test_the_child_of_a_script_that_a_signal_has_killed_does_not_go_on_without_the_lock(node: Node) -> None:
+    with running(node, "--grace", "1h", "--", "sh", "-c", f"{CLEANS_UP}; echo never") as lock:
+        lock.send_signal(signal.SIGUSR1)
+        assert lock.stdout.readline() == "cleans up\n"
+        assert revision_of_lock(node) is not None
+        assert lock.communicate("well\n", START_LIMIT_S)[0] == "finished well\n"
+        assert lock.returncode == 128 + signal.SIGUSR1
+    assert revision_of_lock(node) is None
+
+
 def test_ctrl_c_cuts_the_grace_short(node: Node) -> None:
     with running(node, "--grace", "1h", "--", *shlex.split(CLEANS_UP)) as lock:
         lock.terminate()
