@@ -38,6 +38,8 @@ _NEW = "new"
 _CHANGED = "changed"
 _PLAN = "plan.json"
 
+_NOT_FINISHED = "The change is not finished: remove the cause, and run the same command again."
+
 
 @define
 class Change:
@@ -101,9 +103,8 @@ def _stage(staging: Path, request: str, change: Change) -> None:
         staged |= {f"{_NEW}/{name}/{file}": content for file, content in files.items()}
     for path, content in staged.items():
         target = staging / path
-        target.parent.parent.mkdir(
-            0o700, exist_ok=True
-        )  # Not with ``parents``: another run may have taken ``staging``.
+        # Not with ``parents``: another run may have taken ``staging``.
+        target.parent.parent.mkdir(0o700, exist_ok=True)
         target.parent.mkdir(0o700, exist_ok=True)
         _write(target, content)
     plan = {"request": request, "set_aside": change.set_aside, "lines": change.lines}
@@ -114,10 +115,9 @@ def _finish_own(folder: Path, staging: Path) -> None:
     try:
         finished_request, _ = _finish(folder, staging)
     except OSError as error:
-        raise click.ClickException(
-            f"{error.filename or folder}: {error.strerror or error}. The change is not finished: "
-            "remove the cause, and run the same command again."
-        ) from None
+        raise click.ClickException(f"{error.filename or folder}: {error.strerror or error}. {_NOT_FINISHED}") from None
+    except click.UsageError as error:  # from ``open_output``
+        raise click.ClickException(f"{error.message}. {_NOT_FINISHED}") from None
     if not finished_request:
         raise click.ClickException(f"another 'cloudctl init' is changing {folder}; run this command again")
 
