@@ -122,6 +122,9 @@ def set_up(operator: Operator) -> str:
         command_in(nightly).replace("/etc/report-client", "prod/client").replace("/usr/local/bin/report", "echo ran")
     )
     assert operator.run(nightly * 2).split() == ["ran"]
+    operator.run(
+        "cloudctl delete nightly"
+    )  # On a slow machine, it could otherwise expire before the backup, or after it.
     return back_up
 
 
@@ -137,7 +140,8 @@ def change(operator: Operator) -> list[str]:
     operator.copy_as_told(printed)
     operator.start("10.0.0.7")
     operator.check_change(["10.0.0.1", "10.0.0.2", "10.0.0.4", "10.0.0.7"], "moved")
-    operator.run("cloudctl transfer node3")  # With a wrong certificate, no write would reach it.
+    # With a wrong certificate, no write would reach it as the leader. On a busy machine, it may lose an election.
+    operator.run("until cloudctl transfer node3; do sleep 0.5; done")
     operator.write_through_each(["10.0.0.1", "10.0.0.7"], "moved")
 
     operator.stop("10.0.0.2", "KILL")
@@ -194,7 +198,7 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys(tmp
         back_up = set_up(operator)
         hosts = change(operator)
 
-        operator.run(f"cloudctl delete nightly\n{back_up}")
+        operator.run(back_up)
         (backup,) = tmp_path.glob("minicloud-*.ndjson")
         assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7
         backup.rename(tmp_path / "minicloud-Mon.ndjson")
