@@ -1,5 +1,6 @@
 """Fixtures of the tests that run an earlier release."""
 
+import compileall
 from functools import cache
 
 import pytest
@@ -14,8 +15,11 @@ def source_of(tmp_path_factory):
     @cache
     def source(release):
         try:
-            return unpack(release, tmp_path_factory.mktemp("release"))
+            folder = unpack(release, tmp_path_factory.mktemp("release"))
         except NoHistory as error:
             pytest.skip(str(error))
+        # Otherwise, the three nodes of the first cluster each compile it, while a test waits for them with a time limit.
+        compileall.compile_dir(folder / "minicloud", quiet=1)
+        return folder
 
     return source
