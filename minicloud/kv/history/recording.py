@@ -81,6 +81,10 @@ MAX_STEP_VERSIONS = 2500
 MIN_STEP_VERSIONS = 200
 """A write may drop this many versions to make room, plus one for each key that it changes. A CompactHistory does the rest."""
 
+MAX_WRITE_VERSIONS = 1500
+"""From format 7 on, no write drops more. That suffices for a transaction, or a batch of an import. Dropping a version for each of ten
+thousand deleted keys would block a node for a quarter of a second."""
+
 MAX_PURGES = 100
 """Limit on the changes of rules and the Forgets that are unfinished."""
 
@@ -359,7 +363,8 @@ class StoreHistory:
                     new.author.keys = key_count  # A released key has an Author of its own.
                 self._record(revision, change.key, change.old, new)
         self._follow_stamp()
-        self._shrink(min(MIN_STEP_VERSIONS + len(changes), MAX_DELETED_KEYS))
+        most_versions = MAX_WRITE_VERSIONS if self.format >= REPEATS_FORMAT else MAX_DELETED_KEYS
+        self._shrink(min(MIN_STEP_VERSIONS + len(changes), most_versions))
 
     def author_of_released(self, held: Record) -> Author | None:
         """Return the author for a key that stays when its session ends. From format 7 on, that is whoever wrote its value."""

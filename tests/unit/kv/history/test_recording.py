@@ -271,3 +271,14 @@ def test_the_largest_rewrite_fits_into_an_entry():
 def test_invalid_commands_are_refused(command):
     with pytest.raises(WireError):
         check_command(command)
+
+
+@pytest.mark.parametrize(("format", "is_left_for_later"), [(7, True), (0, False)], ids=["format 7", "format 6"])
+def test_a_large_delete_leaves_most_of_its_dropping_to_later_entries(monkeypatch, format, is_left_for_later):
+    monkeypatch.setattr(recording, "MAX_WRITE_VERSIONS", 5)
+    store = new_store(limit_bytes=5000, format=format)
+    run(store, PutMany(tuple((f"app/{number}", b"v", 0) for number in range(50))))
+    run(store, DeletePrefix("app/"))
+    assert store.history.has_work is is_left_for_later
+    run(store, CompactHistory())
+    assert store.history.bytes_used <= 5000
