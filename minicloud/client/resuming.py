@@ -273,8 +273,11 @@ class ResumingWatch:
     def _leave(self, server: str, trouble: str) -> None:
         """Try the other servers first. The router's own order is not enough: any other call can change it."""
         self._router.demote(server)
-        self._left = (*(each for each in self._left if each != server), server)
+        self._avoid(server)
         self._report(trouble)
+
+    def _avoid(self, server: str) -> None:
+        self._left = (*(each for each in self._left if each != server), server)
 
     def _report(self, trouble: str) -> None:
         self.trouble = trouble
@@ -320,6 +323,9 @@ class ResumingWatch:
                     raise
                 if self.is_closed:
                     raise
+                # A silent server can use up the whole timeout. It must not come first again just because the others failed earlier.
+                for attempt in error.attempts:
+                    self._avoid(attempt.server)
                 self._report(str(error))
             await self._pause()
 
