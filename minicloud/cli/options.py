@@ -151,7 +151,8 @@ def _read_moment(ctx: click.Context, param: click.Parameter, typed: str | None) 
     try:
         moment = parse_moment(typed, datetime.now(UTC))
     except ValueError as error:
-        raise click.BadParameter(str(error)) from None
+        # This is no usage error: scripts get the same exit status as for a moment that the node refuses.
+        raise click.ClickException(f"{param.opts[0]}: {error}") from None
     if moment.understood:
         write_message(f"{param.opts[0]} means {moment.understood}, which is {moment.text}.")
     return moment.text

@@ -114,4 +114,7 @@ def test_each_option_takes_a_local_time_and_says_what_it_understood(
     (sent,) = parse_qs(urlsplit(network.seen[-1].uri).query)[option.removeprefix("--")]
     assert datetime.fromisoformat(sent) == datetime(2020, 6, 1, 12).astimezone()
     assert done.err.startswith(f"{option} means 2020-06-01 12:00:00 ") and sent in done.err
-    assert cloudctl(*arguments, "soon").status == 2
+    refused = cloudctl(*arguments, "soon")
+    assert refused.status == 1
+    assert f"{option}: expected a revision" in refused.err
+    assert cloudctl(*arguments, "").status == 2

@@ -73,10 +73,7 @@ def test_get_list_and_export_read_earlier_values(cloudctl, world):
     assert "forgot the history of the key 'app/k'" in cloudctl("history", "app/k").err
 
 
-@pytest.mark.parametrize(
-    "arguments",
-    ["forget", "history k --prefix a", "history --by=", "history --since soon"],
-)
+@pytest.mark.parametrize("arguments", ["forget", "history k --prefix a", "history --by=", "history --since="])
 def test_wrong_arguments_are_usage_errors(cloudctl, arguments):
     assert cloudctl(*arguments.split()).status == 2
 
