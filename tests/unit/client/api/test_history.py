@@ -110,3 +110,13 @@ def test_what_an_older_node_does_not_tell_is_unknown(network):
     network.serve("a:1", document({"changed": True, "revision": 9}))
     forgotten = network.result(network.client("a:1").forget_detailed("k"))
     assert (forgotten.revision, forgotten.removed_versions, forgotten.current_keys) == (9, None, None)
+
+
+@pytest.mark.parametrize("parameter", ["since", "revision"])
+def test_a_revision_in_the_future_is_an_error_although_an_older_node_lists_nothing(network, parameter):
+    network.serve("a:1", always=document({"versions": [], "forgotten": [], "revision": 9, "next_cursor": None}))
+    client = network.client("a:1")
+    assert network.result(client.history_page(**{parameter: 9})).versions == ()
+    with pytest.raises(ErrorResponse, match=f"{parameter}: the revision 10 is in the future") as caught:
+        network.result(client.history_page(**{parameter: 10}))
+    assert (caught.value.problem.status, caught.value.problem.code) == (400, "bad_parameter")
