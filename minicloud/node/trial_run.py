@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from minicloud.kv.commands import Command, ConsulSteps, GrantLease, IdempotentRequest, RenewLease, Stage
 from minicloud.kv.leases import lease_bytes
-from minicloud.kv.records import extras_of
-from minicloud.kv.sizes import Effect, KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
+from minicloud.kv.sizes import KeyWrite, Trial, stage_bytes, staged_bytes, store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, ResultsFull, StoreFull
 from minicloud.node.store_limit import StoreLimit
-from minicloud.node.vital import MAX_LOCK_BYTES, Purpose, purpose_of, unwrapped
+from minicloud.node.vital import may_use_store_reserve, unwrapped
 
 MAX_TRIED_KEYS = 5000
 """Limit on the keys that one TrialRun tries out. That takes about 20 ms. Further commands wait for the next one."""
@@ -80,7 +79,8 @@ class TrialRun:
         effect = self._trial.effect_of(self._index + 1, write)
         size_bytes = self._size_bytes + effect.growth_bytes
         is_beyond_limit = effect.growth_bytes > 0 and 0 < self._limit.size_bytes < size_bytes
-        if is_beyond_limit and not (size_bytes <= self._vital_limit_bytes and self._may_use_reserve(write, effect)):
+        fits_reserve = size_bytes <= self._vital_limit_bytes
+        if is_beyond_limit and not (fits_reserve and may_use_store_reserve(write, effect)):
             return self._store_full()
         if request_id is not None and (error := self._remember(request_id, effect.result_bytes)):
             return error
@@ -89,13 +89,6 @@ class TrialRun:
         if isinstance(write, ConsulSteps) and any(step.verb == "delete-tree" for step in write.steps):
             self._is_outdated = True
         return None
-
-    def _may_use_reserve(self, write: KeyWrite, effect: Effect) -> bool:
-        """See the table in :mod:`minicloud.node.vital`."""
-        if effect.growth_bytes > MAX_LOCK_BYTES or purpose_of(write, self._store) is not Purpose.HOLDS:
-            return False
-        written = [new for key, new in effect.after.items() if new is not None and new != effect.before[key]]
-        return all(record.ttl_ms or extras_of(record).lease for record in written)
 
     def _remember(self, request_id: str, result_bytes: int) -> NodeError | None:
         """Take the room for the results of a request. They replace those of the request before it in its series."""

@@ -11,11 +11,12 @@ EXPIRES   Expire                     all of it            needs no room     has 
 FREES     deletes, revocations       all of it            needs no room     yes                  apply
 HOLDS     locks, leases, renewals    half of it (1)       yes (1) (2)       yes                  apply
 READS     a transaction of gets      all of it            needs no room     no                   apply
-BULK      all other writes           no                   no                no                   apply
+BULK      all other writes           no                   no (3)            no                   apply
 ========  =========================  ===================  ================  ===================  ========================
 
 (1) At most MAX_LOCK_BYTES for one command.
 (2) Only if every key that it writes expires, so that the reserve comes back by itself.
+(3) Within (1) and (2), it may still grow keys that expire anyway, such as the counter of a rate limit, or take a lock on the way.
 
 The first three purposes are vital. READS is not, but it may use the disk's reserve, so that a full disk does not end reading.
 
@@ -54,6 +55,8 @@ from minicloud.kv.commands import (
     Stamped,
     Transaction,
 )
+from minicloud.kv.records import Record, is_permanent
+from minicloud.kv.sizes import Effect, KeyWrite
 from minicloud.kv.store import Store
 
 MAX_LOCK_BYTES = 4096
@@ -104,6 +107,16 @@ def purpose_of(command: Command, store: Store) -> Purpose:
     return Purpose.BULK
 
 
+def may_use_store_reserve(write: KeyWrite, effect: Effect) -> bool:
+    """Return whether a write may grow a store that is full. Only here has the write been tried out, so its ``effect`` decides."""
+    if effect.growth_bytes > MAX_LOCK_BYTES:
+        return False
+    written_keys = [key for key, new in effect.after.items() if new is not None and new != effect.before[key]]
+    if not all(_expires(effect.after[key]) for key in written_keys):
+        return False
+    return _may_take_lock(write) or all(_expires(effect.before[key]) for key in written_keys)
+
+
 def is_expiry(command: Command) -> bool:
     """Return whether a command's purpose is EXPIRES. Unlike :func:`purpose_of`, this is cheap enough for every write."""
     return type(command) is Expire
@@ -152,6 +165,19 @@ def _purpose_of_steps(command: ConsulSteps) -> Purpose:
     if any(step.verb == "lock" or step.value for step in command.steps):
         return Purpose.HOLDS
     return Purpose.FREES
+
+
+def _expires(record: Record | None) -> bool:
+    return record is not None and not is_permanent(record)
+
+
+def _may_take_lock(write: KeyWrite) -> bool:
+    """Return whether a write takes a lock, whatever else it writes."""
+    if isinstance(write, ConsulSteps):
+        return any(step.verb == "lock" for step in write.steps)
+    if isinstance(write, Transaction) and write.conditions:
+        return any(isinstance(each, Put) and each.ttl_ms for each in write.then)
+    return bool(locked_keys(write))
 
 
 def _takes_lock(put: Put) -> bool:
