@@ -50,6 +50,7 @@ class Feed:
         self._is_following = False
         self._is_guarding = False
         self._has_ended = False
+        self._has_warned_of_end = False
         watch.on_trouble = self.health_changed.notify
 
     @property
@@ -182,6 +183,17 @@ class Feed:
         finally:
             self._is_guarding = False
             self.changed.notify()
+
+    def warn_if_abandoned(self) -> None:
+        """Call this for each read. Log once if the work has ended although nobody has closed the mirror.
+
+        The end itself logs nothing, because it is usually that of the program.
+        """
+        if not self.is_over or self.watch.is_closed or self._has_warned_of_end:
+            return
+        self._has_warned_of_end = True
+        reason = "its client is closed" if self._transport.is_closed else "its event loop or its thread has ended"
+        _log.warning("The mirror of %r is stale for good: %s.", self._prefix, reason)
 
     async def _guard_while_stale(self) -> None:
         _log.warning("The mirror of %r is stale: %s", self._prefix, self._reason())

@@ -309,3 +309,15 @@ def test_it_works_without_a_block_until_it_is_closed(network, node):
     assert (settings, settings.is_stale, network.links) == ({"host": b"5"}, True, [])
     with pytest.raises(RuntimeError, match="used before"):
         network.result(settings.start())
+
+
+def test_a_read_after_the_end_of_its_client_logs_one_warning(network, node, caplog):
+    client = network.client(A)
+    starting = network.start(client.mirror("app/").start())
+    node.send(put("host", 1), synced(2))
+    settings = network.result(starting)
+    network.result(client.close())
+    network.settle()
+    assert caplog.messages == []
+    assert (settings["host"], settings["host"], settings.is_stale) == (b"1", b"1", True)
+    assert caplog.messages == ["The mirror of 'app/' is stale for good: its client is closed."]
