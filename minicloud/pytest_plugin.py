@@ -106,7 +106,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     try:
         item.config.stash[_CLEANER].clean()
     except ClientError:
-        if "minicloud_url" in getattr(
-            item, "fixturenames", ()
-        ):  # A dead node must not fail the tests that never use it.
+        # A dead node must not fail the tests that never use it.
+        if "minicloud_url" in getattr(item, "fixturenames", ()):
             raise

@@ -96,7 +96,8 @@ def lease_for_put(lease: LeaseName | None, ttl: object) -> str | None:
         return None
     if ttl is not None:
         raise ValueError("give either ttl or lease, not both")
-    if getattr(lease, "is_lost", False):
+    # A forked child does not see its parent's renewals, so there only the cluster can tell.
+    if getattr(lease, "is_lost", False) and not getattr(lease, "is_inherited", False):
         raise LeaseLost(f"the lease {lease_id(lease)} is not held; nothing was changed")
     return lease_id(lease)
 

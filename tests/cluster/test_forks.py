@@ -146,3 +146,71 @@ async def main():
 
 asyncio.run(main())
 """)
+
+
+def test_a_child_writes_with_the_lease_of_its_parent_for_as_long_as_the_cluster_has_it(run):
+    run("""
+from minicloud.client.runtime import Runtime
+
+skipped_s = 0
+own = Client(sys.argv[1], timeout_s=TIMEOUT_S, runtime=Runtime(now=lambda: time.monotonic() + skipped_s))
+
+def child():
+    global skipped_s
+    assert lease.is_inherited and not lease.wait_lost(0.01)
+    skipped_s = 600
+    assert lease.is_lost and lease.wait_lost()
+    own.put("app/leased", "v", lease=lease)
+    own.put("app/fenced", "v", fence=lock)
+
+with own.lock("app/lock", 600) as lock, own.lease(600) as lease:
+    in_child(child)
+    assert "app/leased" in kv and not lease.is_inherited
+assert [item.key for item in kv.list("app/")] == ["app/fenced"]
+""")
+
+
+def test_a_child_that_leaves_the_blocks_and_exits_releases_nothing(run):
+    run("""
+with kv, kv.lock("app/lock", 600), kv.lease(600) as lease, kv.mirror("app/") as settings:
+    kv.put("app/k", "parent", lease=lease)
+    if not (child := os.fork()):
+        signal.alarm(int(TIMEOUT_S))
+        sys.exit()
+    assert os.waitpid(child, 0)[1] == 0
+    assert kv.count("app/") == 2
+    kv["app/k"] = "later"
+    while settings.get("k") != b"later":
+        assert settings.wait(TIMEOUT_S)
+""")
+
+
+def test_a_child_does_not_wake_a_thread_of_its_parent_that_may_hold_a_lock(run):
+    run("""
+import threading
+
+events = kv.watch("app/")
+woken = threading.Event()
+
+def child():
+    kv["app/k"] = "v"
+    assert next(events).key == "app/k"
+
+# This is what a thread holds for a moment when it begins to wait for an event.
+with events._events._fetched.calling(woken.set), woken._cond:
+    in_child(child)
+""")
+
+
+def test_a_mirror_of_asyncio_that_is_read_after_the_end_of_its_loop_logs_a_warning(run):
+    run("""
+import logging.handlers
+
+logged = logging.handlers.BufferingHandler(10)
+logging.getLogger("minicloud").addHandler(logged)
+kv["app/k"] = "v"
+settings = asyncio.run(AsyncClient(sys.argv[1], timeout_s=TIMEOUT_S).mirror("app/").start())
+logged.flush()
+assert settings["k"] == b"v" and settings.is_stale
+assert ["event loop" in record.getMessage() for record in logged.buffer] == [True]
+""")

@@ -7,6 +7,7 @@ never suspend, and :func:`run` needs no event loop.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Protocol, TypeVar, runtime_checkable
@@ -65,13 +66,13 @@ class Signal:
     """Wakes those who wait for a condition. See :meth:`Transport.wait`. It has no lock that a forked process could inherit."""
 
     def __init__(self) -> None:
-        self._waiting: dict[Callable[[], object], None] = {}
-        """A set that keeps its order, so that a simulation can be replayed."""
+        self._waiting: dict[Callable[[], object], int] = {}
+        """The id of the process that waits, by the function that wakes it."""
 
     @contextmanager
     def calling(self, wake: Callable[[], object]) -> Iterator[None]:
         """Call ``wake`` for each ``notify`` during the block."""
-        self._waiting[wake] = None
+        self._waiting[wake] = os.getpid()
         try:
             yield
         finally:
@@ -79,8 +80,10 @@ class Signal:
 
     def notify(self) -> None:
         """Say that the condition may have changed."""
-        for wake in self._waiting.copy():
-            wake()
+        for wake, process in self._waiting.copy().items():
+            # Waking a thread takes a lock. If that thread held it at a fork, nobody releases it in the child.
+            if process == os.getpid():
+                wake()
 
 
 class Transport(Protocol):
