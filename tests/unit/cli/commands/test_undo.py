@@ -210,3 +210,12 @@ def test_a_preview_has_colours_on_a_terminal(cloudctl, world, terminal, monkeypa
     cloudctl("undo", "k", "--dry-run", on=terminal)
     assert click.unstyle(terminal.getvalue()) == "~ k: new -> old\n"
     assert ("\x1b[" in terminal.getvalue()) == (not no_color)
+
+
+def test_a_plain_preview_keeps_its_lines_on_a_terminal(cloudctl, world, terminal):
+    old = "o" * 100
+    new = "n" * 100
+    world.put("k", old.encode())
+    world.put("k", new.encode())
+    cloudctl("undo", "k", "--dry-run", "-o", "plain", on=terminal)
+    assert terminal.getvalue() == f"~ k: {new} -> {old}\n"
