@@ -65,6 +65,12 @@ def time_text(moment: datetime) -> str:
     return moment.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
+def is_future(text: str, now: datetime) -> bool:
+    """Return whether a ``TypedMoment.text`` is a time that has not come yet."""
+    is_time = text.endswith("Z")
+    return is_time and datetime.fromisoformat(text) > now
+
+
 def _time(found: re.Match[str], now: datetime) -> TypedMoment:
     zone = (found["zone"] or "").replace("UTC", "Z")
     try:

@@ -102,6 +102,13 @@ def test_a_unix_time_is_an_error_with_a_hint(cloudctl, command):
     assert "If you meant a Unix time, write 2026-12-27T11:13:20.000Z" in done.err
 
 
+def test_a_time_in_the_future_lists_nothing_and_says_why(cloudctl):
+    done = cloudctl("history", "--since", "2999-01-01T00:00:00Z")
+    assert (done.status, done.out) == (0, b"")
+    assert "2999-01-01T00:00:00.000Z is in the future" in done.err
+    assert "future" not in cloudctl("history", "--since", "2020-01-01T00:00:00Z").err
+
+
 @pytest.mark.thorough
 def test_a_narrow_terminal_gets_a_log_that_breaks_no_key_and_no_time(cloudctl, terminal, monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")

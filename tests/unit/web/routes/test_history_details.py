@@ -60,10 +60,15 @@ def test_a_cluster_without_a_rule_says_that_it_keeps_no_history(world):
     assert world.ask("GET", f"/kv/k?at={first}").json["keeps_history"] is False
 
 
-@pytest.mark.parametrize("query", ["since=1769860800", "revision=1769860800", "since=2999-01-01T00:00:00Z"])
-def test_a_moment_in_the_future_is_an_error_unless_the_node_may_lag(world, query):
+@pytest.mark.parametrize("query", ["since=1769860800", "revision=1769860800"])
+def test_a_revision_in_the_future_is_an_error_unless_the_node_may_lag(world, query):
     assert world.ask("GET", f"/history?{query}").problem == "bad_parameter"
     assert world.ask("GET", f"/history?{query}&stale").json["versions"] == []
+
+
+def test_nothing_has_changed_since_a_time_in_the_future(world):
+    world.put("k", b"1")
+    assert world.ask("GET", "/history?since=2999-01-01T00:00:00Z").json["versions"] == []
 
 
 def test_forget_says_what_it_has_removed_and_what_stays(world, node):
