@@ -14,7 +14,7 @@ import traceback
 from pathlib import Path
 
 from minicloud import __version__
-from tests.bench import clients, distance, failover, growth, locks, production, rates, retries, streams
+from tests.bench import clients, distance, failover, growth, locks, production, rates, retries, routes, streams
 from tests.bench.load import Missing
 from tests.bench.run import Run
 
@@ -37,6 +37,7 @@ PARTS = {
     "history": growth.measure_history,
     "full-history": growth.measure_full_history,
     "recovery": growth.measure_recovery,
+    "routes": routes.measure_routes,
 }
 
 
