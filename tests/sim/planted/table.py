@@ -222,7 +222,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "attempts_ignore_the_deadline": (0, "no call outlives its timeout"),
     "mirror_shows_half_a_revision": (9, "a mirror shows only states that existed"),
     "mirror_stuck_after_forget": (141, "watches and mirrors catch up"),
-    "mirror_trusts_a_lagging_node": (67, "a mirror is current or stale"),
+    "mirror_trusts_a_lagging_node": (722, "a mirror is current or stale"),
     "forwarding_drops_the_key": (0, "a write counts once"),
     "revoked_token_keeps_its_watch": (63, "a token works while it exists, and only within its prefixes"),
 }

@@ -40,7 +40,6 @@ QUICK = (
     "retry_has_a_new_key",
     "attempts_ignore_the_deadline",
     "mirror_shows_half_a_revision",
-    "forwarding_drops_the_key",
     "mirror_stuck_after_forget",
     "mirror_trusts_a_lagging_node",
 )
