@@ -35,7 +35,7 @@ from minicloud.service.assembly import Assembly
 from minicloud.service.credentials import Credentials
 from minicloud.service.ports import BoundEndpoints, CannotBind, HttpPort
 from minicloud.service.process import EndingSignals
-from minicloud.storage.errors import Damaged, DiskFull, StorageError
+from minicloud.storage.errors import Damaged, DiskFull, FolderUnreachable, StorageError
 
 REQUEST_GRACE_S = DEFAULT_TIMEOUT_S
 """How long requests may take to finish when the node stops: as long as their default timeout."""
@@ -253,5 +253,8 @@ def _tune_malloc() -> None:
 
 def _storage_reason(error: StorageError) -> str:
     """Return the one-line message for a storage error."""
-    advice = "; make room, and start this node again" if isinstance(error, DiskFull) else ""
-    return f"data_dir: {error}{advice}"
+    if isinstance(error, FolderUnreachable):
+        return f"data_dir: {error}; check its owner and permissions, and start this node again"
+    if isinstance(error, DiskFull):
+        return f"data_dir: {error}; make room, and start this node again"
+    return f"data_dir: {error}"

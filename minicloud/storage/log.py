@@ -72,7 +72,7 @@ class Log:
         self._zeroed = 0
         """Size of the newest segment, including the preallocated zeros."""
         self._closed_content: SegmentContent | None = None
-        """Set if :meth:`resume` did not open the newest segment for writing. The next append then starts a new segment."""
+        """Set if :meth:`resume` has found that the newest segment must not be written to. The next append then starts a new segment."""
 
     # At the start
 
@@ -86,7 +86,7 @@ class Log:
             # it has an old format, or it ends with a mark that may be only in the page cache.
             # The first append starts a new segment instead.
             self._closed_content = newest
-            self._synced = self._proven = self._segments[-1].size
+            self._open(self._segments[-1])  # only so that lost_segment can tell it from a copy
         else:
             self._open(self._segments[-1])
         self._discard(content.obsolete_paths)

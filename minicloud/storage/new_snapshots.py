@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.storage.errors import BadSnapshot, Damaged, DiskFull, UnsupportedFormat
+from minicloud.storage.errors import BadSnapshot, Damaged, DiskFull, FolderUnreachable, UnsupportedFormat
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import AppendFile, Files
 from minicloud.storage.snapshot_format import SnapshotParser, snapshot_record, snapshot_start
@@ -54,14 +54,18 @@ class UnfinishedFile:
             self._file.close()
             self._file = None
 
-    def take(self) -> str:
-        """Close the file and return its path. The caller now owns the file."""
+    def publish(self, header: SnapshotHeader) -> None:
+        """Close the synced file, and make it the newest snapshot. Raises OSError, or FolderUnreachable if it is still unfinished."""
         self.close()
         self._exists = False
-        return self._path
+        try:
+            self._folder.replace_newest(self._path, header, self.size)
+        except FolderUnreachable:
+            self._exists = True
+            raise
 
     def discard(self) -> None:
-        """Close and remove the file. Does nothing if called again, or after :meth:`take`."""
+        """Close and remove the file. Does nothing if called again, or after :meth:`publish`."""
         self.close()
         if self._exists:
             self._exists = False
@@ -117,6 +121,7 @@ class SnapshotWriter:
 
         Raises:
             DiskFull, StorageFailed: as :meth:`write`.
+            FolderUnreachable: the previous snapshot stays. Call :meth:`abort`.
         """
         with self._fail_stop:
             self._write(snapshot_record(self._unfinished.size, b""))
@@ -124,7 +129,7 @@ class SnapshotWriter:
             if not self._folder.is_newer(self._header.meta):
                 self._unfinished.discard()
                 return False
-            self._folder.replace_newest(self._unfinished.take(), self._header, self._unfinished.size)
+            self._unfinished.publish(self._header)
             return True
 
     def abort(self) -> None:
@@ -159,11 +164,6 @@ class IncomingSnapshot:
             if room is not None and total_bytes > room:
                 raise DiskFull(f"no room for a snapshot of {total_bytes} bytes: {room} bytes are free")
             self._unfinished = UnfinishedFile(files, folder)
-
-    @property
-    def header(self) -> SnapshotHeader:
-        """The announced header. The received header must match it."""
-        return self._expected
 
     @property
     def meta(self) -> SnapshotMeta:
@@ -226,10 +226,10 @@ class IncomingSnapshot:
             raise BadSnapshot("the leader did not send the snapshot that it announced")
         return payloads
 
-    def take(self) -> str:
-        """Return the file's path. The caller now owns the file."""
+    def publish(self) -> None:
+        """Make the complete snapshot the newest. Raises OSError, or FolderUnreachable if the call may be repeated."""
+        self._unfinished.publish(self._expected)
         self._has_ended = True
-        return self._unfinished.take()
 
     def abort(self) -> None:
         """Abort the transfer and remove the file. Does nothing if the snapshot was already installed or aborted."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import frozen
 
 from minicloud.raft.entries import SnapshotMeta
-from minicloud.storage.errors import Damaged, UnsupportedFormat
+from minicloud.storage.errors import Damaged, FolderUnreachable, UnsupportedFormat
 from minicloud.storage.fail_stop import FailStop
 from minicloud.storage.files import Files, names_in
 from minicloud.storage.garbage import SLICE_BYTES, Garbage
@@ -132,10 +132,21 @@ class SnapshotFolder:
             discard(self._files, path)
 
     def replace_newest(self, temporary_path: str, header: SnapshotHeader, size: int) -> None:
-        """Rename a synced and closed file so that it becomes the newest snapshot. Returns once the change is on disk. Raises OSError."""
+        """Rename a synced and closed file so that it becomes the newest snapshot. Returns once the change is on disk.
+
+        Raises:
+            FolderUnreachable: the rename was not permitted, so nothing has changed.
+            OSError: a system call failed.
+        """
         older = self._newest
         path = snapshot_path(header.meta)
-        self._files.rename(temporary_path, path)
+        try:
+            self._files.rename(temporary_path, path)
+        except PermissionError as error:
+            # A snapshot takes seconds, so the permission may have gone since its file was created.
+            raise FolderUnreachable(
+                f"cannot rename {self._files.describe(temporary_path)}: {error.strerror}"
+            ) from error
         self._files.sync_dir(SNAPSHOT_FOLDER)
         self._newest = DurableSnapshot(header, path, size)
         self.is_damaged = False

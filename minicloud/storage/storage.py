@@ -488,7 +488,7 @@ class Storage:
         with self._fail_stop:
             is_kept = self._log.holds(incoming.meta.index, incoming.meta.term)
             restart = None if is_kept else self._log.prepare_restart(incoming.meta.index + 1)
-            self._snapshots.replace_newest(incoming.take(), incoming.header, incoming.total_bytes)
+            incoming.publish()
             if restart is not None:
                 self._log.restart(restart)
                 self._record_extent()

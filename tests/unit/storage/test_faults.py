@@ -9,7 +9,7 @@ import pytest
 
 from minicloud.raft.entries import HardState
 from minicloud.storage import garbage
-from minicloud.storage.errors import DiskFull, StorageError, StorageFailed
+from minicloud.storage.errors import DiskFull, FolderUnreachable, StorageError, StorageFailed
 from tests.support.memory_files import MemoryFiles
 from tests.support.storage import (
     CHANGES,
@@ -444,3 +444,50 @@ def test_a_partial_write_that_cannot_be_truncated_stops_the_node():
     files = files.kill()
     files.capacity = None
     assert open_storage(files).recovered.entries == tuple(entries(1, 3))
+
+
+def test_a_snapshot_that_may_not_be_renamed_changes_nothing():
+    files = MemoryFiles()
+    storage = open_in_cluster(files)
+    append_synced(storage, entries(1, 6))
+    take_snapshot(storage, meta(2))
+    writer = storage.create_snapshot(meta(4))
+    files.is_blocked = True
+    with pytest.raises(FolderUnreachable, match="cannot rename"):
+        writer.commit()
+    files.is_blocked = False
+    writer.abort()
+    assert storage.snapshot == meta(2)
+    assert len(files.list("snapshots")) == 1
+    take_snapshot(storage, meta(4))
+    assert open_storage(files.clone()).recovered.snapshot == meta(4)
+
+
+@pytest.mark.parametrize("index", [4, 30], ids=["the log stays", "the log is replaced"])
+def test_a_received_snapshot_that_may_not_be_renamed_is_installed_later(index):
+    def refuse_renames(operation, path):
+        if operation == "rename":
+            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
+
+    files = MemoryFiles()
+    storage = open_in_cluster(files)
+    append_synced(storage, entries(1, 6))
+    incoming = receive(storage, meta(index), snapshot_bytes(meta(index)))
+    files.before_step = refuse_renames
+    with pytest.raises(FolderUnreachable):
+        storage.install_snapshot(incoming)
+    assert open_storage(files.clone()).recovered.entries == tuple(entries(1, 6))
+    files.before_step = None
+    assert storage.install_snapshot(incoming)
+    assert open_storage(files.clone()).recovered.snapshot == meta(index)
+
+
+def test_a_copy_of_the_folder_is_noticed_before_the_first_write_after_a_clean_stop():
+    files = MemoryFiles()
+    storage = open_in_cluster(files)
+    append_synced(storage, entries(1, 6))
+    storage.close()
+    storage = open_storage(files)
+    assert storage.lost_file() == ""
+    files.replace_all(files.clone())
+    assert storage.lost_file().endswith(".log")
