@@ -31,6 +31,7 @@ from minicloud.durations import format_ttl
 from minicloud.http.messages import LazyResponse, Response, Result
 from minicloud.http.output import PieceSender
 from minicloud.http.problems import Code
+from minicloud.http.turns import run_at_once
 from minicloud.kv.commands import GrantLease, RenewLease, RevokeLease, Session
 from minicloud.kv.leases import Lease
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
@@ -114,7 +115,7 @@ def _document(node: Node, lease: Lease) -> SessionDocument:
 @route("PUT", "/v1/session/create", Access.WRITER, begin=parse_write, rights=writes)
 def create_session(api: ConsulApi, request: KvRequest[WriteQuery]) -> Result:
     """Create a session."""
-    body = json_of(request) if request.body.strip() else None
+    body = run_at_once(json_of(request)) if request.body.strip() else None
     new = fields_of(body, _NewSession)
     check_scope(new.namespace, new.partition)
     if len(new.ttl) > MAX_NAME_CHARACTERS:

@@ -84,11 +84,19 @@ def _from_unusual_line(text: bytes) -> ImportedKey:
 
 
 def _is_flat(text: bytes) -> bool:
+    """Return whether a line is an object with a few plain fields. They are counted before they are decoded, repeated ones included."""
+    max_fields = len(_FIELDS + _RARE_FIELDS + _IGNORED_FIELDS)
+    max_quotes = 4 * max_fields  # two for a name, and two for a value
+    if text.count(b'"') > max_quotes:
+        without_escaped_backslashes = text.replace(b"\\\\", b"")
+        escaped_quotes = without_escaped_backslashes.count(b'\\"')
+        if text.count(b'"') - escaped_quotes > max_quotes:
+            return False
     try:
         fields = msgspec.json.decode(text, type=dict[str, str | int | float | bool | None])
     except (msgspec.DecodeError, UnicodeDecodeError):
         return False
-    return len(fields) <= len(_FIELDS + _RARE_FIELDS + _IGNORED_FIELDS)
+    return len(fields) <= max_fields
 
 
 def from_object(found: Any) -> ImportedKey:

@@ -97,6 +97,12 @@ def decode_in_steps(
     return body
 
 
+def limit_items(text: bytes) -> Steps[None]:
+    """For a route that decodes its body by itself: raise TooManyItems if the JSON has more than MAX_JSON_ITEMS, at any depth."""
+    if len(text) > MAX_JSON_ITEMS:
+        yield from _count(text, MAX_JSON_ITEMS)
+
+
 @define
 class _Counts:
     """What a JSON text has at any depth."""

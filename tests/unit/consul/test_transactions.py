@@ -15,6 +15,11 @@ def test_a_transaction_is_one_entry_and_shows_values_only_for_reads(consul):
     assert consul.world.revision() == before + 1
 
 
+def test_the_commas_in_a_text_are_no_items(consul):
+    refused = consul.ask("PUT", "txn", [operation("set", "," * 300_000)])
+    assert refused.code == 409, "the key is too long, but there is only one operation"
+
+
 def test_reads_need_no_entry(consul):
     consul.world.fill(["p/a", "p/b"])
     before = consul.world.revision()
@@ -64,13 +69,14 @@ def test_each_failure_is_named_and_nothing_is_written(consul):
         (b"", 400),
         ({}, 400),
         ([1], 400),
-        pytest.param(b"[" * 100_000, 400, id="deep"),
+        pytest.param(b"[" * 40_000, 400, id="deep"),
         ([operation("set", "a", Value="eA")], 400),
         ([operation("set", "a", Flags=-1)], 400),
         ([operation("set", "a", Flags=2**64)], 400),
         ([operation("set", "a", Unknown=1)], 400),
         ([operation("set", "a")] * (MAX_STEPS + 1), 413),
         pytest.param(b"[" + b"1," * 300_000, 413, id="long"),
+        pytest.param(b"[[" + b"[[[[[[[[[[]]]]]]]]]]," * 6000 + b"1]]", 413, id="many items with few commas"),
     ],
 )
 def test_a_bad_body_changes_nothing(consul, body, status):

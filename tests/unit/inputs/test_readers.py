@@ -142,3 +142,16 @@ def test_comments_and_last_commas_are_removed_only_outside_strings():
         values = [random_text(random, '/*,]}" \\\n') for _ in range(2)]
         first, second = map(json.dumps, values)
         assert json.loads(json_text.relax(f'[{first}, // "a\n{second}, /* ] */]')) == values
+
+
+@pytest.mark.parametrize("field", [b'"key":"a",', b'"key":"\\\\",'])
+def test_a_long_line_of_repeated_fields_does_not_reach_the_slow_parser(field, monkeypatch):
+    monkeypatch.setattr(json_text, "parse", lambda text: pytest.fail("this would block a node"))
+    with pytest.raises(BadInput, match="expected valid JSON"):
+        entries.from_line(b"{" + field * 10_000 + b'"value":"1"}')
+
+
+def test_the_quotes_in_a_long_value_are_no_fields():
+    value = '"key": "\\", ' * 6000
+    line = json.dumps({"Key": "a", "Value": value}).encode()
+    assert entries.from_line(line).value == value.encode()
