@@ -116,7 +116,10 @@ def _as_written(value: Any) -> Any:
     if isinstance(value, list):
         return [_as_written(item) for item in value]
     if isinstance(value, int):
-        return Literal(str(value).lower())
+        try:
+            return Literal(str(value).lower())
+        except ValueError:  # Python limits the digits. tomllib notices that only in a decimal number.
+            raise BadInput("a whole number has too many digits; put it in quotes") from None
     if isinstance(value, date):
         return value.isoformat()
     return value

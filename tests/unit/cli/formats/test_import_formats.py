@@ -362,6 +362,11 @@ def test_dots_in_strings_and_comments_are_no_names() -> None:
     assert read(text, "toml") == {"b/" * 100 + "b": dots.encode(), "c": f'"""{dots}"'.encode()}
 
 
+def test_a_hexadecimal_number_with_too_many_digits_is_refused() -> None:
+    with pytest.raises(BadInput, match="too many digits"):
+        read("a = 0x" + "f" * 5000, "toml")
+
+
 def test_each_time_in_toml_keeps_its_own_text() -> None:
     times = [
         "2026-01-01T10:00:00.123456789Z",
