@@ -63,6 +63,9 @@ class _Grace:
     """The time before a voter's lower limit applies."""
 
     limit_bytes: int
+    """The limit meanwhile."""
+    announced_bytes: int
+    """The lower limit of which the log has warned."""
     until_s: float
 
 
@@ -129,9 +132,11 @@ class HistoryLimit:
         allowed_bytes = self._allowed_bytes()
         if self._grace is not None and allowed_bytes >= min(self._grace.limit_bytes, history.limit_bytes):
             self._grace = None  # The voter allows more again, or its lower limit has been applied.
+        if self._grace is not None and allowed_bytes < min(self._grace.announced_bytes, history.bytes_used):
+            self._grace = None  # A still lower limit gets its own warning, and its own time.
         if self._grace is None and allowed_bytes < min(history.bytes_used, history.limit_bytes):
             kept_bytes = min(history.limit_bytes, max(history.bytes_used, MIN_HISTORY_BYTES))
-            self._grace = _Grace(kept_bytes, self._now() + GRACE_S)
+            self._grace = _Grace(kept_bytes, allowed_bytes, self._now() + GRACE_S)
             _log.warn(
                 "the history has {used}, but the voters' memory and max_store_bytes allow only {limit}. "
                 "Unless you raise them, its oldest versions are dropped in {minutes:g} minutes",
