@@ -1,4 +1,5 @@
 import json
+from typing import get_args
 
 import pytest
 from hypothesis import given
@@ -8,6 +9,7 @@ from minicloud.kv.commands import (
     MAX_OPERATIONS,
     Abandon,
     Add,
+    Command,
     Condition,
     Delete,
     DeletePrefix,
@@ -19,6 +21,7 @@ from minicloud.kv.commands import (
     Put,
     PutMany,
     Restore,
+    RetryableCommand,
     Stage,
     Transaction,
 )
@@ -26,7 +29,12 @@ from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.wire import limits
 from minicloud.wire.commands import check_command, check_size
 from minicloud.wire.errors import WireError
-from tests.unit.wire.strategies import commands, decode_command, encode_command
+from tests.unit.wire.strategies import COMMANDS, RETRYABLE_COMMANDS, commands, decode_command, encode_command
+
+
+def test_every_command_has_a_strategy():
+    assert set(COMMANDS) == set(get_args(Command))
+    assert set(RETRYABLE_COMMANDS) == set(get_args(RetryableCommand))
 
 
 @given(commands)
