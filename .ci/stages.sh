@@ -129,8 +129,8 @@ stage_image_python() {
   "$python" -m pytest --no-skips tests/unit/{kv,http} tests/cluster/test_{failover,cloudctl,life}.py
 }
 
-# The extra "test" would need newer versions of minicloud's own dependencies. Most tests need only these.
-PYTEST=(pytest pytest-twisted pytest-xdist hypothesis)
+# The extra "test" would need newer versions of minicloud's own dependencies. The tests of the stages "image-python" and "lowest" need only these.
+PYTEST=(pytest pytest-twisted pytest-xdist hypothesis python-dotenv ruamel.yaml)
 
 stage_lowest() {
   local python="$WORK/lowest/bin/python"

@@ -89,7 +89,7 @@ new_environment() {
 need_environment() { once environment new_environment; }
 
 # Changes with the dependencies, so that a folder that is kept gets the new ones.
-DEPENDENCIES=$(cksum setup.cfg | cut -d ' ' -f 1)
+DEPENDENCIES=$(cksum setup.cfg .ci/stages.sh | cksum | cut -d ' ' -f 1)
 
 # Installs minicloud with an extra.
 need_extra() {

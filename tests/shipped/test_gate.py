@@ -1,9 +1,12 @@
 """``.ci/run`` cannot pass by accident."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+from configparser import ConfigParser
+from importlib.metadata import packages_distributions
 
 import pytest
 
@@ -84,3 +87,36 @@ def test_only_the_platform_is_a_reason_to_skip(tmp_path):
     )
     assert done.returncode == 1
     assert done.stdout.splitlines()[-1].startswith("2 failed, 1 skipped, 2 errors"), done.stdout
+
+
+def in_stages(words):
+    """Return what bash makes of these words after it has read the stages."""
+    command = ["bash", "-c", f". .ci/stages.sh; echo {words}"]
+    return subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=True).stdout.split()
+
+
+def paths_of(stage):
+    """Return the files and folders of tests that a stage names."""
+    text = (TOP / ".ci/stages.sh").read_text(encoding="utf-8")
+    body = text.partition(f"\nstage_{stage}() {{\n")[2].partition("\n}\n")[0]
+    paths = [TOP / path for path in in_stages(" ".join(re.findall(r"\btests/\S+", body)))]
+    assert paths
+    return paths
+
+
+@pytest.mark.parametrize("stage", ["coverage", "image_python", "lowest", "windows"])
+def test_the_tests_that_a_stage_names_exist(stage):
+    assert [path for path in paths_of(stage) if not path.exists()] == []
+
+
+@pytest.mark.parametrize("stage", ["image_python", "lowest"])
+def test_a_stage_without_the_extra_installs_what_its_tests_import(stage):
+    setup = ConfigParser()
+    setup.read(TOP / "setup.cfg", encoding="utf-8")
+    in_extra = set(re.findall(r"^[\w.-]+", setup["options.extras_require"]["test"], re.MULTILINE))
+    not_installed = in_extra - set(in_stages("${PYTEST[@]}"))
+    packages_of_module = packages_distributions()
+    for path in paths_of(stage):
+        for file in path.rglob("*.py") if path.is_dir() else [path]:
+            for module in re.findall(r"^(?:from|import) (\w+)", file.read_text(encoding="utf-8"), re.MULTILINE):
+                assert not_installed.isdisjoint(packages_of_module.get(module, ())), f"{file} imports {module}"
