@@ -122,9 +122,8 @@ def set_up(operator: Operator) -> str:
         command_in(nightly).replace("/etc/report-client", "prod/client").replace("/usr/local/bin/report", "echo ran")
     )
     assert operator.run(nightly * 2).split() == ["ran"]
-    operator.run(
-        "cloudctl delete nightly"
-    )  # On a slow machine, it could otherwise expire before the backup, or after it.
+    # On a slow machine, the lock could otherwise expire before the backup, or after it.
+    operator.run("cloudctl delete nightly")
     return back_up
 
 
@@ -140,8 +139,8 @@ def change(operator: Operator) -> list[str]:
     operator.copy_as_told(printed)
     operator.start("10.0.0.7")
     operator.check_change(["10.0.0.1", "10.0.0.2", "10.0.0.4", "10.0.0.7"], "moved")
-    # With a wrong certificate, no write would reach it as the leader. On a busy machine, it may lose an election.
-    operator.run("until cloudctl transfer node3; do sleep 0.5; done")
+    # With a wrong certificate, no write would reach it as the leader.
+    operator.run("cloudctl transfer node3")
     operator.write_through_each(["10.0.0.1", "10.0.0.7"], "moved")
 
     operator.stop("10.0.0.2", "KILL")

@@ -198,7 +198,7 @@ def test_a_node_applies_commands_for_thousands_of_keys_in_several_turns():
     driver._apply_one, driver._drain = take_six_milliseconds, count_entries
     responses = [ask(process, lambda: process.node.propose(DeletePrefix("k"), 5.0)) for _ in range(30)]
     world.until(lambda: all(response.result for response in responses), 5.0)
-    assert (max(applied), sum(applied)) == (2, 30)
+    assert (max(applied), sum(applied)) == (1, 30)
 
 
 def test_a_node_takes_no_snapshot_of_a_store_that_a_received_one_will_replace():

@@ -6,7 +6,6 @@ import pytest
 
 from minicloud.kv.commands import Delete, Edit, Put, Rewrite
 from minicloud.kv.history import plans
-from minicloud.kv.ranges import KeyRange
 from minicloud.kv.store import Store
 from minicloud.node.errors import NotLeader
 from minicloud.web.limits import MAX_LARGE_APPLIES
@@ -14,6 +13,7 @@ from minicloud.web.options import parse_options
 from minicloud.web.routes.undo import UndoOptions
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, JSON, TOKEN, new_token
+from tests.unit.web.undoing import counts, state, undo
 
 
 @pytest.fixture
@@ -22,22 +22,9 @@ def world():
     return RealWorld(new_cluster())
 
 
-def state(world):
-    return {key: record.value for key, record in world.node().store.items(KeyRange())}
-
-
-def undo(world, query, headers=(), node="leader"):
-    return world.ask("POST", f"/undo?forward&{query}", headers, node=node)
-
-
 def apply(world, values, query="", headers=(), node="leader"):
     body = json.dumps({"values": values}).encode()
     return world.ask("POST", f"/apply?prefix=app/&forward&{query}", JSON | dict(headers), body, node=node)
-
-
-def counts(response):
-    assert response.code == 200, response
-    return response.json["written"], response.json["deleted"]
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from minicloud.kv.commands import Put
 from minicloud.kv.history import plans
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
-from tests.unit.web.routes.test_rewrites import counts, state, undo
+from tests.unit.web.undoing import counts, state, undo
 
 pytestmark = pytest.mark.thorough
 
