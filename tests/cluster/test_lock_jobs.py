@@ -44,6 +44,12 @@ def at_shell(node: Node, line: str) -> Person:
     return Person("-mc", line, program=["bash"], MINICLOUD_SERVER=f"{node.host}:{node.http_port}")
 
 
+def heed_signals() -> None:
+    """Undo what ``nohup``, or a script's ``&``, has done to the tests. cloudctl would go on ignoring these signals."""
+    for number in (signal.SIGHUP, signal.SIGQUIT):
+        signal.signal(number, signal.SIG_DFL)
+
+
 @contextmanager
 def running(node: Node, *arguments: str, **options: object) -> Iterator[subprocess.Popen[str]]:
     """Start ``cloudctl lock job`` without a terminal, as a service manager does. Wait for the first line of the job."""
@@ -54,6 +60,7 @@ def running(node: Node, *arguments: str, **options: object) -> Iterator[subproce
         stdout=subprocess.PIPE,
         text=True,
         start_new_session=True,
+        preexec_fn=heed_signals,
         **options,
     ) as process:
         try:
