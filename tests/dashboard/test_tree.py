@@ -97,7 +97,7 @@ async def test_keys_and_folders_without_a_name_are_labelled(browser: Browser, no
     await keys.click_row("(same name as the folder)")
     await keys.page.until("document.getElementById('value-title').textContent === 'a/'")
     labels = await keys.page.evaluate(f"{ROWS}.map((row) => row.getAttribute('aria-label'))")
-    assert labels == ["a/, 2 keys, folder", "(same name as the folder), v-a/, 4 B", "(empty name)/, 1 key, folder"]
+    assert labels == ["a/, 2 keys, folder", "(same name as the folder), vvvv, 4 B", "(empty name)/, 1 key, folder"]
 
 
 @pytest_twisted.ensureDeferred
