@@ -130,7 +130,10 @@ def test_the_history_of_format_6_opens_whole(tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack("format-6", nodes)
         node = nodes.add("node1", bootstrap=True).start().wait_ready()
-        assert node.json("/history?prefix=&limit=1000&keys_only")["versions"] == kept["versions"]
+        versions = node.json("/history?prefix=&limit=1000&keys_only")["versions"]
+        for version in versions:
+            del version["keys_in_revision"]  # The recording is older than this field.
+        assert versions == kept["versions"]
         assert node.json("/history-rules")["rules"] == kept["rules"]
         assert [lease["owner"] for lease in node.json("/leases")["leases"]] == kept["owners"]
         for part, revision in kept["revisions"].items():
