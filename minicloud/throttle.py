@@ -14,7 +14,7 @@ MAX_REMEMBERED = 1024
 
 
 @define
-class _Problem:
+class _Throttled:
     logged_s: float
     skipped: int = 0
     """How often it has happened since."""
@@ -32,7 +32,7 @@ class Throttle:
     def __init__(self, now: Callable[[], float], interval_s: float = INTERVAL_S) -> None:
         self._now = now
         self._interval_s = interval_s
-        self._problems: dict[Hashable, _Problem] = {}
+        self._problems: dict[Hashable, _Throttled] = {}
 
     def admits(self, problem: Hashable = None) -> int:
         """Count a problem. Return 0 if it is not to be logged, and otherwise how often it has happened since its last line.
@@ -46,5 +46,5 @@ class Throttle:
             return 0
         if len(self._problems) >= MAX_REMEMBERED:
             self._problems.clear()
-        self._problems[problem] = _Problem(now_s)
+        self._problems[problem] = _Throttled(now_s)
         return 1 if known is None else 1 + known.skipped

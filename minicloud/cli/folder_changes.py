@@ -42,7 +42,7 @@ _NOT_FINISHED = "The change is not finished: remove the cause, and run the same 
 
 
 @define
-class Change:
+class FolderChange:
     """What one run of ``init`` changes. All paths are relative to the cluster's folder, with ``/``."""
 
     new_folders: dict[str, dict[str, bytes]] = Factory(dict)
@@ -54,7 +54,7 @@ class Change:
     """What the user is told."""
 
 
-def carry_out(folder: Path, request: str, plan: Callable[[], Change]) -> list[str]:
+def carry_out(folder: Path, request: str, plan: Callable[[], FolderChange]) -> list[str]:
     """Make the change that ``plan`` returns, and return the lines to show. Raises OSError and click.ClickException.
 
     ``request`` stands for the user's arguments. If an interrupted run had the same ones, it is finished instead.
@@ -89,7 +89,7 @@ def _take_leftovers(folder: Path, own: Path) -> list[Path]:
     return [each.rename(_new_staging_name(folder)) for each in found if not each.is_symlink()]
 
 
-def _check_names_are_free(folder: Path, change: Change) -> None:
+def _check_names_are_free(folder: Path, change: FolderChange) -> None:
     for name in change.new_folders:
         target = folder / name
         is_empty_folder = target.is_dir() and not target.is_symlink() and not any(target.iterdir())
@@ -97,7 +97,7 @@ def _check_names_are_free(folder: Path, change: Change) -> None:
             raise click.ClickException(f"{target} exists, and nothing was changed. Move it away, or use another name.")
 
 
-def _stage(staging: Path, request: str, change: Change) -> None:
+def _stage(staging: Path, request: str, change: FolderChange) -> None:
     staged = {f"{_CHANGED}/{path}": content for path, content in change.changed_files.items()}
     for name, files in change.new_folders.items():
         staged |= {f"{_NEW}/{name}/{file}": content for file, content in files.items()}

@@ -12,7 +12,7 @@ from minicloud.client import responses
 from minicloud.client.errors import ClientError
 from minicloud.client.mirror_snapshots import MirrorSnapshot
 from minicloud.client.results import WatchEvent
-from minicloud.client.resuming import Batch, ResumingWatch
+from minicloud.client.resuming import EventBatch, ResumingWatch
 from minicloud.client.routing import FIRST_PAUSE_S, LONGEST_PAUSE_S
 from minicloud.client.transports.interface import Signal, Transport
 
@@ -115,7 +115,7 @@ class Feed:
             self._is_following = False
             self._notify_all()
 
-    def _take(self, batch: Batch) -> None:
+    def _take(self, batch: EventBatch) -> None:
         was_stale = self.is_stale
         self.error = None
         try:
@@ -133,7 +133,7 @@ class Feed:
         if was_stale and not self.is_stale:
             self.health_changed.notify()
 
-    def _state_after(self, batch: Batch) -> MirrorSnapshot | None:
+    def _state_after(self, batch: EventBatch) -> MirrorSnapshot | None:
         """Return the newest state that the cluster had, as far as the events have arrived."""
         state = self.state
         if batch.begins_listing:

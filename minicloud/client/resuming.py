@@ -37,7 +37,7 @@ CLOCK_RATE = 1.01
 
 
 @frozen
-class Batch:
+class EventBatch:
     """The events that one piece of a stream has completed. There may be none."""
 
     stream: BodyStream
@@ -47,7 +47,7 @@ class Batch:
 
 
 @define(eq=False)
-class _Connection:
+class _OpenStream:
     """One stream."""
 
     stream: BodyStream
@@ -121,7 +121,7 @@ class ResumingWatch:
         """The servers that have failed since the last heartbeat, the latest last."""
         self._pause_s = FIRST_PAUSE_S
         self._was_connected = False
-        self._connection: _Connection | None = None
+        self._connection: _OpenStream | None = None
         self.process = os.getpid()
         """The process whose connections these are."""
         self.is_closed = False
@@ -155,7 +155,7 @@ class ResumingWatch:
         self.is_closed = True
         self._interrupt(self._connection)
 
-    def _interrupt(self, connection: _Connection | None) -> None:
+    def _interrupt(self, connection: _OpenStream | None) -> None:
         if connection is not None and isinstance(connection.stream, Interruptible) and self.process == os.getpid():
             connection.stream.interrupt()
 
@@ -188,7 +188,7 @@ class ResumingWatch:
         if self._connection is not None:
             await self._connection.stream.close()
 
-    async def batches(self) -> AsyncGenerator[Batch, None]:
+    async def batches(self) -> AsyncGenerator[EventBatch, None]:
         """Yield the events of each piece, once the watch has begun. Whenever a connection ends, continue on a new one.
 
         If the generator is cancelled or fails, a new one continues after its last batch.
@@ -201,7 +201,7 @@ class ResumingWatch:
 
     # Reading
 
-    async def _read(self, connection: _Connection) -> AsyncGenerator[Batch, None]:
+    async def _read(self, connection: _OpenStream) -> AsyncGenerator[EventBatch, None]:
         """Yield the events of one connection, piece by piece, once the watch could resume on another connection."""
         stream = connection.stream
         addresses = self._router.addresses(stream.server)
@@ -211,7 +211,7 @@ class ResumingWatch:
             while not (self.is_closed or connection.why_left) and (piece := await stream.read()):
                 events = self._take(connection, piece)
                 if events or self._last_id or self._is_listing:
-                    yield Batch(stream, events, begins_listing)
+                    yield EventBatch(stream, events, begins_listing)
                     begins_listing = False
         finally:
             self._connection = None
@@ -223,7 +223,7 @@ class ResumingWatch:
         self._check_end(connection)
         await self._pause()
 
-    def _take(self, connection: _Connection, piece: bytes) -> list[ServerEvent]:
+    def _take(self, connection: _OpenStream, piece: bytes) -> list[ServerEvent]:
         """Return the events that a piece completes, and note how far the watch has got."""
         parser = connection.parser
         events = parser.feed(piece)
@@ -246,7 +246,7 @@ class ResumingWatch:
             self.trouble = ""
         return events
 
-    def _why_ended(self, connection: _Connection) -> str:
+    def _why_ended(self, connection: _OpenStream) -> str:
         errors = [text for name, text in connection.parser.comments.items() if text and name != "current"]
         if connection.why_left or errors:
             return connection.why_left or errors[-1]
@@ -254,7 +254,7 @@ class ResumingWatch:
             return f"nothing has arrived for {STREAM_SILENCE_S:g} s"
         return "the connection has ended"
 
-    def _check_end(self, connection: _Connection) -> None:
+    def _check_end(self, connection: _OpenStream) -> None:
         """Deal with an error that came after the status line."""
         parser = connection.parser
         if connection.stream.is_complete and not parser.has_fields:
@@ -285,7 +285,7 @@ class ResumingWatch:
 
     # Connecting
 
-    async def _connect(self) -> _Connection:
+    async def _connect(self) -> _OpenStream:
         """Return a stream from any server. When reconnecting, retry until a server responds."""
         response, sent_at = await self._request_stream()
         if response.status == 410:
@@ -306,7 +306,7 @@ class ResumingWatch:
         self.cluster_id = response.header("Minicloud-Cluster") or self.cluster_id
         first_id = "" if self._is_listing else self._last_id
         follows_since = inf if self._is_listing else self._transport.now()
-        return _Connection(response, EventParser(first_id), first_id, sent_at, follows_since)
+        return _OpenStream(response, EventParser(first_id), first_id, sent_at, follows_since)
 
     def _is_other_cluster(self, response: NodeResponse) -> bool:
         named = response.header("Minicloud-Cluster")

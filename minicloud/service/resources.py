@@ -222,7 +222,7 @@ else:
 
 
 @define
-class _Usage:
+class _Measurement:
     """One measurement. None is what could not be measured."""
 
     memory_bytes: int | None = None
@@ -238,7 +238,7 @@ class ResourceMeter:
         self._data_dir = data_dir
         self._now = now
         self._measured_s: float | None = None
-        self._last = _Usage()
+        self._last = _Measurement()
         self._set_aside: list[str] = []
 
     def describe(self, status: RaftStatusDocument) -> None:
@@ -254,8 +254,8 @@ class ResourceMeter:
         status.disk_free_bytes = self._last.disk_free_bytes
         status.disk_total_bytes = self._last.disk_total_bytes
 
-    def _measure(self) -> _Usage:
-        usage = _Usage()
+    def _measure(self) -> _Measurement:
+        usage = _Measurement()
         with suppress(OSError):
             usage.memory_bytes = _resident_bytes()
         with suppress(OSError):

@@ -10,7 +10,7 @@ from pygments.token import Token
 
 
 @frozen
-class _Kind:
+class _BlockKind:
     caption: str
     css_class: str
     lexer: str
@@ -18,19 +18,19 @@ class _Kind:
 
 
 _KINDS = {
-    "sh": _Kind("Shell", "shell", "bash"),
-    "powershell": _Kind("PowerShell", "powershell", "powershell"),
-    "text": _Kind("Output", "output", "text"),
-    "python": _Kind("Python", "file", "python"),
-    "py": _Kind("Python", "file", "python"),
-    "yaml": _Kind("YAML", "file", "yaml"),
-    "json": _Kind("JSON", "file", "json"),
-    "hcl": _Kind("HCL", "file", "terraform"),
-    "crontab": _Kind("crontab", "file", "bash"),
+    "sh": _BlockKind("Shell", "shell", "bash"),
+    "powershell": _BlockKind("PowerShell", "powershell", "powershell"),
+    "text": _BlockKind("Output", "output", "text"),
+    "python": _BlockKind("Python", "file", "python"),
+    "py": _BlockKind("Python", "file", "python"),
+    "yaml": _BlockKind("YAML", "file", "yaml"),
+    "json": _BlockKind("JSON", "file", "json"),
+    "hcl": _BlockKind("HCL", "file", "terraform"),
+    "crontab": _BlockKind("crontab", "file", "bash"),
 }
 """By the language that the Markdown names."""
 
-_OTHER = _Kind("Text", "file", "text")
+_OTHER = _BlockKind("Text", "file", "text")
 
 _COLOURS = {
     Token.Comment: "comment",

@@ -42,7 +42,7 @@ def id_block(position: Position) -> bytes:
 
 
 @frozen
-class _Confirmation:
+class _ConfirmedPosition:
     """All writes that were acknowledged before ``asked_at`` come before ``position``."""
 
     asked_at: float
@@ -57,10 +57,10 @@ class Pulse:
     watch: Watch
     timed_from: float | None
     """When the request arrived, if it asks for timed heartbeats."""
-    _due: _Confirmation | None = None
+    _due: _ConfirmedPosition | None = None
     """What the next heartbeat says. It waits until the stream has got that far."""
 
-    def confirm(self, confirmation: _Confirmation) -> None:
+    def confirm(self, confirmation: _ConfirmedPosition) -> None:
         """Send a heartbeat, now or later. A stream that is behind keeps its older goal, or it might never reach one."""
         if self._due is None or self.watch.position >= confirmation.position:
             self._due = confirmation
@@ -114,20 +114,20 @@ class Heartbeats:
 
     def _answered(self, pulses: list[Pulse], asked_at: float, error: Exception | None) -> None:
         if error is None:
-            self._tell_next_turn(pulses, _Confirmation(asked_at, Position(self._node.store.revision)))
+            self._tell_next_turn(pulses, _ConfirmedPosition(asked_at, Position(self._node.store.revision)))
         elif isinstance(error, ReadTimeout):
             # This node lags. Old changes may still trickle in, so its clients cannot tell that from silence.
             self._tell_next_turn(pulses, error)
 
-    def _tell_next_turn(self, pulses: list[Pulse], outcome: _Confirmation | ReadTimeout) -> None:
+    def _tell_next_turn(self, pulses: list[Pulse], outcome: _ConfirmedPosition | ReadTimeout) -> None:
         if pulses and self._pulses:
             pulses[0].stream.turns.do_next_turn(partial(self._tell, pulses, outcome))
 
-    def _tell(self, pulses: list[Pulse], outcome: _Confirmation | ReadTimeout) -> None:
+    def _tell(self, pulses: list[Pulse], outcome: _ConfirmedPosition | ReadTimeout) -> None:
         for pulse in pulses[:HEARTBEATS_AT_ONCE]:
             if pulse not in self._pulses:
                 continue
-            if isinstance(outcome, _Confirmation):
+            if isinstance(outcome, _ConfirmedPosition):
                 pulse.confirm(outcome)
             elif pulse.stream.has_room:
                 end_with_error(pulse.stream, outcome)

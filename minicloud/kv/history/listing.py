@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import Literal, NamedTuple
 
 from minicloud.kv.history import reads
-from minicloud.kv.history.read_ahead import Position, ReadAhead, Selection
+from minicloud.kv.history.read_ahead import ReadAhead, Selection, VersionPosition
 from minicloud.kv.history.reads import KnownKey, Search, key_slices, known_key, slices_of
 from minicloud.kv.history.versions import Version
 from minicloud.kv.ranges import KeyRange
@@ -46,9 +46,9 @@ def changes(
         by: only versions of this author.
     """
     selection = Selection(prefix, by, since, since_ms)
-    cursor = Position(store.revision, "")
-    if before is not None and Position(*before).revision <= store.revision:
-        cursor = Position(*before)
+    cursor = VersionPosition(store.revision, "")
+    if before is not None and VersionPosition(*before).revision <= store.revision:
+        cursor = VersionPosition(*before)
     if not is_prefix:
         versions = _selected(known_key(store, prefix), selection, cursor)
         return [(prefix, version) for version in reversed(versions)][:limit]
@@ -71,7 +71,7 @@ def changes(
             return page
 
 
-def _selected(known: KnownKey, selection: Selection, cursor: Position) -> list[Version]:
+def _selected(known: KnownKey, selection: Selection, cursor: VersionPosition) -> list[Version]:
     """Return the versions of a key that a listing has after a position, the oldest first."""
     newest = cursor.revision if known.key > cursor.key else cursor.revision - 1
     return [
@@ -83,7 +83,7 @@ def _selected(known: KnownKey, selection: Selection, cursor: Position) -> list[V
     ]
 
 
-def _version_at(store: Store, position: Position) -> Version | None:
+def _version_at(store: Store, position: VersionPosition) -> Version | None:
     """Return the version at a position, or None if it is no longer kept."""
     versions = known_key(store, position.key).versions
     number = bisect_left(versions, position.revision, key=_revision_of)
@@ -92,7 +92,7 @@ def _version_at(store: Store, position: Position) -> Version | None:
     return None
 
 
-def _read_ahead(store: Store, selection: Selection, cursor: Position, limit: int) -> Search[ReadAhead]:
+def _read_ahead(store: Store, selection: Selection, cursor: VersionPosition, limit: int) -> Search[ReadAhead]:
     """Return the positions after a cursor: those that the node remembers, or else those that a new search finds."""
     is_first_page = not cursor.key
     if is_first_page:  # Most readers want no other.
@@ -106,7 +106,7 @@ def _read_ahead(store: Store, selection: Selection, cursor: Position, limit: int
     return ahead
 
 
-def _search(store: Store, selection: Selection, cursor: Position, count: int) -> Search[ReadAhead]:
+def _search(store: Store, selection: Selection, cursor: VersionPosition, count: int) -> Search[ReadAhead]:
     """Search all keys of a selection for the first ``count`` positions after a cursor."""
     # A heap of (revision, minus the number of the key, key). Its smallest item is the one that comes last in the listing.
     # These are plain tuples, because the heap compares them for each version, and that is most of the work.

@@ -22,7 +22,7 @@ MAX_POSITIONS = 1_000_000
 """Limit on the positions of all of them. Each needs 16 bytes, because its revision and its key are shared with the store."""
 
 
-class Position(NamedTuple):
+class VersionPosition(NamedTuple):
     """Where a version is in a listing. A listing has the newest revision first, and the keys of one revision in order."""
 
     revision: int
@@ -57,7 +57,7 @@ class ReadAhead:
     """The positions of consecutive versions of a listing."""
 
     selection: Selection
-    after: Position
+    after: VersionPosition
     """The first of them is the next one after this position."""
     revisions: list[int]
     keys: list[str]
@@ -69,19 +69,19 @@ class ReadAhead:
         """Return the number of positions."""
         return len(self.keys)
 
-    def covers(self, cursor: Position) -> bool:
+    def covers(self, cursor: VersionPosition) -> bool:
         """Return whether it knows what comes directly after a position."""
         if cursor.rank < self.after.rank:
             return False
         return self.reaches_end or cursor.rank < self._position(len(self) - 1).rank
 
-    def positions_after(self, cursor: Position) -> Iterator[Position]:
+    def positions_after(self, cursor: VersionPosition) -> Iterator[VersionPosition]:
         """Iterate over the positions that come after one."""
         first = bisect_right(range(len(self)), cursor.rank, key=lambda number: self._position(number).rank)
         return map(self._position, range(first, len(self)))
 
-    def _position(self, number: int) -> Position:
-        return Position(self.revisions[number], self.keys[number])
+    def _position(self, number: int) -> VersionPosition:
+        return VersionPosition(self.revisions[number], self.keys[number])
 
 
 class ReadAheads:
@@ -91,7 +91,7 @@ class ReadAheads:
         self._recent: list[ReadAhead] = []
         """The most recently used last."""
 
-    def find(self, selection: Selection, cursor: Position) -> ReadAhead | None:
+    def find(self, selection: Selection, cursor: VersionPosition) -> ReadAhead | None:
         """Return one that knows what comes after a position of a listing."""
         for each in reversed(self._recent):
             if each.selection.includes(selection) and each.covers(cursor):

@@ -105,7 +105,7 @@ class Usage:
     complete_since: RevisionTime
 
 
-class KeyChange(Struct, gc=False):
+class RecordChange(Struct, gc=False):
     """What a log entry has made of one key. None stands for no record."""
 
     key: str
@@ -342,7 +342,7 @@ class StoreHistory:
         """Call this before an entry that may change several keys. Its records get an Author of their own, which will count them."""
         self.author = Author(self._stamp_by)
 
-    def change_together(self, revision: int, changes: list[KeyChange]) -> None:
+    def change_together(self, revision: int, changes: list[RecordChange]) -> None:
         """Record all changes of the log entry for which :meth:`begin_together` was called."""
         assert self.author is not None, "the history is on"
         changes = [each for each in changes if _concerns_history(each)]
@@ -543,6 +543,6 @@ class StoreHistory:
             self._follow_stamp()
 
 
-def _concerns_history(change: KeyChange) -> bool:
+def _concerns_history(change: RecordChange) -> bool:
     """Return whether a key has or had a permanent value, and is not as before. A transaction that failed leaves it as before."""
     return (is_permanent(change.new) or is_permanent(change.old)) and change.old != change.new

@@ -67,7 +67,7 @@ class _Overtaken(Exception):
 
 
 @define
-class Progress:
+class RewriteProgress:
     """What all attempts of a request have done so far."""
 
     at: int | None = None
@@ -93,7 +93,7 @@ class Rewriter(ABC, Generic[_Options]):
         self.site = site
         self.request = request
         self.options = request.options
-        self.progress = Progress()
+        self.progress = RewriteProgress()
         # The same undo has other edits after its first attempt. So a retry is recognised by the request, not by its commands.
         described = repr((request.route, self.options.wish())).encode("utf-8")
         self._steps = NumberedCommands(request, described)
