@@ -55,6 +55,9 @@ class DiskRoom(Struct, frozen=True, gc=False):
 
 _UNKNOWN = DiskRoom()
 
+_PLENTY_BYTES = 2**62
+"""Stands for an unknown room in a report, which has no number for infinity."""
+
 
 class ClusterDisks:
     """Reports this node's room to the leader. On the leader, it compares the rooms of all voters."""
@@ -99,8 +102,14 @@ class ClusterDisks:
 
     def _report(self, network: Network) -> None:
         leader_id = self._raft.leader_id
-        if leader_id is None or (spare_bytes := self._budget.spare_bytes()) == math.inf:
+        if leader_id is None:
             return
+        spare_bytes = self._budget.spare_bytes()
+        if spare_bytes == math.inf:
+            if not self._reported_to:
+                return
+            # The disk can no longer be measured. Without a new report, the leader would rely on the last one for ever.
+            spare_bytes = _PLENTY_BYTES
         if leader_id != self._reported_to or self._budget.measurements != self._reported_measurement:
             self._reported_to = leader_id
             self._reported_measurement = self._budget.measurements
