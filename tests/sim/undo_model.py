@@ -47,6 +47,7 @@ class TrueUndo:
     """The keys of which a store need not know enough."""
     may_be_incomplete: bool = False
     """Whether a store need not know which keys there were."""
+    is_of_one_key: bool = False
 
 
 def true_undo(
@@ -71,7 +72,7 @@ def true_undo(
     if at is not None or revisions:
         since = min(revisions) - 1 if at is None else at
 
-    true = TrueUndo(may_be_incomplete=since < state.complete_since)
+    true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None)
     for name in keys:
         versions = state.versions.get(name, ())
         promised = {each.revision for each in state.promised.get(name, ())}
@@ -146,7 +147,10 @@ def disagreement(
             return f"it makes {key} {value}, but {true} is right"
     for key, reason in left_out.items():
         is_true_conflict = key in true.conflicts and reason != "unknown"
-        if not is_true_conflict and key not in true.uncertain:
+        # The retry of an undo of many keys searches again for those that stay. If the history has dropped the undo's own
+        # change of a key by then, it cannot tell whether it has written that key.
+        may_be_dropped = key in edits and reason == "unknown" and not true.is_of_one_key
+        if not is_true_conflict and not may_be_dropped and key not in true.uncertain:
             return f"it leaves out {key} as {reason}, but {true} is right"
     for key in {*true.wanted, *true.conflicts} - {*edits, *left_out}:
         if not (admits_unnamed and key in true.uncertain):

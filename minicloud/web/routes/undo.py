@@ -194,6 +194,9 @@ class _Undo(Rewriter[UndoOptions]):
         return plan
 
     async def _find_for_key(self) -> EditPlan:
+        if self.progress.revisions:
+            # An earlier attempt has written the key. The history may have dropped that version since, so it is not asked.
+            return EditPlan(self.site.node.store.revision, self.progress.at or 0)
         at = await self._at()
         plan = undo_plans.undo_key(self.site.node.store, self.options.key, at)
         if plan is None:

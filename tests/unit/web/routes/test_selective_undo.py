@@ -164,3 +164,16 @@ def test_a_revision_in_the_future_is_an_error(world, query):
 )
 def test_no_form_of_undo_is_guessed(make_world, query):
     assert undo(make_world(), query).problem == "bad_parameter"
+
+
+def test_the_retry_of_a_partial_undo_of_one_key_does_not_need_its_own_change_in_the_history(world):
+    world.put("k", b"good")
+    world.put("k", b"wrong")
+    once = {"Idempotency-Key": "once"}
+    first = undo(world, "key=k&partial", once)
+    world.put("k", b"later")
+    world.ask("POST", "/forget?key=k")
+    again = undo(world, "key=k&partial", once)
+    assert (counts(again), again.json["left_out"]) == ((1, 0), [])
+    assert again.json == first.json
+    assert state(world) == {"k": b"later"}
