@@ -93,6 +93,8 @@ class ClientRequest:
     """How long a new connection may take, once the usual time was too short for every server."""
     needs: str = "0.2"
     """The release to name if a node does not know the route or a parameter."""
+    has_fallback: bool = False
+    """Whether the caller has another form of the request for a cluster that is not upgraded yet, and so does not wait for that."""
     only_reads: bool = False
     """Whether the request is a transaction that only reads. Like a write it goes to the leader, but repeating it does no harm."""
     is_idempotent: bool = False
