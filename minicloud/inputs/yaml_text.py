@@ -17,6 +17,11 @@ from minicloud.inputs.json_text import NUMBER_OR_BOOLEAN, Literal
 from minicloud.inputs.text import WINDOWS_PATH, BadInput
 from minicloud.inputs.yaml_aliases import check_expansion
 
+MAX_OPEN_BRACKETS = 350
+"""Limit on how deeply ``[`` and ``{`` are nested. Python's limit on recursion would refuse such a file anyway, but only after seconds."""
+
+_TOO_DEEP = "it is nested too deeply"
+
 _DROPPED = re.compile(r"[ \t]*:[ \t]*(#\S|[&!]\S)")
 """What follows a key if YAML takes the text of its value for a comment, an anchor or a tag."""
 
@@ -68,6 +73,12 @@ class _Loader(yaml.SafeLoader):
         ):
             self.forward()
             skip()
+
+    def fetch_flow_collection_start(self, token_class: Any) -> None:
+        """Refuse too many open brackets at once. For each token, PyYAML looks at all of them."""
+        if self.flow_level >= MAX_OPEN_BRACKETS:
+            raise _Refused(problem=_TOO_DEEP, problem_mark=self.get_mark())
+        super().fetch_flow_collection_start(token_class)
 
     def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
         node = super().compose_mapping_node(anchor)
@@ -149,7 +160,7 @@ def _explained(text: str) -> Iterator[None]:
     except (ValueError, OverflowError):  # such as the escape \Uffffffff
         raise BadInput(f"expected valid YAML: {_REASONS['escape']}") from None
     except RecursionError:
-        raise BadInput("expected valid YAML: it is nested too deeply") from None
+        raise BadInput(f"expected valid YAML: {_TOO_DEEP}") from None
 
 
 def reject_dropped_values(text: str, root: yaml.Node | None) -> None:

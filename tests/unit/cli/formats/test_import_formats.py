@@ -15,6 +15,7 @@ import yaml
 from minicloud.cli.formats.import_files import KeyFile
 from minicloud.inputs.entries import ImportedKey
 from minicloud.inputs.text import BadInput, TextFile
+from minicloud.inputs.yaml_text import MAX_OPEN_BRACKETS
 from tests.support.saved_files import SAVED, powershell, random_text
 from tests.support.scripted_servers import Network, document, problem
 from tests.unit.cli.in_process import SERVER, Cloudctl, Result
@@ -354,6 +355,13 @@ def test_a_file_has_a_limited_number_of_settings(monkeypatch: pytest.MonkeyPatch
 def test_dotted_names_cannot_fill_the_memory(text: str) -> None:
     with pytest.raises(BadInput, match=r"line \d+: the dotted names are nested too deeply"):
         read(text, "toml")
+
+
+@pytest.mark.parametrize("opening", ["[", "{"])
+def test_yaml_is_refused_at_the_first_bracket_that_is_too_deep(opening: str) -> None:
+    column = len("a: ") + MAX_OPEN_BRACKETS + 1
+    with pytest.raises(BadInput, match=f"line 1, column {column}: .* nested too deeply"):
+        read("a: " + opening * 5000, "yaml")
 
 
 def test_dots_in_strings_and_comments_are_no_names() -> None:
