@@ -113,6 +113,10 @@ MAX_PLANS = 5
 SET_ASIDE_TIMEOUT_S = 1.0
 """How long ``POST /forget`` waits for a member to name the folders that it has set aside. A healthy member responds at once."""
 
+MAX_LARGE_FORGETS = 3
+"""Limit on concurrent ``POST /forget`` whose search takes more than FREE_SEARCH_STEPS. Each visits all its keys on every node, and
+waits for the earlier ones. They have slots of their own, so that no export can keep a secret from being forgotten."""
+
 SMALL_APPLY_BYTES = 64 * 1024
 """The keys of such a body take about a megabyte once they are decoded, however short they are."""
 

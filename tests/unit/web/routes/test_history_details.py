@@ -2,6 +2,7 @@
 
 import pytest
 
+from minicloud.web.limits import MAX_LARGE_FORGETS
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
 
@@ -83,6 +84,21 @@ def test_forget_says_what_it_has_removed_and_what_stays(world, node):
     assert forget("prefix=secrets/", {"Idempotency-Key": "once"}) == [1, 1, 1, 0]
     assert forget("prefix=secrets/", {"Idempotency-Key": "once"}) == [None, None, 1, 0]
     assert forget("key=secrets/db") == [0, 0, 1, 0]
+
+
+def test_only_a_few_large_forgets_run_at_a_time_and_no_export_keeps_them_out(world, monkeypatch):
+    monkeypatch.setattr("minicloud.web.moments.FREE_SEARCH_STEPS", 1)
+    monkeypatch.setattr(world.servers[world.id_of("leader")].application.exports, "limit", 0)
+    prefixes = [f"app{number}/" for number in range(MAX_LARGE_FORGETS + 1)]
+    for prefix in prefixes:
+        world.put(f"{prefix}password", b"hunter2")
+        world.put(f"{prefix}password", b"safe")
+    connections = [world.connect() for _ in prefixes]
+    for connection, prefix in zip(connections, prefixes, strict=True):
+        connection.request("POST", f"/forget?prefix={prefix}")
+    assert [connection.response().code for connection in connections] == [200] * MAX_LARGE_FORGETS + [503]
+    # The refused request has changed nothing, and can be repeated.
+    assert world.ask("POST", f"/forget?prefix={prefixes[-1]}").json["removed_versions"] == 1
 
 
 def test_forget_names_the_folders_that_it_does_not_reach(world, monkeypatch):
