@@ -80,7 +80,7 @@ from minicloud.http.messages import (
     no_room,
     request_timeout,
 )
-from minicloud.http.output import Output, Stream
+from minicloud.http.output import Output, Stream, do_nothing
 from minicloud.http.problems import Code, Problem
 from minicloud.http.reader import Reader
 
@@ -508,6 +508,10 @@ class Connection(Protocol):
         self.since = now
         self.served += 1
         self.was_of_member = request.is_from_member
+        if request.streams_body:
+            request.on_body = (
+                do_nothing  # Its receiver refers to the request. That cycle would keep the unread pieces in memory.
+            )
         if request.on_end and self.stream is None:
             request.end()
         if self._reader.is_heavy:

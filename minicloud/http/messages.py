@@ -111,7 +111,9 @@ class Request:
     @property
     def body(self) -> bytes:
         """The whole body; empty if it is streamed."""
-        return self._body if isinstance(self._body, bytes) else bytes(self._body)
+        if not isinstance(self._body, bytes):
+            self._body = bytes(self._body)  # It may have megabytes, so it is copied only once.
+        return self._body
 
     def add_to_body(self, piece: bytes) -> None:
         """Add a piece to the body."""

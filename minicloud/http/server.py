@@ -249,6 +249,8 @@ class Server(protocol.Factory):
     def error_response(self, failure: Failure, request: Request) -> Response:
         """Return the response to a request that failed. Unexpected errors are logged."""
         assert failure.value is not None
+        if isinstance(failure.value, Problem):
+            failure.value.drop_traceback()
         problem = self.application.explain(failure.value)
         if problem is None:
             self._log.failure(

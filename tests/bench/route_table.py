@@ -214,6 +214,16 @@ def too_long_line() -> bytes:
     return json.dumps({"key": "k", "value": "v" * (DEFAULT_MAX_VALUE_BYTES + 1)}).encode()
 
 
+def longest_line() -> bytes:
+    """Return a line of an import with the largest value."""
+    return json.dumps({"key": "imported", "value": LARGEST_VALUE.decode("ascii")}).encode()
+
+
+def line_of_repeated_fields() -> bytes:
+    """Return a line of an import that is as long, but has as many fields as fit."""
+    return full_of("/kv", b"{", b'"key":"k"', b"}", len(longest_line())).body
+
+
 def revisions(numbers: Iterable[int]) -> Ask:
     """Return an undo of some revisions."""
     return Ask(f"/undo?revisions={format_revisions(numbers)}&partial")
@@ -332,6 +342,12 @@ MANY_KEYS = [
         lambda stage: Ask("/kv", too_long_line(), NDJSON).refused(400),
     ),
     Row(
+        "POST /kv",
+        "the longest line",
+        lambda stage: Ask("/kv", longest_line(), NDJSON),
+        lambda stage: Ask("/kv", line_of_repeated_fields(), NDJSON).refused(400),
+    ),
+    Row(
         "PUT /history-rules",
         "a new rule for all keys",
         lambda stage: Ask(f"/history-rules?prefix=big/&versions={MAX_VERSIONS}"),
@@ -365,6 +381,7 @@ LARGE_VALUES = [
         "the most reads",
         lambda stage: large_reads(_MOST_READS),
         lambda stage: large_reads(_MOST_READS + 1).refused(409),
+        lambda stage: stage.put_largest(),
     ),
     with_key("DELETE /kv/{key}", "the longest key and value", "/kv/{}", lambda stage: stage.put_largest()),
     with_key("POST /kv/{key}", "the longest key", f"/kv/{{}}?add={2**55}", lambda stage: stage.delete_largest()),
@@ -381,6 +398,13 @@ LARGE_VALUES = [
         "the most operations and bytes",
         lambda stage: consul_transaction(MAX_STEPS),
         lambda stage: full_of("/v1/txn", b"[", b"{}", b"]", MAX_TRANSACTION_BYTES).refused(413),
+    ),
+    Row(
+        "PUT /v1/txn",
+        "the most reads",
+        lambda stage: as_json("/v1/txn", [{"KV": {"Verb": "get", "Key": LONGEST_KEY}}] * _MOST_READS),
+        lambda stage: full_of("/v1/txn", b"[[", b"[]", b"]]", MAX_TRANSACTION_BYTES).refused(413),
+        lambda stage: stage.put_largest(),
     ),
 ]
 
