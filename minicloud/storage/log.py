@@ -111,12 +111,9 @@ class Log:
 
     def replace_at_start(self, content: LogContent, next_index: int) -> None:
         """Discard the log that was read and start an empty one. Raises DiskFull."""
-        old_paths = [*content.obsolete_paths, *(segment.path for segment in self._segments)]
-        self._terms = TermRuns(next_index)
         new = self.prepare_restart(next_index)
-        self._segments = []
-        self._begin(new)
-        self._discard(old_paths)
+        self._discard(content.obsolete_paths)
+        self.restart(new)
 
     # While running
 
@@ -251,8 +248,9 @@ class Log:
 
     def restart(self, new: Segment) -> None:
         """Replace the log atomically with the result of :meth:`prepare_restart`. Returns once the change is on disk."""
-        old, self._segments = self._segments, []
-        self._begin(new)
+        self._begin(new)  # If this fails, the log still has its old segments, and can be asked about them.
+        old = self._segments[:-1]
+        self._segments = [new]
         self._terms = TermRuns(new.first_index)
         self._discard(segment.path for segment in old)
 
