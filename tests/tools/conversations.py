@@ -99,6 +99,7 @@ def unusual_names_of_keys(t: Transcript) -> None:
         fill(t, "k" * (KIB + 1), "a%FFb")
     with t.differing("control character in a key"):
         fill(t, "a%00b", "a%0Ab")
+    with t.differing("control character in the key of a transaction"):
         t.txn(operation("set", "a\nb"))
     fill(t, "a%zz")
     with t.differing("`/v1/kv` without its last `/`"):
@@ -205,8 +206,9 @@ def parameters_of_all_requests(t: Transcript) -> None:
     t.get("kv/a?ns=team")
     t.get("kv/a?partition=default")
     t.get("kv/a", X_Consul_Namespace="team")
-    with t.differing("`ns` and `partition`"):
+    with t.differing("`ns=default`"):
         t.get("kv/a?ns=default")
+    with t.differing("`partition` other than `default`"):
         t.get("kv/a?partition=team")
         t.get("kv/a", X_Consul_Partition="team")
     t.get("kv/none?stale")
@@ -225,8 +227,9 @@ def methods(t: Transcript) -> None:
     fill(t, "a")
     for method in ("POST", "PATCH"):
         t.ask(method, "kv/a")
-    with t.differing("`HEAD` and `OPTIONS`"):
+    with t.differing("`HEAD`"):
         t.ask("HEAD", "kv/a")
+    with t.differing("`OPTIONS`"):
         t.ask("OPTIONS", "kv/a")
     for path in ("txn", "session/create", f"session/renew/{UNKNOWN_SESSION}", f"session/destroy/{UNKNOWN_SESSION}"):
         t.get(path)
@@ -259,8 +262,9 @@ def tokens(t: Transcript) -> None:
     t.put("txn", [operation("delete", "a")], X_Consul_Token="wrong")
     t.get("kv/?recurse", X_Consul_Token="wrong")
     t.get("kv/a")
-    with t.differing("transaction or listing without the token that it needs"):
+    with t.differing("transaction without the token that it needs"):
         t.put("txn", [operation("delete", "a")], X_Consul_Token="")
+    with t.differing("listing without the token that it needs"):
         t.get("kv/?recurse", X_Consul_Token="")
         t.get("session/list", X_Consul_Token="")
     with t.unrecorded():
