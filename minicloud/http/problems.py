@@ -142,17 +142,6 @@ class Problem(Exception):
         copy.extra = self.extra | extra
         return copy
 
-    def drop_traceback(self) -> None:
-        """Call this when the problem is handled, so that its request is freed without the garbage collector.
-
-        If a coroutine awaits a Deferred that has failed already, the traceback has a frame of Twisted's that refers to the error.
-        That cycle would keep all frames of the traceback, with the request's body and whatever was parsed from it.
-        """
-        error: BaseException | None = self
-        while error is not None:
-            error.__traceback__ = None
-            error = error.__context__
-
     def document(self) -> dict[str, Any]:
         """Return the body of the response."""
         kind = "urn:minicloud:problem:" + self.code

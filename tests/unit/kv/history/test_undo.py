@@ -204,7 +204,6 @@ def test_what_a_forget_would_remove_is_counted(store):
     put(store, "a/gone", "1", "2", note="why")
     run(store, Delete("a/gone"))
     put(store, "a/current", "1")
-    assert finish(reads.forgettable(store, "a/", True)) == reads.Forgettable(
-        keys=2, current_keys=1, versions=2, notes=2
-    )
+    assert finish(reads.forgettable(store, "a/", True)) == reads.Forgettable(current_keys=1, versions=2, notes=2)
+    assert [reads.count_keys_below(store, key, max_count=5) for key in ("a/", "a/gone")] == [2, 0]
     assert finish(reads.forgettable(store, "a/", False)) == reads.Forgettable()

@@ -101,6 +101,15 @@ def test_only_a_few_large_forgets_run_at_a_time_and_no_export_keeps_them_out(wor
     assert world.ask("POST", f"/forget?prefix={prefixes[-1]}").json["removed_versions"] == 1
 
 
+def test_forgetting_one_key_stops_counting_the_keys_below_it_and_needs_no_slot(world, monkeypatch):
+    monkeypatch.setattr("minicloud.kv.history.reads.MAX_SEARCHED", 1)
+    monkeypatch.setattr("minicloud.web.routes.retention.MAX_NAMED_KEYS", 15)
+    monkeypatch.setattr(world.servers[world.id_of("leader")].application.large_forgets, "limit", 0)
+    world.fill(["db", "db2", "other", *(f"db/{number}" for number in range(20))])
+    assert world.ask("POST", "/forget?key=db").json["keys_below"] == 15
+    assert world.ask("POST", "/forget?key=db/1").json["keys_below"] == 10
+
+
 def test_forget_names_the_folders_that_it_does_not_reach(world, monkeypatch):
     site = world.servers[world.id_of("follower")].application
     status = site.raft_status()
