@@ -17,6 +17,7 @@ from minicloud.consul.api import NO_LEADER, ConsulApi
 from minicloud.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.messages import PROBLEM_TYPE, UNCANCELLABLE, Response, Result
 from minicloud.http.problems import Code, Problem
+from minicloud.http.tracebacks import drop_traceback
 from minicloud.kv.commands import Command
 from minicloud.kv.outcomes import Outcome
 from minicloud.node.errors import NodeError, UpgradeNeeded
@@ -72,6 +73,8 @@ def _hold(api: ConsulApi, request: KvRequest, again: Callable[[], Result], resul
         may_retry = result.status == 500 and result.body.startswith(NO_LEADER.encode("ascii"))
     if not may_retry:
         return result
+    if isinstance(result, Failure):
+        drop_traceback(result)
 
     def retry() -> Result:
         # Check the time only now: this process may have been paused meanwhile.

@@ -63,6 +63,10 @@ class WholeBody:
         consumer.write(self._data)
         return succeed(None)
 
+    def drop(self) -> None:
+        """Free the bytes when the exchange is over. After a failure, Twisted's reference cycles would keep them for a long time."""
+        self._data = b""
+
     def stopProducing(self) -> None:
         """Do nothing: everything is written already."""
 

@@ -83,6 +83,7 @@ from minicloud.http.messages import (
 from minicloud.http.output import Output, Stream, do_nothing
 from minicloud.http.problems import Code, Problem
 from minicloud.http.reader import Reader
+from minicloud.http.tracebacks import drop_traceback
 
 if TYPE_CHECKING:
     from minicloud.http.server import Server
@@ -444,6 +445,7 @@ class Connection(Protocol):
 
     def _error_response(self, failure: Failure, request: Request) -> Response:
         if failure.check(CancelledError):  # by ``shed``, or because the client is gone
+            drop_traceback(failure)
             return request.failed(no_room())
         return self._server.error_response(failure, request)
 
@@ -648,8 +650,11 @@ class Connection(Protocol):
         if request is not None:
             self._server.release_body(request)
             request.is_abandoned = True
+            if not self._reader.is_complete:
+                request.drop_body()
             if self._pending is None:  # otherwise, the application still holds the request
                 request.end()
+        self._reader.discard()
         self.output.discard()
         if self.stream is not None:
             self.stream.lost()

@@ -125,6 +125,10 @@ class Request:
         else:
             self._body = bytearray(self._body) + piece
 
+    def drop_body(self) -> None:
+        """Free a body whose end will never arrive. The request itself may wait long for the garbage collector."""
+        self._body = b""
+
     def end(self) -> None:
         """Call ``on_end``."""
         callbacks = self.on_end

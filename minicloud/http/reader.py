@@ -73,6 +73,12 @@ class Reader:
         self._at = 0
         self.unread_bytes = len(self._data)
 
+    def discard(self) -> None:
+        """Free the bytes of a client that is gone. Its connection may wait long for the garbage collector."""
+        self._data = b""
+        self._at = 0
+        self.unread_bytes = 0
+
     # The head
 
     def read_head(self) -> bool:

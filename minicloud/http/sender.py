@@ -208,9 +208,10 @@ class Sender:
         timeouts = _Timeouts(self._reactor, timeout_s, silence_s)
         if isinstance(body, ArrivingBody):
             body.on_piece = timeouts.sent
+        producer = WholeBody(body) if isinstance(body, bytes) else body
 
         async def exchange() -> ClientResponse:
-            response = await self._send(method, url, headers, body)
+            response = await self._send(method, url, headers, producer)
             timeouts.received()
             server = "/".join(url.split("/", 3)[:3])
             if stream_silence_s is not None and response.code == 200:
@@ -233,9 +234,11 @@ class Sender:
             raise (NotSent if unsent else NoResponse)(reason, timeouts.is_over) from error
         finally:
             timeouts.end()
+            if isinstance(producer, WholeBody):
+                producer.drop()
 
     def _send(
-        self, method: str, url: str, headers: Iterable[tuple[str, str | bytes]], body: bytes | ArrivingBody | None
+        self, method: str, url: str, headers: Iterable[tuple[str, str | bytes]], body: WholeBody | ArrivingBody | None
     ) -> Deferred[IResponse]:
         try:
             fields = Headers()
@@ -245,7 +248,7 @@ class Sender:
                 method,
                 _UnchangedUrl(url),
                 headers=_with_host(fields, url),
-                data=WholeBody(body) if isinstance(body, bytes) else body,
+                data=body,
                 allow_redirects=False,
                 unbuffered=True,
                 reactor=self._reactor,

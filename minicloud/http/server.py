@@ -47,6 +47,7 @@ from minicloud.http.messages import Headers, Request, Response, Result, request_
 from minicloud.http.output import Output
 from minicloud.http.problems import Code, Problem
 from minicloud.http.slots import Slots
+from minicloud.http.tracebacks import drop_traceback
 from minicloud.http.turns import TurnBudget
 
 _NOT_VISIBLE = re.compile(rb"[^!-~]+")
@@ -250,7 +251,7 @@ class Server(protocol.Factory):
         """Return the response to a request that failed. Unexpected errors are logged."""
         assert failure.value is not None
         if isinstance(failure.value, Problem):
-            failure.value.drop_traceback()
+            drop_traceback(failure)
         problem = self.application.explain(failure.value)
         if problem is None:
             self._log.failure(
