@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from math import inf
@@ -54,15 +54,30 @@ def now() -> float:
 
 
 class Task(Generic[_Result]):
-    """Work that runs on the reactor, while the command goes on."""
+    """Work that runs on the reactor, while the command goes on. With ``begins_now=False``, it waits for :meth:`begin`."""
 
-    def __init__(self, work: Awaitable[_Result]) -> None:
+    def __init__(self, work: Awaitable[_Result], begins_now: bool = True) -> None:
         from twisted.internet.defer import Deferred
 
         self._outcome: list[Any] = []
         self._running: Deferred[Any] = Deferred()
-        self._running.addCallback(lambda _: Deferred.fromCoroutine(self._carry_out(work)))
+        self._running.addCallbacks(
+            lambda _: Deferred.fromCoroutine(self._carry_out(work)),
+            lambda cancelled: self._abandon(work, cancelled.value),
+        )
+        if begins_now:
+            self.begin()
+
+    def begin(self) -> None:
+        """Hand the work to the reactor."""
         reactor().callFromThread(self._running.callback, None)
+
+    def _abandon(self, work: Awaitable[_Result], error: BaseException | None) -> None:
+        """End work that was cancelled before it began."""
+        if isinstance(work, Coroutine):
+            work.close()  # Otherwise, Python warns that it was never awaited.
+        self._outcome = [None, error]
+        _news.put(None)
 
     async def _carry_out(self, work: Awaitable[_Result]) -> None:
         try:
@@ -107,8 +122,9 @@ def sleep(seconds: float) -> None:
 
 def wait(work: Awaitable[_Result], meanwhile: Callable[[], object] = lambda: None) -> _Result:
     """Return the result of ``work``. Ctrl+C cancels it, and is raised once the work has cleaned up."""
-    task = Task(work)
+    task = Task(work, begins_now=False)
     try:
+        task.begin()  # On a busy machine, the reactor's thread may get far before this returns. Ctrl+C must cancel the work even then.
         until(task.is_done, meanwhile=meanwhile)
     except KeyboardInterrupt:
         task.cancel()
