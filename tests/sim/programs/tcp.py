@@ -60,10 +60,11 @@ class Tcp:
 
     def dial(self, process: AnyProcess, host: str, port: int, connected: Callable[[End | None], object]) -> None:
         """Call ``connected`` with the new end, or with None if the port is closed. A host that cannot be reached is silent."""
-        self.world.clock.call_in(2 * self.delay(), self._accept, process, self.world.machine_at(host), port, connected)
+        self.world.clock.call_in(2 * self.delay(), self._accept, process, host, port, connected)
 
-    def _accept(self, process: AnyProcess, target: str, port: int, connected: Callable[[End | None], object]) -> None:
+    def _accept(self, process: AnyProcess, host: str, port: int, connected: Callable[[End | None], object]) -> None:
         source = process.node_id
+        target = self.world.machine_at(host)  # Only now, because another machine may have got the address meanwhile.
         if not (process.is_up and target and self.reaches(source, target) and self.reaches(target, source)):
             return
         acceptor = self.world.machines[target].process
