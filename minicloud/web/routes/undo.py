@@ -169,8 +169,13 @@ class _Undo(Rewriter[UndoOptions]):
             return plan
         if self._seen_revision is None:
             self._seen_revision = plan.revision if self.options.if_plan is None else self.options.if_plan.revision
-        if plan.newest.revision > self._seen_revision:
-            return await self._run(_without_later_changes(self.site.node.store, plan, self._seen_revision))
+        own_revisions = self.progress.revisions
+        # A retry does not know when the first attempt has planned. But that was before its first step.
+        seen_revision = min([self._seen_revision, *own_revisions])
+        if plan.newest.revision > seen_revision:
+            plan = await self._run(_without_later_changes(self.site.node.store, plan, seen_revision))
+            if own_revisions:
+                await self._run(_drop_own_keys(self.site.node.store, plan, own_revisions))
         return plan
 
     async def _run(self, search: Search[T]) -> T:

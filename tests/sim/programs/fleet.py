@@ -180,7 +180,7 @@ class Fleet:
     def check_writes(self) -> None:
         """Check that each write has taken effect as often as its program was told. Raises Violation."""
         for call in self.writes:
-            check_effects(call, self.log.effects_of(call.note))
+            check_effects(call, self.log)
         for check in self.final_checks:
             check()
         if self.log.model.restores and not self.possible_restores:

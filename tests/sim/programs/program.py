@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import define
 
 from minicloud.client import ClientError, ErrorResponse, ForeignRedirect, OutcomeUnknown, Unavailable
-from tests.sim.programs.log import Applied, State
+from tests.sim.programs.log import Applied, Log, State
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ OVERTIME_S = 0.01
 """How much longer than its timeout a call may take."""
 
 LINEARIZABLE = "calls are linearizable"
+COUNTS_ONCE = "a write counts once"
 NOTHING_CHANGED = "a write that has failed changes nothing"
 
 Refusals = tuple[type[ClientError], ...]
@@ -50,6 +51,8 @@ class Call:
     """Empty for a read."""
     has_steps: bool = False
     """Whether it may write in several revisions, and fail after some."""
+    spares_later_writes: bool = False
+    """Whether its later steps must leave alone the keys that have changed since its first."""
     result: Any = None
     error: BaseException | None = None
     effects: list[int] | None = None
@@ -118,9 +121,11 @@ class Program:
         refusals: Refusals = (),
         extra_s: float = 0.0,
         has_steps: bool = False,
+        spares_later_writes: bool = False,
     ) -> Call:
         """Call ``send`` with a new note, as in ``call``. At the end of the run, the write must have taken effect as often as it said."""
         call = Call(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
+        call.spares_later_writes = spares_later_writes
         self.fleet.writes.append(call)
         await self._finish(call, send(call.note), refusals, extra_s)
         if not call.has_failed:
@@ -192,11 +197,18 @@ def expect(call: Call, found: object, expected: object, promise: str = LINEARIZA
         raise Violation(promise, f"{found}, not {expected}: {call}")
 
 
-def check_effects(call: Call, effects: list[Applied]) -> None:
+def check_effects(call: Call, log: Log) -> None:
     """Check how often a write has taken effect by the end of the run."""
+    effects = log.effects_of(call.note)
     revisions = [effect.revision for effect in effects]
     if call.effects == [] and call.has_failed and revisions:
         raise Violation(NOTHING_CHANGED, f"it took effect at {revisions}: {call}")
     is_repeated = len(revisions) > 1 and not call.has_steps
     if is_repeated or (call.effects is not None and not set(revisions) <= set(call.effects)):
-        raise Violation("a write counts once", f"it took effect at {revisions}: {call}")
+        raise Violation(COUNTS_ONCE, f"it took effect at {revisions}: {call}")
+    if call.spares_later_writes:
+        for step in effects[1:]:
+            between = log.model.changes[effects[0].index : step.index]
+            overwritten = {change.key for changes in between for change in changes} & step.changes.keys()
+            if overwritten:
+                raise Violation(COUNTS_ONCE, f"at {step.revision}, it took back later writes of {overwritten}: {call}")

@@ -13,6 +13,8 @@ from tests.sim.programs.program import PREFIX, Call, Program, expect
 from tests.sim.undo_model import TRUE_UNDO, TrueUndo, disagreement, true_undo
 from tests.sim.violation import Violation
 
+_REFUSALS = (Conflict, NotKept, NotFound)
+
 
 async def undo(program: Program) -> None:
     """Take back a key, a prefix, some revisions, or what the token of a host has done. Half of the undos are partial."""
@@ -34,9 +36,14 @@ async def undo(program: Program) -> None:
     call = await program.write(
         f"undo {asked}, partial={is_partial}",
         lambda note: send(note=note),
-        refusals=(Conflict, NotKept, NotFound),
+        refusals=_REFUSALS,
         extra_s=MANY_KEYS_S,
+        # The retry of a partial undo may find a key that was written between the first attempt's plan and its step.
+        has_steps=is_partial,
+        spares_later_writes=True,
     )
+    if isinstance(call.error, _REFUSALS):
+        call.effects = []
     if program.log.has_restore_after(0 if "key" in asked else program.log.index_of(_earliest(asked)) - 1):
         return  # The model has no versions from before a restore.
     truths = [true_undo(program.log.model, index, **asked) for index in range(call.began, program.log.newest + 1)]
@@ -67,6 +74,8 @@ def _check_result(program: Program, call: Call, truths: list[TrueUndo], is_parti
     edits = {key: value for effect in program.log.effects_of(call.note) for key, value in effect.changes.items()}
     deleted = list(edits.values()).count(None)
     expect(call, (result.written, result.deleted), (len(edits) - deleted, deleted), TRUE_UNDO)
+    if edits:
+        expect(call, result.revision, program.log.effects_of(call.note)[-1].revision, TRUE_UNDO)
     left_out = {each.key: each.reason for each in result.left_out}
     admits_unnamed = bool(result.incomplete or result.unknown_revisions)
     if not is_partial:

@@ -4,6 +4,8 @@ import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.kv.history import plans
+from minicloud.node.errors import NotLeader
+from minicloud.web.rewriting.rewriter import Rewriter
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
 from tests.unit.web.undoing import counts, state, undo
@@ -177,3 +179,24 @@ def test_the_retry_of_a_partial_undo_of_one_key_does_not_need_its_own_change_in_
     assert (counts(again), again.json["left_out"]) == ((1, 0), [])
     assert again.json == first.json
     assert state(world) == {"k": b"later"}
+
+
+@pytest.mark.parametrize("form", ["prefix=app/&at={}", "by=(anonymous)&since={}"])
+def test_the_retry_of_an_unfinished_partial_undo_leaves_the_writes_that_came_after_it(world, monkeypatch, form):
+    world.fill(["app/a", "app/b", "app/c"])
+    query = form.format(world.revision()) + "&partial"
+    world.put("app/a", b"wrong")
+    world.put("app/b", b"wrong")
+    once = {"Idempotency-Key": "once"}
+
+    async def lose_the_lead(*_arguments):
+        raise NotLeader(None)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Rewriter, "_write_final_step", lose_the_lead)
+        assert undo(world, query, once).json["written"] == 2
+    world.put("app/a", b"later")
+    world.put("app/c", b"later")
+    again = undo(world, query, once)
+    assert state(world) == {"app/a": b"later", "app/b": b"v", "app/c": b"later"}
+    assert (counts(again), reasons(again.json["left_out"])) == ((2, 0), {"app/c": "changed"})
