@@ -78,6 +78,21 @@ def shortened(text: str) -> str:
     return f"{text[:60]}… ({len(text)} characters, {hashlib.sha256(text.encode()).hexdigest()[:8]})"
 
 
+def read_body(response: http.client.HTTPResponse) -> bytes:
+    """Return the body of a response. A body without a stated length ends with its connection, even if that is reset.
+
+    Consul refuses a malformed request line with such a body, and closes at once. If the request's own body has arrived by then and is
+    still unread, the system resets the connection instead of closing it.
+    """
+    if response.length is not None or response.chunked:
+        return response.read()
+    body = b""
+    with contextlib.suppress(ConnectionResetError):
+        while piece := response.read1():
+            body += piece
+    return body
+
+
 def operation(verb: str, key: str, value: bytes | None = None, **fields: object) -> dict[str, Any]:
     """Return an operation of a transaction."""
     encoded = {} if value is None else {"Value": base64.b64encode(value).decode()}
@@ -164,7 +179,7 @@ class Transcript:
             yield replies
             response = connection.getresponse()
             named = {name.lower(): value for name, value in response.getheaders()}
-            replies.append(Reply(response.status, named, response.read()))
+            replies.append(Reply(response.status, named, read_body(response)))
         if self._is_recording:
             wait = re.search(r"\bwait=([^&]+)", path)
             waited = time.monotonic() - began >= ((wait and parse_seconds(wait[1])) or TIMEOUT_S)
