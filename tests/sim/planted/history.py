@@ -47,7 +47,7 @@ def batch_has_one_attribution(patcher: Patcher) -> None:
 
 @bug("Versions are dropped at each CompactHistory, whatever their age.")
 def versions_age_at_once(patcher: Patcher) -> None:
-    patcher.set(AgeClock, "aged", lambda clock, age_ms: clock.marks[-1][1])
+    patcher.set(AgeClock, "aged", lambda clock, age_ms: clock.marks[-1].revision)
 
 
 @bug("A Forget leaves the versions.")

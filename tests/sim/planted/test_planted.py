@@ -36,6 +36,7 @@ QUICK = (
     "watchers_never_resume",
     "watchers_miss_restores",
     "lost_versions_count_as_absent",
+    "versions_age_at_once",
     "undo_by_ignores_others",
     "retry_has_a_new_key",
     "attempts_ignore_the_deadline",
