@@ -47,17 +47,14 @@ GC_THRESHOLDS = (10_000, 10, 10)
 """Thresholds that make the garbage collector run less often. Requests leave few reference cycles for it to collect, and Python's
 defaults would cost a tenth of the throughput."""
 
-LARGE_BLOCK_BYTES = 2 * 1024 * 1024
-"""glibc returns a freed block of at least this size to the system at once. Smaller blocks are used again, which saves the page
-faults of new memory for each large value. Unless we set this threshold, glibc raises it over time. The process would then hold tens
-of megabytes of freed memory after many key listings."""
+LARGE_BLOCK_BYTES = 256 * 1024
+"""glibc returns a freed block of at least this size to the system at once. Unless we set this threshold, glibc raises it over
+time. The process would then hold tens of megabytes of freed memory after many key listings.
 
-KEPT_FREE_BYTES = 8 * 1024 * 1024
-"""How much free memory glibc keeps at the end of its heap. A write of a large value needs several copies of it at once."""
+A threshold of 2 MiB would save page faults for large values, but it keeps that memory, too. The flood "unread listings" shows it."""
 
-_M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
-"""Constants of ``malloc.h``."""
+"""A constant of ``malloc.h``."""
 
 FAILED = 1
 """Exit status of a node after a failure."""
@@ -248,7 +245,6 @@ def _tune_malloc() -> None:
     if platform.libc_ver()[0] == "glibc":
         libc = ctypes.CDLL(None)
         libc.mallopt(_M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
-        libc.mallopt(_M_TRIM_THRESHOLD, KEPT_FREE_BYTES)
 
 
 def _storage_reason(error: StorageError) -> str:
