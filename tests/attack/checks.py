@@ -34,7 +34,7 @@ PAUSE_S = 0.05
 class SteadyClient(threading.Thread):
     """Writes and reads through a node on one connection, and checks the node's health on new connections."""
 
-    def __init__(self, member: Node) -> None:
+    def __init__(self, member: Node, source_host: str | None = None) -> None:
         super().__init__(daemon=True)
         self.rounds = 0
         self.retries = 0
@@ -42,6 +42,7 @@ class SteadyClient(threading.Thread):
         self.slowest_check_s = 0.0
         """The longest health check, without the time in which the node waited for a processor."""
         self._member = member
+        self._source_host = source_host
         self._stopped = threading.Event()
 
     def run(self) -> None:
@@ -63,7 +64,10 @@ class SteadyClient(threading.Thread):
             self._stopped.wait(PAUSE_S)
 
     def _connect(self) -> Connection:
-        return wait_for(lambda: Connection(self._member.http_port, https=self._member.https), "a connection")
+        return wait_for(
+            lambda: Connection(self._member.http_port, https=self._member.https, source_host=self._source_host),
+            "a connection",
+        )
 
     def _write_and_read(self, value: bytes) -> None:
         target = f"/kv/steady/{self._member.name}"

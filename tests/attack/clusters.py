@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import multiprocessing
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from tests.attack.checks import FloodedCluster, memory_mb
+from tests.attack.checks import FloodedCluster, SteadyClient, memory_mb
 from tests.attack.floods import FLOODS, GREEDY, flood
 from tests.attack.neighbours import (
     ADMINISTRATOR,
@@ -30,6 +31,12 @@ from tests.support.processes import TWISTD
 ITEMS = 1000
 ITEM_BYTES = 1000
 """A listing of all these keys has a megabyte."""
+
+STEADY_HOST = "127.0.1.1" if sys.platform == "linux" else None
+"""The address of the steady clients that have no token. A node tells such clients apart only by their address.
+
+The followers forward the flood's writes from 127.0.0.1. The leader would take a steady client at that address for a part of them.
+"""
 
 
 @frozen
@@ -106,7 +113,8 @@ def fill(cluster: Cluster) -> None:
 
 def run_flood(cluster: Cluster, setup: Setup, name: str, seconds: float, before_mb: dict[str, float]) -> Result:
     """Flood a cluster and check it."""
-    token, options = "", {}
+    token = ""
+    options = {"make_client": partial(SteadyClient, source_host=STEADY_HOST)}
     if setup.has_tokens:
         token, other = (new_token(cluster, each) for each in ("greedy", "other"))
         leak_all_sessions(cluster, token)

@@ -67,12 +67,14 @@ class Connection:
         timeout_s: float = RESPONSE_TIMEOUT_S,
         https: ssl.SSLContext | None = None,
         host: str = "127.0.0.1",
+        source_host: str | None = None,
     ) -> None:
+        source = None if source_host is None else (source_host, 0)
         self.port = port
         self.is_ending = False
         """Whether the last response announced that the node closes this connection."""
         try:
-            self._socket = socket.create_connection((host, port), timeout=timeout_s)
+            self._socket = socket.create_connection((host, port), timeout=timeout_s, source_address=source)
             if https is not None:
                 self._socket = https.wrap_socket(self._socket, server_hostname=host)
         except OSError as error:
