@@ -93,6 +93,8 @@ class Fleet:
         self.possible_restores = 0
         """The calls of ``restore`` that have not said that they changed nothing."""
         self.followers: list[Follower] = []
+        self.is_catching_up = False
+        """Whether the followers' time to catch up runs. They must not spend it on pauses of their own."""
         self.is_ending = False
         """Whether the followers must stop."""
         self.calls = 0
@@ -160,6 +162,7 @@ class Fleet:
             host.close_clients()
 
     def _wait_for_followers(self) -> None:
+        self.is_catching_up = True
         until_s = self.world.clock.rightNow + CATCH_UP_S
         while lacking := next(filter(None, (follower.lacks() for follower in self.followers)), ""):
             if self.world.clock.rightNow > until_s:

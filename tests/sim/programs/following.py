@@ -100,8 +100,8 @@ class ChangeWatcher(Follower):
                         continue
                     self._check(event)
                     after = event.id
-                    if program.random.random() < 0.1:  # A slow reader lets the buffers fill up.
-                        await program.pause(program.ttl_s)
+                    if program.random.random() < 0.1 and not program.fleet.is_catching_up:
+                        await program.pause(program.ttl_s)  # A slow reader lets the buffers fill up.
                     if program.random.random() < 0.05 and self.is_checked:
                         break
 
