@@ -511,9 +511,8 @@ class Connection(Protocol):
         self.served += 1
         self.was_of_member = request.is_from_member
         if request.streams_body:
-            request.on_body = (
-                do_nothing  # Its receiver refers to the request. That cycle would keep the unread pieces in memory.
-            )
+            # The body's receiver refers to the request. That cycle would keep the unread pieces in memory.
+            request.on_body = do_nothing
         if request.on_end and self.stream is None:
             request.end()
         if self._reader.is_heavy:
