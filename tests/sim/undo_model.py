@@ -7,6 +7,7 @@ never write a wrong value, take back a write that was not asked for, or leave a 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from itertools import pairwise
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,6 +21,7 @@ from tests.sim.violation import Violation
 from tests.support.stores import finish
 
 if TYPE_CHECKING:
+    from tests.sim.history_model import HistoryState
     from tests.sim.model import Model
 
 TRUE_UNDO = "an undo restores the keys"
@@ -73,11 +75,14 @@ def true_undo(
         since = min(revisions) - 1 if at is None else at
 
     true = TrueUndo(may_be_incomplete=since < state.complete_since, is_of_one_key=key is not None)
+    has_unknown_revision = not all(_is_promised_whole(state, revision) for revision in revisions)
     for name in keys:
         versions = state.versions.get(name, ())
         promised = {each.revision for each in state.promised.get(name, ())}
         later = [each for each in versions if each.revision > since]
         if true.may_be_incomplete or (at is None and any(each.revision not in promised for each in later)):
+            true.uncertain.add(name)
+        if has_unknown_revision and _goes_on_repeating(versions, promised, since):
             true.uncertain.add(name)
         is_in_use = _is_in_use(model, index, name)
         if at is None:
@@ -90,6 +95,24 @@ def true_undo(
         elif _content_at(versions, at).value is not None:
             true.skipped.add(name)
     return true
+
+
+def _is_promised_whole(state: HistoryState, revision: int) -> bool:
+    """Return whether a revision has changed permanent keys, and a store must still have all of these changes."""
+    changed = [key for key, versions in state.versions.items() if any(each.revision == revision for each in versions)]
+    return bool(changed) and all(any(each.revision == revision for each in state.promised[key]) for key in changed)
+
+
+def _goes_on_repeating(versions: tuple[Version, ...], promised: set[int], revision: int) -> bool:
+    """Return whether one author wrote the same value just before and just after a revision, and the first may be dropped.
+
+    A store does not remember when such a repeat was written. So it cannot rule out that it came after the revision.
+    """
+    for before, after in pairwise(versions):
+        if before.revision <= revision < after.revision:
+            is_same = (before.value, before.flags, before.by) == (after.value, after.flags, after.by)
+            return is_same and before.revision not in promised
+    return False
 
 
 def _content_at(versions: tuple[Version, ...], revision: int) -> Content:
@@ -188,8 +211,6 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
 def _check_plan(plan: EditPlan, true: TrueUndo, asked: object) -> None:
     edits = {edit.key: edit.value for edit in plan.edits}
     left_out = {each.key: each.reason for each in plan.left_out}
-    if plan.unknown_revisions:  # Keys that have lost a version near these revisions may be named as doubtful.
-        true.uncertain |= {key for key, reason in left_out.items() if reason == "unknown"}
     problem = disagreement(true, edits, left_out, plan.incomplete or bool(plan.unknown_revisions))
     if problem is None and any(true.wanted[edit.key].flags != edit.flags for edit in plan.edits):
         problem = f"it writes {plan.edits}, but {true} is right"

@@ -190,7 +190,7 @@ def _gap_of(known: KnownKey, since: int, since_ms: int) -> Gap | None:
         number = bisect_left(known.versions, dropped.after, key=_revision_of)
         original = known.versions[number]
         following = known.versions[number + 1]
-        if following.repeats(original) and following.by == dropped.by:  # See ``DroppedRepeats.revision``.
+        if dropped.may_reach_up_to(following, original):
             is_in_span = may_follow_a_loss(following)
         else:
             is_in_span = dropped.revision > since and dropped.time_ms >= since_ms

@@ -292,9 +292,12 @@ def _may_have_lost(known: KnownKey, revisions: list[int]) -> bool:
     if oldest is not None and revisions[0] < oldest.revision:
         return True
     for dropped in known.dropped_repeats:
-        following = next(version for version in known.versions if version.revision > dropped.after)
+        position = bisect_right(known.versions, dropped.after, key=attrgetter("revision"))
+        original = known.versions[position - 1]
+        following = known.versions[position]
+        last_possible = following.revision - 1 if dropped.may_reach_up_to(following, original) else dropped.revision
         first_later = bisect_right(revisions, dropped.after)
-        if first_later < len(revisions) and revisions[first_later] < following.revision:
+        if first_later < len(revisions) and revisions[first_later] <= last_possible:
             return True
     return False
 

@@ -121,6 +121,30 @@ def test_just_the_named_revisions_are_taken_back(store):
     assert plan.left_out == [LeftOut("b", "changed", between, "bob"), LeftOut("c", "changed", later, "eve")]
 
 
+@pytest.mark.parametrize("command", [Delete("k"), Put("k", b"bad")])
+def test_repeats_that_were_dropped_before_an_unknown_revision_are_not_in_the_way(store, command):
+    run(store, SetRule("", 1, DAY_MS))
+    put(store, "k", *["good"] * 5)
+    unknown = run(store, Put("brief", b"", ttl_ms=5)).revision
+    wrong = run(store, command).revision
+    plan = undo_revisions(store, unknown, wrong)
+    assert (edits(plan), reasons(plan)) == ({"k": b"good"}, {})
+    assert plan.unknown_revisions == [unknown]
+
+
+@pytest.mark.parametrize("kept_versions", [1, 2, 3])
+@pytest.mark.parametrize("last_value", ["same", "other"])
+def test_a_key_is_left_out_if_a_named_revision_is_one_of_its_dropped_repeats(store, kept_versions, last_value):
+    run(store, SetRule("", kept_versions, DAY_MS))
+    written = {put(store, "k", "same") for _ in range(10)}
+    last = put(store, "k", last_value)
+    dropped = written - {version.revision for version in reads.versions_of(store, "k")}
+    assert len(dropped) == 10 - kept_versions
+    for revision in dropped:
+        plan = undo_revisions(store, revision, last)
+        assert (edits(plan), reasons(plan)) == ({}, {"k": "unknown"})
+
+
 @pytest.mark.parametrize(("edits_in_a_step", "left_out"), [(3, {"a": "changed"}), (2, {})])
 def test_only_an_undo_in_steps_takes_a_key_with_its_old_value_for_done(store, monkeypatch, edits_in_a_step, left_out):
     monkeypatch.setattr(plans, "MAX_EDITS", edits_in_a_step)
