@@ -80,9 +80,9 @@ def true_undo(
         versions = state.versions.get(name, ())
         promised = {each.revision for each in state.promised.get(name, ())}
         later = [each for each in versions if each.revision > since]
-        if true.may_be_incomplete or (at is None and any(each.revision not in promised for each in later)):
-            true.uncertain.add(name)
-        if has_unknown_revision and _goes_on_repeating(versions, promised, since):
+        may_lack_a_write = at is None and any(each.revision not in promised for each in later)
+        may_suspect_a_repeat = has_unknown_revision and _goes_on_repeating(versions, promised, since)
+        if true.may_be_incomplete or may_lack_a_write or may_suspect_a_repeat:
             true.uncertain.add(name)
         is_in_use = _is_in_use(model, index, name)
         if at is None:
