@@ -7,6 +7,7 @@ additions leave it true.
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Iterator
 from importlib import import_module
 
@@ -18,8 +19,8 @@ PUBLIC_DUNDERS = {
     *("__getitem__", "__setitem__", "__delitem__", "__contains__", "__iter__"),
 }
 
-RETURNED = ("blocking.ClusterLock", "asynchronous.AsyncClusterLock", "locks.LockState", "results.RestoreResult")
-"""Classes that programs get from the clients, but do not import."""
+RETURNED_EARLIER = ("locks.LockState",)
+"""Classes that an earlier release returned. Today's clients return their subclasses."""
 
 
 def python_names() -> Iterator[str]:
@@ -36,9 +37,53 @@ def python_names() -> Iterator[str]:
         for name in minicloud.client.__all__:
             if inspect.isclass(found := getattr(minicloud.client, name)):
                 yield f"python {found.__module__}.{name}"
-        for path in RETURNED:
+        for found in returned_classes():
+            yield from promises_of(f"{found.__module__}.{found.__name__}", found)
+        for path in RETURNED_EARLIER:
             module, _, name = f"minicloud.client.{path}".rpartition(".")
             yield from promises_of(f"{module}.{name}", getattr(import_module(module), name))
+
+
+def returned_classes() -> set[type]:
+    """Return minicloud's classes that a program can get from an exported one, in any number of steps."""
+    import minicloud.client
+
+    exported = [getattr(minicloud.client, name) for name in minicloud.client.__all__]
+    pending = [each for each in exported if inspect.isclass(each)]
+    returned: set[type] = set()
+    while pending:
+        for module, annotation in _annotations_of_results(pending.pop()):
+            new = set(_classes_in(annotation, module)) - returned
+            returned |= new
+            pending += new
+    return returned
+
+
+def _annotations_of_results(found: type) -> Iterator[tuple[str, object]]:
+    """Yield the annotations of the public fields and properties, and of what the public methods return, each with its module."""
+    for base in filter(_is_ours, found.__mro__):
+        for name, annotation in inspect.get_annotations(base).items():
+            if not name.startswith("_"):
+                yield base.__module__, annotation
+    for name, member in inspect.getmembers(found):
+        function = inspect.unwrap(member.fget if isinstance(member, property) else member)
+        is_public = not name.startswith("_") or name in PUBLIC_DUNDERS
+        if is_public and inspect.isfunction(function) and _is_ours(function):
+            yield function.__module__, inspect.signature(function).return_annotation
+
+
+def _classes_in(annotation: object, module: str) -> Iterator[type]:
+    """Yield minicloud's classes that an annotation names. It is not evaluated: some names exist only for type checkers."""
+    for dotted_name in re.findall(r"[\w.]+", str(annotation)):
+        found: object = import_module(module)
+        for name in dotted_name.split("."):
+            found = getattr(found, name, None)
+        if inspect.isclass(found) and _is_ours(found):
+            yield found
+
+
+def _is_ours(found: object) -> bool:
+    return found.__module__.startswith("minicloud.")
 
 
 def promises_of(path: str, found: object) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """A node of the release in PYTHONPATH that does only the first step of a large ``forget``, as if it had died right after it.
 
 Run it as a script, with the arguments of ``twist``. A normal node does the other steps within milliseconds, which is too soon
-for a snapshot or a kill. The patched names are those of release 0.4.
+for a snapshot or a kill. The patched names are those of release 0.5.
 """
 
 import runpy
@@ -10,12 +10,12 @@ import runpy
 def hold_back_later_steps() -> None:
     from minicloud.http.problems import Code
     from minicloud.node.stamps import Stamps
-    from minicloud.web.routes import history
+    from minicloud.web.routes import retention
 
     def refuse() -> None:
         raise Code.OUTCOME_UNKNOWN("the later steps are held back")
 
-    history.Tidy = refuse  # The request proposes the steps,
+    retention.CompactHistory = refuse  # The request proposes the steps,
     Stamps.tick = lambda *arguments: None  # and so does the leader at each tick.
 
 

@@ -16,6 +16,9 @@ SECRET_KEYS = 50
 SECRET_VERSIONS = 120
 """For each of those keys. One step of a ``forget`` handles 2,500 versions, so these need three."""
 
+REPEATS = 15
+"""More versions than a key keeps by default, so that repeats are dropped."""
+
 
 def write_keys(node: Node, prefix: str) -> None:
     """Use every command that writes keys."""
@@ -36,7 +39,8 @@ def write_keys(node: Node, prefix: str) -> None:
     assert node.ask("POST", "/txn", json.dumps(txn).encode(), **JSON).json()["succeeded"]
     node.succeed("DELETE", f"/kv?prefix={prefix}/tree/a")
     line = json.dumps({"key": f"{prefix}/imported", "value": "1"}).encode()
-    assert node.ask("POST", "/kv", line, Content_Type="application/x-ndjson").status == 200
+    imported = node.ask("POST", "/kv", line, Content_Type="application/x-ndjson", Idempotency_Key=f"import-{prefix}")
+    assert imported.status == 200
 
     lease = node.succeed("POST", f"/leases?ttl=1000h&name={prefix}").json()["id"]
     node.succeed("PUT", f"/kv/{prefix}/leased?lease={lease}", b"1")
@@ -59,7 +63,7 @@ def put_with_note(node: Node, key: str, value: bytes, note: str) -> None:
 
 
 def write_history(admin: Node, prefix: str) -> dict[str, Any]:
-    """Use what release 0.4 added. Return what a test needs to go on: secrets of tokens, a lease and a revision."""
+    """Use the history and tokens. Return what a test needs to go on: secrets of tokens, a lease and a revision."""
     old = post(admin, "/tokens", {"name": f"{prefix}-old", "prefixes": [f"{prefix}/"]})["token"]
     before = with_token(admin, old)
     lease = before.succeed("POST", "/leases?ttl=1000h").json()["id"]
@@ -79,6 +83,8 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
         for folder in ("off", "few", "removed"):
             after.put(f"{prefix}/{folder}/key", b"%d" % number)
     admin.succeed("DELETE", f"/history-rules?prefix={prefix}/removed/")
+    for _ in range(REPEATS):
+        after.put(f"{prefix}/repeated", b"the same")
 
     post(after, f"/apply?prefix={prefix}/file/", {"values": {"a": "1", "b": "1"}}, Minicloud_Note="first file")
     applied = post(after, f"/apply?prefix={prefix}/file/", {"values": {"a": "2", "c": "2"}})
