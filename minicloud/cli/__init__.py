@@ -1,8 +1,8 @@
 """``cloudctl``, the command line.
 
 ``main`` is the entry point, and ``command`` runs one command line. Each module in ``commands/`` defines a few commands.
-A command is a plain function: ``invocation`` gives it the options and a client, and ``waiting`` lets it wait for that client,
-whose reactor runs in a thread.
+A command is a plain function: ``invocation`` gives it the options and a client, and ``reactor_thread`` lets it wait for that
+client, whose reactor runs in a thread.
 
 ``group`` lists the commands by job, ``options`` has the options that they share, and ``moments`` reads times as people type them.
 ``review`` shows the changes of ``apply`` and ``undo``, asks, and makes them.
@@ -10,7 +10,8 @@ whose reactor runs in a thread.
 ``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes the files of ``import``,
 ``apply`` and ``export``.
 
-``programs`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when cloudctl dies. ``load`` runs benchmarks.
+``processes/`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when
+cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load`` runs benchmarks.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
 ``startup`` shortens the imports that remain.

@@ -15,10 +15,5 @@ Read the server in this order:
 - ``sockets``: polls the clients' sockets.
 - ``limits``: every limit, with its reason.
 
-The client:
-
-- ``sender``: sends a request with treq, waits for the response, and explains errors.
-- ``connecting``: connects to addresses and host names, and sets up TLS.
-- ``host_names``: looks up host names.
-- ``bodies``: writes request bodies and reads response bodies.
+The client is in ``outgoing``.
 """

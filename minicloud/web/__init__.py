@@ -4,8 +4,15 @@
 then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings, ``forwarding`` redirects or forwards
 requests to the leader, ``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes.
 
-Routes share ``reading`` and ``proposing``, which reach the store, ``idempotency`` for retries, ``json_bodies`` for their input, and
-``moments`` for the history. ``rewriting`` has what an undo and an apply share.
+Routes share ``reading`` and ``proposing``, which reach the store, ``idempotency`` for retries, and
+``moments`` for the history. The sub-packages have what several routes share:
+
+- ``bodies``: the JSON in requests and responses.
+- ``listings``: cursors, and long lists of keys.
+- ``waits``: long polls and the heartbeats of watches.
+- ``rewriting``: undo and apply.
+- ``events``: live information about the cluster.
+- ``pages``: the dashboard's files and the manual.
 
 ``app.Site`` has all routes, and builds the HTTP server.
 """

@@ -1,0 +1,116 @@
+"""Keeps one application from taking all of the *capacity* for leases, for the waiters of locks, or for remembered outcomes.
+
+In the last tenth of a capacity, a token gets more only while it holds less than is free. So the token that has filled the rest gets
+nothing, the others go on, and none of them can take all. The administrator is not limited. The leader decides before it proposes.
+
+An example, with a capacity of 1,000 leases. One token leaks them, and is stopped at 900. A second token can still take 50: it then holds
+as many as are free. A third can take 25.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+
+from minicloud.kv import leases, queues
+from minicloud.kv.commands import Acquire, Command, GrantLease, IdempotentRequest
+from minicloud.kv.outcomes import Outcome
+from minicloud.kv.owners import Owners
+from minicloud.kv.sizes import store_bytes
+from minicloud.kv.store import Store
+from minicloud.node.errors import NodeError, OnOutcome, ShareTaken
+from minicloud.node.quotas.store_limit import StoreLimits
+from minicloud.status import CROWDED_SHARE, PlacesDocument
+
+OPEN_SHARE = 0.9
+"""Share of a capacity that any token may fill."""
+
+
+def has_its_share(held: int, used: int, limit: int, reserve: int = 0) -> bool:
+    """Return whether a token that holds so much gets no more. ``used`` is what all hold, and ``reserve`` is free beyond the limit."""
+    free = limit + reserve - used
+    return used >= OPEN_SHARE * limit and held >= max(1, free)
+
+
+class FairShare:
+    """Counts the leases and the waiters that each owner has asked for, until its commands are applied."""
+
+    def __init__(self, store: Callable[[], Store], limits: StoreLimits) -> None:
+        self._store = store
+        self._limits = limits
+        self._asked_leases: Counter[int] = Counter()
+        self._asked_waiters: Counter[int] = Counter()
+
+    def admit(self, command: Command, on_outcome: OnOutcome) -> OnOutcome | ShareTaken:
+        """Return the callback with which to propose a command, or why it must not be proposed."""
+        store = self._store()
+        if isinstance(command, IdempotentRequest):
+            if store.outcomes.get(command.id) is not None:
+                return on_outcome  # a retry takes nothing
+            command = command.command
+        if isinstance(command, GrantLease) and command.owner:
+            return self._lease_refusal(store, command) or _counted(self._asked_leases, command.owner, on_outcome)
+        if isinstance(command, Acquire) and command.owner and _may_join_queue(store, command):
+            return self._waiter_refusal(store, command) or _counted(self._asked_waiters, command.owner, on_outcome)
+        return on_outcome
+
+    def _lease_refusal(self, store: Store, command: GrantLease) -> ShareTaken | None:
+        asked_by_owner = self._asked_leases[command.owner]
+        asked_by_all = self._asked_leases.total()
+        held = store.leases.counts[command.owner] + asked_by_owner
+        if has_its_share(held, len(store.leases) + asked_by_all, leases.MAX_LEASES):
+            return ShareTaken(held, "leases")
+        # In a small store, the bytes end before MAX_LEASES is reached.
+        limit = self._limits.smallest()
+        lease_bytes = leases.lease_bytes(command)
+        held_bytes = store.leases.sizes[command.owner] + asked_by_owner * lease_bytes
+        used_bytes = store_bytes(store) + asked_by_all * lease_bytes
+        if limit.size_bytes and has_its_share(held_bytes, used_bytes, limit.size_bytes, limit.reserve_bytes):
+            return ShareTaken(held, "leases")
+        return None
+
+    def _waiter_refusal(self, store: Store, command: Acquire) -> ShareTaken | None:
+        asked_by_owner = self._asked_waiters[command.owner]
+        if not asked_by_owner and store.has_turn(command.key, command.ticket):
+            return None  # it gets the lock without waiting
+        held = store.queues.counts[command.owner] + asked_by_owner
+        if has_its_share(held, len(store.queues) + self._asked_waiters.total(), queues.MAX_WAITERS):
+            return ShareTaken(held, "places in the queues of locks")
+        return None
+
+
+def _may_join_queue(store: Store, command: Acquire) -> bool:
+    return command.mode == "queue" and not store.queues.has(command.key, command.ticket)
+
+
+def _counted(asked: Counter[int], owner: int, on_outcome: OnOutcome) -> OnOutcome:
+    """Count a command of that owner, and return a callback that takes the count back before it calls ``on_outcome``."""
+    asked[owner] += 1
+    return partial(_applied, asked, owner, on_outcome)
+
+
+def _applied(asked: Counter[int], owner: int, on_outcome: OnOutcome, outcome: Outcome | NodeError) -> None:
+    asked[owner] -= 1
+    if not asked[owner]:
+        del asked[owner]
+    on_outcome(outcome)
+
+
+def capacities_of(store: Store, limit_bytes: int) -> dict[str, PlacesDocument]:
+    """Return ``RaftStatusDocument.places``. ``limit_bytes`` is the store's limit; 0 for none."""
+    most_leases = leases.MAX_LEASES
+    if limit_bytes and store.leases:
+        fitting_leases = limit_bytes * len(store.leases) // store.leases.size_bytes
+        most_leases = min(most_leases, max(1, fitting_leases))
+    return {
+        "leases": _capacity(store, len(store.leases), most_leases, store.leases.counts),
+        "lock_waiters": _capacity(store, len(store.queues), queues.MAX_WAITERS, store.queues.counts),
+    }
+
+
+def _capacity(store: Store, used: int, limit: int, counts: Counter[int]) -> PlacesDocument:
+    if used < CROWDED_SHARE * limit:
+        return PlacesDocument(used, limit)
+    owner, count = counts.most_common(1)[0]
+    return PlacesDocument(used, limit, Owners(store).name_of(owner), count)

@@ -1,0 +1,194 @@
+"""Which commands are *vital*: those that must still work when bulk writes have used up a limit.
+
+Without them, a full store could never be emptied, and locks would be lost although their holders are well. So the disk, the store and
+the number of remembered outcomes each have a *reserve* for them. :func:`purpose_of` classifies a command for all three. The last column
+is about the limits on pending writes in :mod:`minicloud.node.proposals`.
+
+========  =========================  ===================  ================  ===================  ========================
+purpose   examples                   disk's reserve       store's reserve   outcomes' reserve    limits on proposals
+========  =========================  ===================  ================  ===================  ========================
+EXPIRES   Expire                     all of it            needs no room     has no outcome       passes them, goes first
+FREES     deletes, revocations       all of it            needs no room     yes                  apply
+HOLDS     locks, leases, renewals    half of it (1)       yes (1) (2)       yes                  apply
+READS     a transaction of gets      all of it            needs no room     no                   apply
+BULK      all other writes           no                   no (3)            no                   apply
+========  =========================  ===================  ================  ===================  ========================
+
+(1) At most MAX_LOCK_BYTES for one command.
+(2) Only if every key that it writes expires, so that the reserve comes back by itself.
+(3) Within (1) and (2), it may still grow keys that expire anyway, such as the counter of a rate limit, or take a lock on the way.
+
+The first three purposes are vital. READS is not, but it may use the disk's reserve, so that a full disk does not end reading.
+
+The grant of a lease HOLDS, in all reserves: Consul's tools cannot take a lock without a session, which is a lease.
+:mod:`minicloud.node.quotas.fair_share` keeps one token from taking all leases.
+
+The keys that a command takes as locks, see :func:`locked_keys`, also get the vital lane of :mod:`minicloud.node.expiry`.
+"""
+
+from __future__ import annotations
+
+import enum
+
+from minicloud.kv.commands import (
+    ALWAYS,
+    Abandon,
+    Acquire,
+    Command,
+    ConsulSteps,
+    Delete,
+    DeletePrefix,
+    Expire,
+    Get,
+    GrantLease,
+    HistoryCommand,
+    IdempotentRequest,
+    Leave,
+    LoggedCommand,
+    Operation,
+    Put,
+    RenewLease,
+    Restore,
+    RevokeLease,
+    RevokeToken,
+    Rewrite,
+    Stamped,
+    Transaction,
+)
+from minicloud.kv.records import Record, is_permanent
+from minicloud.kv.sizes import Effect, KeyWrite
+from minicloud.kv.store import Store
+
+MAX_LOCK_BYTES = 4096
+"""How much of a reserve one command that HOLDS may take. A lock's value only names its holder."""
+
+MAX_TRANSACTION_LOCKS = 8
+"""A transaction that gives a ttl to more keys than this does not take locks: it is a bulk write."""
+
+
+class Purpose(enum.Enum):
+    """What a command is for. The module's table says which reserves it may use."""
+
+    EXPIRES = enum.auto()
+    """It ends the keys, leases and tokens whose time is over. The leader proposes only one at a time."""
+    FREES = enum.auto()
+    """It adds nothing to the store, and carries no value."""
+    HOLDS = enum.auto()
+    """It takes or renews a lock or a lease, renews a key's ttl, or releases a lock by comparing its value."""
+    READS = enum.auto()
+    """It goes through the log, but writes nothing and carries no value."""
+    BULK = enum.auto()
+
+    @property
+    def is_vital(self) -> bool:
+        """Whether a client that cannot send such a command may lose a lock, or cannot make room."""
+        return self in (Purpose.EXPIRES, Purpose.FREES, Purpose.HOLDS)
+
+
+def purpose_of(command: Command, store: Store) -> Purpose:
+    """Classify a command. ``store`` tells whether a put renews a key or creates it."""
+    write = unwrapped(command)
+    if is_expiry(write):
+        return Purpose.EXPIRES
+    if isinstance(write, Delete | DeletePrefix | RevokeLease | RevokeToken | Leave | HistoryCommand):
+        return Purpose.FREES
+    if isinstance(write, Restore | Abandon):  # Both drop one of the two sets of keys that a restore needs.
+        return Purpose.FREES
+    if isinstance(write, GrantLease | RenewLease) or locked_keys(write):
+        return Purpose.HOLDS
+    if isinstance(write, Put) and _renews(write, store):
+        return Purpose.HOLDS
+    if isinstance(write, Rewrite) and all(edit.value is None for edit in write.edits):
+        return Purpose.FREES
+    if isinstance(write, Transaction):
+        return _purpose_of_transaction(write, store)
+    if isinstance(write, ConsulSteps):
+        return _purpose_of_steps(write)
+    return Purpose.BULK
+
+
+def may_use_store_reserve(write: KeyWrite, effect: Effect) -> bool:
+    """Return whether a write may grow a store that is full. Only here has the write been tried out, so its ``effect`` decides."""
+    if effect.growth_bytes > MAX_LOCK_BYTES:
+        return False
+    written_keys = [key for key, new in effect.after.items() if new is not None and new != effect.before[key]]
+    if not all(_expires(effect.after[key]) for key in written_keys):
+        return False
+    return _may_take_lock(write) or all(_expires(effect.before[key]) for key in written_keys)
+
+
+def is_expiry(command: Command) -> bool:
+    """Return whether a command's purpose is EXPIRES. Unlike :func:`purpose_of`, this is cheap enough for every write."""
+    return type(command) is Expire
+
+
+def locked_keys(command: LoggedCommand) -> list[str]:
+    """Return the keys that a command takes or renews as locks.
+
+    Clients also build locks from plain puts and transactions. So every key counts that gets a ttl under a condition.
+    """
+    write = unwrapped(command)
+    if isinstance(write, Acquire) or (isinstance(write, Put) and _takes_lock(write)):
+        return [write.key]
+    if not isinstance(write, Transaction):
+        return []
+    expiring = [each for each in write.then if isinstance(each, Put) and each.ttl_ms]
+    is_conditional = bool(write.conditions) or write.fence is not None or any(map(_takes_lock, expiring))
+    if is_conditional and len(expiring) <= MAX_TRANSACTION_LOCKS:
+        return [put.key for put in expiring]
+    return []
+
+
+def unwrapped(command: LoggedCommand) -> Command:
+    """Return a command without its stamp and its ``Idempotency-Key``."""
+    if isinstance(command, Stamped):
+        command = command.command
+    return command.command if isinstance(command, IdempotentRequest) else command
+
+
+def _purpose_of_transaction(transaction: Transaction, store: Store) -> Purpose:
+    """Classify a transaction that takes no lock."""
+    writes = [each for each in (*transaction.then, *transaction.otherwise) if not isinstance(each, Get)]
+    compares_values = any(condition.value for condition in transaction.conditions)
+    if not writes:
+        return Purpose.BULK if compares_values else Purpose.READS
+    if all(isinstance(each, Delete) for each in writes):
+        return Purpose.HOLDS if compares_values else Purpose.FREES
+    if all(isinstance(each, Delete) or _renews(each, store) for each in writes):
+        return Purpose.HOLDS
+    return Purpose.BULK
+
+
+def _purpose_of_steps(command: ConsulSteps) -> Purpose:
+    if any(step.verb in ("set", "cas") for step in command.steps):
+        return Purpose.BULK
+    if any(step.verb == "lock" or step.value for step in command.steps):
+        return Purpose.HOLDS
+    return Purpose.FREES
+
+
+def _expires(record: Record | None) -> bool:
+    return record is not None and not is_permanent(record)
+
+
+def _may_take_lock(write: KeyWrite) -> bool:
+    """Return whether a write takes a lock, whatever else it writes."""
+    if isinstance(write, ConsulSteps):
+        return any(step.verb == "lock" for step in write.steps)
+    if isinstance(write, Transaction) and write.conditions:
+        return any(isinstance(each, Put) and each.ttl_ms for each in write.then)
+    return bool(locked_keys(write))
+
+
+def _takes_lock(put: Put) -> bool:
+    """Return whether a put sets a ttl, and only under a condition on its own key."""
+    is_fenced_by_itself = put.fence is not None and put.fence.key == put.key
+    return bool(put.ttl_ms) and (put.precondition != ALWAYS or is_fenced_by_itself)
+
+
+def _renews(operation: Operation, store: Store) -> bool:
+    """Return whether an operation gives a new ttl to a key that has one."""
+    if not isinstance(operation, Put) or not operation.ttl_ms:
+        return False
+    old = store.get(operation.key)
+    return old is not None and bool(old.ttl_ms)
