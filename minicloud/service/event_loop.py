@@ -11,6 +11,9 @@ from typing import Any
 
 from twisted.logger import Logger
 
+_PRIVATE_NAMES = ("_poller", "_selectables", "_doReadOrWrite")
+"""What we use of the reactor. A later Twisted may lack one, and then keeps its own polling."""
+
 _log = Logger()
 
 
@@ -34,7 +37,7 @@ def shorten_turns(reactor: Any) -> None:
 
     ``callSoon(function)`` is like ``callLater(0, function)``: the call comes after the events of this poll, or else of the next.
     """
-    if type(reactor).__name__ != "EPollReactor":
+    if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, name) for name in _PRIVATE_NAMES):
         return
     poll = reactor._poller.poll
     watched = reactor._selectables

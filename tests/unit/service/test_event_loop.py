@@ -2,6 +2,7 @@
 
 import socket
 import sys
+from types import SimpleNamespace
 
 import pytest
 from twisted.internet.protocol import Factory, Protocol
@@ -86,3 +87,12 @@ def test_other_reactors_stay_as_they_are():
     other = Clock()
     shorten_turns(other)
     assert not hasattr(other, "callSoon")
+
+
+@pytest.mark.parametrize("missing", ["_poller", "_selectables", "_doReadOrWrite"])
+def test_a_reactor_that_lacks_a_private_name_stays_as_it_is(missing):
+    names = {"_poller": SimpleNamespace(poll=None), "_selectables": {}, "_doReadOrWrite": None}
+    del names[missing]
+    later_reactor = type("EPollReactor", (), names)()
+    shorten_turns(later_reactor)
+    assert vars(later_reactor) == {}
