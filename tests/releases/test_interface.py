@@ -5,7 +5,7 @@ import re
 import pytest
 
 from minicloud.client.deprecated import deferred_client_type
-from tests.releases.declared import declared, promises_of
+from tests.releases.declared import declared, promises_of, returned_classes
 from tests.releases.served import cluster_of, served
 from tests.releases.sources import KEPT, RELEASES
 
@@ -41,6 +41,14 @@ def test_names_parameters_flags_exit_codes_and_settings_of_the_first_release_sta
 @pytest.mark.parametrize("release", list(RELEASES)[1:])
 def test_names_parameters_flags_exit_codes_and_settings_stay(release):
     assert sorted(promised(release, "declared.txt") - declared()) == []
+
+
+def test_every_class_that_a_client_returns_is_exported():
+    import minicloud.client
+
+    exported = {getattr(minicloud.client, name) for name in minicloud.client.__all__}
+    assert minicloud.client.AsyncWatch in returned_classes()
+    assert returned_classes() - exported == set()
 
 
 @pytest.fixture(scope="module")
