@@ -14,6 +14,9 @@ from minicloud.client.transports.interface import NodeResponse
 _NEWER_FIELD = re.compile(r"unknown field (`(?:flags|lease|lock)`)")
 """How a node of 0.2 rejects a line of a later export or backup."""
 
+_UNKNOWN_PARAMETER = re.compile(r"unknown parameter '([^']*)'")
+"""How nodes before 0.4 reject a parameter. They say it only in words, which can no longer change."""
+
 
 def rejects_idempotency_key(found: ProblemDetails) -> bool:
     """Return whether a write may succeed without that header: during a rolling upgrade, or on a node of minicloud 0.1."""
@@ -21,29 +24,39 @@ def rejects_idempotency_key(found: ProblemDetails) -> bool:
 
 
 def check_version(request: ClientRequest, response: NodeResponse) -> None:
-    """Raise ErrorResponse, with the version that is needed, if a node is too old for the request."""
+    """Raise ErrorResponse if a node is too old for the request. It says what the node lacks."""
     if response.status not in (400, 404, 405):
         return
     found = problem(response)
     if _is_too_new(found):
-        needs = f"This needs minicloud {request.needs}"
+        detail = _needs("This", request.needs, response.server)
+        if parameter := _unknown_parameter(found):
+            detail += f" It does not know the parameter `{parameter}`."
     elif found.code in ("bad_line", "bad_backup") and (unknown := _NEWER_FIELD.search(found.detail)):
-        needs = f"The field {unknown[1]} needs minicloud 0.3"
+        detail = _needs(f"The field {unknown[1]}", "0.3", response.server)
     else:
         return
-    detail = f"{needs} or later, but {response.server} runs an older version."
     raise ErrorResponse(response.server, evolve(found, detail=detail))
+
+
+def _needs(subject: str, release: str | None, server: str) -> str:
+    if release is None:
+        return f"{subject} needs a newer version of minicloud than {server} runs."
+    return f"{subject} needs minicloud {release} or later, but {server} runs an older version."
+
+
+def _unknown_parameter(found: ProblemDetails) -> str | None:
+    """Return the name of the parameter that a node has refused because it does not know it."""
+    if isinstance(name := found.document.get("unknown_parameter"), str):
+        return name
+    in_words = _UNKNOWN_PARAMETER.match(found.detail) if found.code == "bad_parameter" else None
+    return in_words[1] if in_words else None
 
 
 def _is_too_new(found: ProblemDetails) -> bool:
     """Return whether a node does not know the route or a parameter. The client sends only those of its own version."""
-    if "unknown_parameter" in found.document:
-        return True
-    # Nodes before 0.4 say it only in words, and those can no longer change.
-    is_unknown_parameter = found.code == "bad_parameter" and found.detail.startswith("unknown parameter")
     is_unknown_field = (
         found.code == "bad_body" and "unknown field `lease` - at" in found.detail and ".put`" in found.detail
     )
-    return (
-        is_unknown_parameter or is_unknown_field or found.code in ("unsupported", "unknown_path", "method_not_allowed")
-    )
+    is_unknown_route = found.code in ("unsupported", "unknown_path", "method_not_allowed")
+    return is_unknown_field or is_unknown_route or _unknown_parameter(found) is not None

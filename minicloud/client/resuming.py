@@ -358,7 +358,9 @@ class ResumingWatch:
         if self._is_timed:
             headers.append(("Minicloud-Heartbeat", "timed"))
         target = "/watch" + query(self._watched, ["initial"] if self._is_listing else [])
-        return ClientRequest("GET", target, tuple(headers), streams=True, waits=self._is_listing, avoids=self._left)
+        return ClientRequest(
+            "GET", target, tuple(headers), streams=True, waits=self._is_listing, avoids=self._left, needs="0.2"
+        )
 
     async def _pause(self) -> None:
         await self._transport.pause(self._pause_s)

@@ -144,6 +144,23 @@ def test_a_node_that_lacks_a_parameter_is_told_by_a_field_and_not_by_its_words(n
         network.result(network.client("a:1")._send(request))
 
 
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        problem(400, "bad_parameter", "other words", unknown_parameter="later"),
+        problem(400, "bad_parameter", "unknown parameter 'later'; known here: stale"),
+    ],
+    ids=["in a field", "in words"],
+)
+def test_the_refused_parameter_is_named_and_no_release_is_guessed(network, refusal):
+    network.serve("a:1", refusal)
+    with pytest.raises(ErrorResponse) as caught:
+        network.result(network.client("a:1")._send(ClientRequest("GET", "/kv/k?later=1")))
+    assert str(caught.value) == (
+        "This needs a newer version of minicloud than http://a:1 runs. It does not know the parameter `later`."
+    )
+
+
 def test_a_client_with_a_token_has_only_its_first_write_forwarded(network, make_cluster) -> None:
     make_cluster(auth_token="secret")
     client = network.client(SECOND, THIRD, FIRST, token="secret")
