@@ -1,0 +1,1 @@
+"""Settings as environment variables, for ``cloudctl run``."""
