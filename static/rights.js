@@ -1,6 +1,6 @@
 // What the token may do, so that the page offers nothing else. Without a valid token it offers everything, and asks for one when needed.
 
-import { getJson, isRequestError, READ_TIMEOUT_MS, token } from "./api.js";
+import { getJson, isRequestError, isUnauthorized, READ_TIMEOUT_MS, token } from "./api.js";
 import { $ } from "./dom.js";
 
 const RETRY_MS = 5000;
@@ -25,7 +25,7 @@ async function load() {
     found = await getJson("rights", AbortSignal.timeout(READ_TIMEOUT_MS));
   } catch (error) {
     if (!isRequestError(error)) throw error;
-    if (!(error.status < 500)) retryTimer = setTimeout(load, RETRY_MS);
+    if (!isUnauthorized(error) && error.code !== "unknown_path") retryTimer = setTimeout(load, RETRY_MS);
   }
   if (token.get() !== sent) return;
   current = found;

@@ -1,6 +1,6 @@
 // The dialog that confirms cluster changes, one at a time.
 
-import { changeFailure, ErrorResponse, isRequestError, token } from "../api.js";
+import { changeFailure, ErrorResponse, isRequestError, isUnauthorized, token } from "../api.js";
 import { $, element, onClick, setText, showMessage } from "../dom.js";
 import { focusNear } from "./focus.js";
 import { askForToken } from "../token.js";
@@ -77,7 +77,7 @@ async function apply() {
 }
 
 function explain(current, error) {
-  if (error instanceof ErrorResponse && error.status === 401) {
+  if (isUnauthorized(error)) {
     const isMissing = !token.get();
     const text = isMissing ? "This needs the cluster's token: enter it under Token, and try again." : "The node rejected this token.";
     if (!isOpen()) return fail(current, text); // The user closed the dialog, so don't move the focus.

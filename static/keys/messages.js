@@ -1,6 +1,6 @@
 // Messages beside the tree or the value. A request that fails with 401 is retried when the user enters a token.
 
-import { changeFailure, ErrorResponse, isOutcomeUnknown, token } from "../api.js";
+import { changeFailure, ErrorResponse, isOutcomeUnknown, isUnauthorized, token } from "../api.js";
 import { $, showMessage } from "../dom.js";
 import { askForToken } from "../token.js";
 
@@ -27,13 +27,13 @@ export function showAtValue(level, text) {
 
 /** Returns the message for a failed read. `repeat` retries the read. */
 export function readFailure(error, place, repeat) {
-  if (!(error instanceof ErrorResponse) || error.status !== 401) return error.message;
+  if (!isUnauthorized(error)) return error.message;
   return needsToken(error, place, repeat);
 }
 
 /** Returns the message for a failed write. `advice`: what to do if its outcome is unknown. */
 export function writeFailure(error, advice, repeat) {
-  if (error instanceof ErrorResponse && error.status === 401) return needsToken(error, "value", repeat);
+  if (isUnauthorized(error)) return needsToken(error, "value", repeat);
   const retry = !isOutcomeUnknown(error) && error.document.retryable ? " Try again in a moment." : "";
   return changeFailure(error, advice) + retry;
 }

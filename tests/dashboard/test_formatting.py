@@ -43,6 +43,12 @@ FORMATTED = {
     "shortSize(3 * 1024 ** 3)": "3.0 GiB",
     "shortSize(null)": DASH,
     "timeOfDay(new Date(2026, 2, 14, 9, 6, 53))": "09:06:53",
+    "keyPath('a/b c/.d/..e/')": "kv/a/b%20c/.d/..e/",
+    "keyPath('a%2Fb/c')": "kv/a%252Fb/c",
+    "keyPath('/a/b')": "kv/%2Fa%2Fb",
+    "keyPath('a//b')": "kv/a%2F%2Fb",
+    "keyPath('./a')": "kv/.%2Fa",
+    "keyPath('a/.')": "kv/a%2F.",
     "keyPath('a/../b')": "kv/a%2F..%2Fb",
     "hexDump(new Uint8Array(17)).split('\\n')[1]": f"0010  {'00':47}  .",
 }

@@ -145,7 +145,8 @@ FOREIGN = [
     {"Origin": "127.0.0.1:9001"},
     {"Origin": "file://127.0.0.1:9001"},
     {"Origin": ""},
-    {"Sec-Fetch-Site": "same-origin", "Origin": "http://evil.example"},
+    {"Sec-Fetch-Site": "none", "Origin": "http://evil.example"},
+    {"Origin": "http://evil.example", "X-Forwarded-Host": "evil.example"},
     {"Sec-Fetch-Site": "cross-site", "Origin": "http://127.0.0.1:9001"},
 ]
 
@@ -169,6 +170,7 @@ def test_pages_of_other_sites_may_have_links_to_a_node(world, headers):
     "headers",
     [
         {"Sec-Fetch-Site": "same-origin", "Origin": "http://127.0.0.1:9001"},
+        {"Sec-Fetch-Site": "same-origin", "Origin": "https://proxy.example"},
         {"Sec-Fetch-Site": "none"},
         {"Origin": "https://127.0.0.1:9001"},
         {"Origin": "HTTP://127.0.0.1:9001"},
@@ -177,6 +179,12 @@ def test_pages_of_other_sites_may_have_links_to_a_node(world, headers):
 )
 def test_our_own_page_may_write(world, headers):
     assert world.ask("PUT", "/kv/a", headers, b"x").code == 200
+
+
+def test_without_the_browsers_word_a_proxy_must_pass_the_host_on(world):
+    response = world.ask("PUT", "/kv/a", {"Origin": "http://proxy.example"}, b"x")
+    assert response.problem == "foreign_origin"
+    assert "it must pass Host on" in response.json["detail"]
 
 
 def test_the_origin_is_checked_before_the_body_is_read(world):

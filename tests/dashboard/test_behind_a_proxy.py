@@ -1,0 +1,89 @@
+"""The dashboard behind a reverse proxy: under a path, behind a login, and with changed requests."""
+
+import re
+from collections.abc import Callable
+
+import pytest
+import pytest_twisted
+
+from tests.dashboard.browser import Browser
+from tests.dashboard.cluster_page import LIVE
+from tests.dashboard.fake_nodes import FakeNodes
+from tests.dashboard.keys_page import FOLLOWING, KeysPage
+from tests.dashboard.proxy import Proxy
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_dashboard_works_behind_a_proxy_under_a_sub_path(
+    browser: Browser, nodes: FakeNodes, make_proxy: Callable[[str], tuple[Proxy, str]]
+) -> None:
+    proxy, url = make_proxy("pass")
+    proxy.path = b"/minicloud/"
+    page = await browser.open(url.replace("/dashboard", "/minicloud/"))
+    assert await page.evaluate("location.pathname") == "/minicloud/dashboard", "/ redirects to the dashboard"
+    await page.until(LIVE)
+    await page.evaluate("location.hash = '#keys'")
+    keys = KeysPage(page)
+    await keys.tree_loaded()
+    assert "/minicloud/kv/greeting?forward" in await page.text("create-command")
+    await keys.create("users/ann", "1")
+    assert nodes.record("users/ann").value == b"1"
+    await page.until(FOLLOWING)
+    paths = {url.split("/", 3)[3] for url in page.requests.values() if url.startswith("http")}
+    assert {path for path in paths if not path.startswith("minicloud/")} == set()
+
+
+@pytest_twisted.ensureDeferred
+async def test_keys_with_slashes_pass_a_proxy_that_refuses_encoded_ones_and_changes_the_host(
+    browser: Browser, nodes: FakeNodes, make_proxy: Callable[[str], tuple[Proxy, str]]
+) -> None:
+    nodes.put("app/db/host", b"db1")
+    proxy, url = make_proxy("pass")
+    proxy.refuse = lambda request: b"404 Not Found" if re.match(rb"\S+ [^ ?]*%2F", request) else None
+    proxy.change = lambda request: re.sub(rb"\nHost: \S+", b"\nHost: " + nodes.address("node1").encode(), request)
+    keys = await KeysPage.open_at(browser, url, "app/db/host")
+    await keys.wait_for("value-view")
+    await keys.edit("db2")
+    assert nodes.record("app/db/host").value == b"db2"
+    await keys.delete()
+    assert nodes.record("app/db/host") is None
+
+
+@pytest_twisted.ensureDeferred
+@pytest.mark.parametrize("refusal", [b"401 Unauthorized", b"302 Found\r\nLocation: /login"], ids=["401", "redirect"])
+async def test_the_page_sends_the_cookie_of_a_login_and_keeps_an_edit_when_the_login_ends(
+    browser: Browser, nodes: FakeNodes, make_proxy: Callable[[str], tuple[Proxy, str]], refusal: bytes
+) -> None:
+    nodes.put("colour", b"red")
+    proxy, url = make_proxy("pass")
+    keys = await KeysPage.open_at(browser, url)
+    await keys.page.evaluate("document.cookie = 'login=ann'")
+    proxy.refuse = lambda request: None if b"login=ann" in request or b" /kv/" not in request else refusal
+    await keys.select("colour")
+    await keys.begin_edit("green")
+
+    await keys.page.evaluate("document.cookie = 'login=; max-age=0'")
+    if refusal.startswith(b"401"):
+        keys.page.expect_errors("status of 401")
+    assert "may have taken effect" not in await keys.click("save", "A proxy asks you to log in.")
+    assert not await keys.page.evaluate("document.getElementById('token-box').open")
+
+    await keys.page.evaluate("document.cookie = 'login=ann'")
+    await keys.click("save", "Saved at revision")
+    await keys.page.evaluate("document.cookie = 'login=; max-age=0'")
+    assert nodes.record("colour").value == b"green"
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_key_that_the_proxy_changes_is_neither_shown_nor_reported_as_saved(
+    browser: Browser, nodes: FakeNodes, make_proxy: Callable[[str], tuple[Proxy, str]]
+) -> None:
+    nodes.put_all("/host", "host")
+    proxy, url = make_proxy("pass")
+    proxy.change = lambda request: request.replace(b" /kv/%2F", b" /kv/", 1)
+    keys = await KeysPage.open_at(browser, url, "/host")
+    await keys.message("A proxy has changed the key: the node has read “host” instead of “/host”.")
+    await keys.create("/port", "1", "A proxy has changed the key: the node has written “port” instead of “/port”.")
+    release = "import('/static/api.js').then((api) => api.releaseLock({key: '/host', fence: '/host:1'}))"
+    assert await keys.page.evaluate(f"{release}.catch((error) => error.code)") == "key_changed"
+    assert nodes.record("host") is not None
