@@ -539,7 +539,8 @@ class Moves:
         if present.node_id == self._node_id:
             named = self._own_addresses() or present.addresses
         # If a process names no addresses in its handshake, only its address tells it from a copy.
-        is_in_place = process is not None and process.reached_at == present.raft_addr != request.raft_addr
+        runs_at_listed_address = process is not None and process.reached_at == present.raft_addr
+        is_in_place = runs_at_listed_address and request.raft_addr != present.raft_addr
         if named != (request.raft_addr, request.http_addr) and (named is not None or is_in_place):
             self._driver.links.record_refusal(present.node_id)
             raise ChangeRejected(

@@ -48,13 +48,13 @@ class LinkFactory:
                 self.owner.unreachable(node_id, f"at {raft_addr}: {failure.getErrorMessage()}")
 
         made = Dialler(
-            address,
-            elsewhere,
-            self.endpoints.client,
-            lambda raft_addr: Link(self.owner, self.reactor, begin, node_id, raft_addr),
-            self.reactor,
-            self.jitter,
-            attempt_failed,
+            address=address,
+            elsewhere=elsewhere,
+            endpoint=self.endpoints.client,
+            make_link=lambda raft_addr: Link(self.owner, self.reactor, begin, node_id, raft_addr),
+            clock=self.reactor,
+            jitter=self.jitter,
+            attempt_failed=attempt_failed,
         )
         return made
 

@@ -203,7 +203,9 @@ class Outages:
             if is_up:
                 known = _Known(at)
             elif is_up is False:
-                outage = Outage(at, False) if known is None else known.outage or Outage(known.at, True)
+                outage = (
+                    Outage(at, is_exact=False) if known is None else known.outage or Outage(known.at, is_exact=True)
+                )
                 known = _Known(outage.since, outage)
             elif known is not None and has_leader:
                 known.unknown_s += elapsed_s

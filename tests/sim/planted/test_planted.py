@@ -135,7 +135,10 @@ def test_a_quick_bug_is_caught(name):
     ],
 )
 def test_a_fork_is_caught_after_the_mistake_that_leads_to_it(name, kinds):
-    faults = tuple(Fault(1.0 + 2 * position, kind, 0.5, 1.0, 0.1) for position, kind in enumerate(kinds))
+    faults = tuple(
+        Fault(at_s=1.0 + 2 * position, kind=kind, pick=0.5, for_s=1.0, amount=0.1)
+        for position, kind in enumerate(kinds)
+    )
     plan = Plan(1, SimSettings(voters=5, has_join_url=True), faults, (), 5.0)
     with BUGS[name].planted():
         assert run_plan(plan).violation == CAUGHT[name][1]

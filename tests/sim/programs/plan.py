@@ -70,7 +70,9 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
     length_s = random.uniform(*LENGTH_S) * stretch
     faults = _faults(random, kinds, length_s, stretch) if kinds else []
     if has_minute_of_lag:
-        faults.append(Fault(length_s, "lagging_follower", random.random(), LAG_S, random.random()))
+        faults.append(
+            Fault(at_s=length_s, kind="lagging_follower", pick=random.random(), for_s=LAG_S, amount=random.random())
+        )
         length_s += LAG_S
     requests = _requests(random, settings, length_s, stretch)
     faults.sort(key=lambda fault: fault.at_s)

@@ -72,7 +72,7 @@ def test_a_mirror_leaves_a_follower_that_lags(amount):
     """The mirrors would not catch up in time, or would not be stale, if they stayed."""
     mirrors = [request("mirror", 0.1, pick) for pick in (0.0, 0.4, 0.8)]
     puts = [request("put", float(at_s)) for at_s in range(1, 30, 2)]
-    lag = Fault(0.5, "lagging_follower", 0.5, 30.0, amount)
+    lag = Fault(at_s=0.5, kind="lagging_follower", pick=0.5, for_s=30.0, amount=amount)
     result = run_plan(plan_of([lag], mirrors + puts, 30.0, SLOW_TIMERS), keeps_timeline=True)
     assert (result.violation, result.detail) == ("", "")
     watches = Counter(line.split()[2] for line in result.timeline if "GET /watch" in line)
@@ -82,7 +82,7 @@ def test_a_mirror_leaves_a_follower_that_lags(amount):
 @pytest.mark.thorough
 def test_a_frozen_watcher_fills_the_send_buffer_of_its_node():
     puts = [request("put", 0.6 + number / 100, 0.5, size_bytes=50_000) for number in range(8)]
-    freeze = Fault(0.5, "freeze_program", 0.0, 1.0, 0.5)
+    freeze = Fault(at_s=0.5, kind="freeze_program", pick=0.0, for_s=1.0, amount=0.5)
     result = run_plan(plan_of([freeze], [request("mirror", 0.1), *puts], 2.0))
     assert (result.violation, result.detail) == ("", "")
     assert result.faults["send buffer full"]
@@ -91,7 +91,10 @@ def test_a_frozen_watcher_fills_the_send_buffer_of_its_node():
 @pytest.mark.thorough
 def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
     adds = [request("add", 0.4 + number / 100, number % 3 / 3) for number in range(30)]
-    result = run_plan(plan_of([Fault(0.5, "end_gracefully", 0.0, 3.0, 0.5)], adds, 3.5), keeps_timeline=True)
+    result = run_plan(
+        plan_of([Fault(at_s=0.5, kind="end_gracefully", pick=0.0, for_s=3.0, amount=0.5)], adds, 3.5),
+        keeps_timeline=True,
+    )
     assert (result.violation, result.detail) == ("", "")
     assert not result.faults["call: OutcomeUnknown"]
     assert any("Connection: close" in line and "HTTP/1.1 " in line for line in result.timeline)

@@ -22,16 +22,24 @@ def hold_leases_while_cut_off() -> None:
     leases = [
         Request(0.1, "lease", "k0", pick, ttl_ms=1000, amount=number) for number in range(3) for pick in HOST_PICKS
     ]
-    cuts = [Fault(0.2, "cut_program", pick, 2.0, amount) for pick in HOST_PICKS for amount in range(8)]
+    cuts = [
+        Fault(at_s=0.2, kind="cut_program", pick=pick, for_s=2.0, amount=amount)
+        for pick in HOST_PICKS
+        for amount in range(8)
+    ]
     _run(cuts, leases, 2.2)
 
 
 def read_from_a_lagging_follower_with_consul() -> None:
     """Programs ask all nodes for a key that keeps changing, while one node gets no entries."""
     reads = [Request(0.2 + number / 20, "consul_cas", "k0", 0.0, amount=number) for number in range(12)]
-    _run([Fault(0.1, "lagging_follower", 0.5, 1.0, 0.1)], reads, 1.1)
+    _run([Fault(at_s=0.1, kind="lagging_follower", pick=0.5, for_s=1.0, amount=0.1)], reads, 1.1)
 
 
 def mirror_while_all_ports_are_closed() -> None:
     """Each attempt to reconnect is refused at once."""
-    _run([Fault(0.5, "kill_all", 0.5, 2.0, 0.5)], [Request(0.1, "mirror", "k0", pick) for pick in HOST_PICKS], 2.5)
+    _run(
+        [Fault(at_s=0.5, kind="kill_all", pick=0.5, for_s=2.0, amount=0.5)],
+        [Request(0.1, "mirror", "k0", pick) for pick in HOST_PICKS],
+        2.5,
+    )

@@ -4,7 +4,7 @@ from base64 import b64encode
 
 import pytest
 
-from minicloud.kv.commands import Delete, Edit, Forget, Guard, Put, Rewrite, SetRule
+from minicloud.kv.commands import REPEATS_FORMAT, Delete, Edit, Forget, Guard, Put, Rewrite, SetRule
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch_buffer import Position, WatchedKeys
@@ -12,7 +12,7 @@ from minicloud.node import snapshots
 from minicloud.node.errors import ChangesCompacted, StoreFull, UpgradeNeeded
 from minicloud.node.settings import HISTORY_SHARE
 from minicloud.storage.files import names_in
-from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT, REPEATS_FORMAT
+from minicloud.wire.handshake import FORMAT, HISTORY_FORMAT, LEASES_FORMAT
 from tests.sim.stage import ask, check, elect, isolate, leader_of, propose, rejoin, settle, world_of
 
 SECRET = b"the password of the database!!"

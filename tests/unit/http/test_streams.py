@@ -200,11 +200,11 @@ def test_the_application_is_told_when_there_is_room_and_when_the_client_disconne
     connection.request("GET", "/export")
     (stream,) = exporting.streams
     events = []
-    stream.on_room, stream.on_end = lambda: events.append("room"), lambda: events.append("end")
+    stream.on_writable, stream.on_end = lambda: events.append("room"), lambda: events.append("end")
     connection.protocol.output.pauseProducing()
-    assert not stream.has_room
+    assert not stream.is_writable
     connection.protocol.output.resumeProducing()
-    assert stream.has_room
+    assert stream.is_writable
     connection.disconnect()
     assert events == ["room", "end"]
 

@@ -161,7 +161,7 @@ def _no_garbage_collection():
 async def test_the_memory_of_a_closed_connection_is_freed_at_once(
     port, data, requests, _no_garbage_collection, monkeypatch
 ):
-    monkeypatch.setattr("minicloud.http.reader._header_cache", {})  # a cached header needs no parser
+    monkeypatch.setattr("minicloud.http.header_cache._parsed", {})  # a cached header needs no parser
     with socket.create_connection(port.address, timeout=20) as client:
         client.sendall(data)
         await until(lambda: port.server.connections, "the connection is open")

@@ -149,11 +149,11 @@ def test_a_protocol_has_room_until_its_limit_is_exceeded():
     protocol = Reader().protocol
     protocol.pauseProducing()
     protocol.send_line(b"x" * MAX_UNSENT_BYTES)
-    assert protocol.has_room
+    assert protocol.is_writable
     protocol.send_line(b"x")
-    assert not protocol.has_room
+    assert not protocol.is_writable
     protocol.stopProducing()
-    assert protocol.has_room
+    assert protocol.is_writable
 
 
 def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
@@ -174,7 +174,7 @@ def test_ordered_lines_wait_for_confirmations_while_other_lines_overtake_them():
     assert last == b"last"
     assert pieces[-1].startswith(LAST_PIECE)
     assert b"".join(piece[1:] for piece in pieces) == long
-    assert protocol.has_room
+    assert protocol.is_writable
 
 
 def test_many_short_ordered_lines_request_confirmations():

@@ -18,7 +18,7 @@ class SlowLink:
         """Send this many bytes as the window permits. Return how long that took."""
         begin_s = self.now_s
         while size_bytes > 0 or self.arrivals:
-            while size_bytes > 0 and self.window.has_room:
+            while size_bytes > 0 and self.window.is_writable:
                 piece = min(size_bytes, self.window.piece_bytes)
                 size_bytes -= piece
                 self.window.sent(piece)

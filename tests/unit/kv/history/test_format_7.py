@@ -200,10 +200,6 @@ def test_a_released_key_keeps_the_author_of_its_value(expires):
 # The format itself
 
 
-def test_the_store_and_the_wire_mean_the_same_format():
-    assert commands.REPEATS_FORMAT == handshake.REPEATS_FORMAT
-
-
 @pytest.mark.parametrize("format", [-1, handshake.HISTORY_FORMAT, handshake.FORMAT + 1])
 def test_a_stamp_with_an_unknown_format_is_refused(format):
     with pytest.raises(WireError, match="cannot apply entries by format"):
@@ -213,6 +209,6 @@ def test_a_stamp_with_an_unknown_format_is_refused(format):
 def test_a_batch_of_an_import_is_applied_once():
     store = new_store()
     command = IdempotentRequest("id", b"", PutMany((("a", b"1", 0),)))
-    assert format_of(command) == handshake.REPEATS_FORMAT
+    assert format_of(command) == commands.REPEATS_FORMAT
     first = run(store, command)
     assert run(reloaded(store), command) == first == PutManyDone(store.revision, 1)
