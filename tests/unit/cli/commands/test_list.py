@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from tests.support.scripted_servers import Network, problem, silence
+from tests.support.scripted_servers import Network, document, found, problem, silence
 from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 from tests.unit.cli.pages import item, page
 
@@ -103,6 +103,17 @@ def test_a_stale_listing_warns_if_the_node_has_not_heard_from_a_leader(network: 
     assert "more nodes" in done.err
     assert cloudctl("list", "--stale").err == ""
     assert cloudctl("list").err == ""
+
+
+def test_every_other_stale_read_warns_too(
+    network: Network, cloudctl: Cloudctl, caplog: pytest.LogCaptureFixture
+) -> None:
+    network.serve(SERVER, found(b"old", 4), document({"count": 1}))
+    for words, printed in ((("get", "k"), b"old"), (("list", "--count"), b"1\n")):
+        done = cloudctl(*words, "--stale")
+        assert (done.status, done.out) == (0, printed)
+        assert done.err.startswith("Warning: Keys may be missing")
+    assert caplog.messages == [], "the client's own warning would say it twice"
 
 
 def test_a_program_gets_keys_unchanged(network: Network, cloudctl: Cloudctl) -> None:

@@ -1,0 +1,42 @@
+"""Notices stale reads from a node that has restarted, and has not heard from a leader since.
+
+Such a node cannot tell which entries of its log are committed. So it shows only its last snapshot,
+which may lack most keys, although the node has served them before.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+
+from attrs import define, field
+
+from minicloud.client.requests import ClientRequest
+from minicloud.client.transports.interface import NodeResponse
+
+_STALE_FLAG = re.compile(r"[?&]stale(?:&|$)")
+
+_log = logging.getLogger("minicloud")
+
+
+@define
+class StaleReads:
+    """What the stale reads of one client have shown."""
+
+    restarted_servers: set[str] = field(factory=set)
+    """The servers that have answered without having heard from a leader."""
+    logs: bool = True
+    """Whether to log a warning, once for each such server. ``cloudctl`` words its own."""
+
+    def check(self, request: ClientRequest, response: NodeResponse) -> None:
+        """Look at the final response to any request."""
+        if response.status >= 400 or not _STALE_FLAG.search(request.target):
+            return
+        if response.header("Minicloud-Last-Contact-Ms") or response.server in self.restarted_servers:
+            return
+        self.restarted_servers.add(response.server)
+        if self.logs:
+            _log.warning(
+                "Stale reads from %s may lack keys and changes: that node has not heard from a leader since it started.",
+                response.server,
+            )
