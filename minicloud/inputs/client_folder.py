@@ -10,9 +10,6 @@ from attrs import field, frozen
 from minicloud.inputs.secret_lines import secrets_in
 from minicloud.inputs.text import BadInput, decode, to_utf8
 
-CLIENT_VARIABLE = "MINICLOUD_CLIENT"
-"""Names the folder."""
-
 SERVERS_FILE = "servers"
 TOKEN_FILE = "token"
 CA_FILE = "ca.pem"
@@ -36,12 +33,6 @@ class ClientFolder:
 
 
 NO_FOLDER = ClientFolder("", "", "", None)
-
-
-def folder_in_environment() -> ClientFolder:
-    """Return the content of the folder that CLIENT_VARIABLE names, or NO_FOLDER. Raises ValueError."""
-    folder = os.environ.get(CLIENT_VARIABLE)
-    return read_client_folder(folder) if folder else NO_FOLDER
 
 
 def read_client_folder(folder: str | Path) -> ClientFolder:

@@ -23,20 +23,20 @@ import click
 _Started = TypeVar("_Started")
 
 
-def run(program: Sequence[str], variables: Mapping[str, str], stdin: bytes) -> int:
+def run(program: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> int:
     """Run a program to its end, and return its exit status."""
-    process: subprocess.Popen[Any] = start(subprocess.Popen, program, variables, stdin=subprocess.PIPE)
+    process: subprocess.Popen[Any] = start(subprocess.Popen, program, environment, stdin=subprocess.PIPE)
     with process:
         process.communicate(stdin)
     return exit_status(process.returncode)
 
 
 def start(
-    how: Callable[..., _Started], program: Sequence[str], variables: Mapping[str, str], **options: Any
+    how: Callable[..., _Started], program: Sequence[str], environment: Mapping[str, str], **options: Any
 ) -> _Started:
-    """Start a program with ``Popen`` or ``Tethered``, and with further environment variables. Raises click.ClickException."""
+    """Start a program with ``Popen`` or ``Tethered``, and with this environment. Raises click.ClickException."""
     try:
-        return how(program, env={**os.environ, **variables}, **options)
+        return how(program, env=environment, **options)
     except OSError as error:
         raise click.ClickException(
             f"cannot start {program[0]!r}: {error.strerror}. If it is a script, put its interpreter before it."

@@ -158,7 +158,7 @@ def test_a_restore_asks_first(
     refused = cloudctl("restore", str(file))
     assert (refused.status, network.seen) == (1, [])
     assert (
-        "Replace all keys at http://127.0.0.1:9001 with the 2 keys in this backup from 2026-01-31T12:00:00Z? [y/N]"
+        "Cluster: http://127.0.0.1:9001\nReplace all keys with the 2 keys in this backup from 2026-01-31T12:00:00Z? [y/N]"
         in refused.err
     )
     assert refused.err.endswith("Nothing was changed.\n")

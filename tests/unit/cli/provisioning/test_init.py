@@ -11,9 +11,7 @@ import pytest
 from cryptography import x509
 from twisted.internet.task import Clock
 
-from minicloud.cli.options import collect
 from minicloud.cli.provisioning import authority, cluster_folders, folder_changes
-from minicloud.client.arguments import from_environment
 from minicloud.config import load_settings
 from minicloud.inputs.client_folder import read_client_folder
 from minicloud.service.credentials import Credentials
@@ -221,29 +219,3 @@ def test_paths_follow_the_config_only_if_it_says_so(tmp_path: Path) -> None:
     assert data_dir("relative_to: config") == config.parent / "data/a"
     assert data_dir("relative_to: config\ndata_dir: ~/d") == Path.home() / "d"
     assert data_dir("relative_to: config", MINICLOUD_DATA_DIR="d") == Path("d")
-
-
-@pytest.mark.parametrize(
-    ("given", "variables", "expected"),
-    [
-        ({"client_folder": "a"}, "MINICLOUD_CLIENT=b MINICLOUD_SERVER=x AUTH_TOKEN=x", "a a a"),
-        ({"client_folder": "a", "servers": ("x",), "token_file": "b/token"}, "", "x b a"),
-        ({}, "MINICLOUD_CLIENT=b", "b b b"),
-        ({}, "MINICLOUD_CLIENT=b AUTH_TOKEN=x", "b x b"),
-        ({}, "MINICLOUD_CLIENT=b MINICLOUD_SERVER=x", "x b b"),
-    ],
-)
-def test_the_more_specific_source_of_servers_token_and_ca_wins(
-    monkeypatch: pytest.MonkeyPatch, given: dict, variables: str, expected: str
-) -> None:
-    for name in "ab":
-        Path(name).mkdir()
-        for file in ("servers", "token", "ca.pem"):
-            Path(name, file).write_text(f"{name}\r\n", encoding="utf-16", newline="")
-    for variable in variables.split():
-        monkeypatch.setenv(*variable.split("="))
-    servers, token, ca = expected.split()
-    found = collect(click.Context(click.Command(""), obj=given))
-    ca_file = str(Path(ca, "ca.pem").absolute())
-    assert (found.servers, found.token, found.folder.ca_file) == ((servers,), token, ca_file)
-    assert given or from_environment() == {"servers": servers, "token": token, "ca_file": ca_file}

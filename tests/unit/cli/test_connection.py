@@ -1,0 +1,347 @@
+"""Which cluster gets a request, with which token and CA: from cloudctl, from its programs, and from ``from_env``."""
+
+import os
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+from unittest.mock import Mock, patch
+
+import httpx
+import pytest
+from twisted.internet.defer import succeed
+
+from minicloud import cli
+from minicloud.cli import invocation
+from minicloud.cli.commands import lock, watch
+from minicloud.cli.invocation import _connect
+from minicloud.cli.processes import jobs
+from minicloud.client import Client, TwistedClient, Unauthorized, twisted_client
+from minicloud.client.transports.with_treq import TreqTransport
+from tests.support.scripted_servers import Network, document, problem, raw
+from tests.unit.cli.in_process import Cloudctl
+
+FOLDERS = {
+    "prod": {"servers": "https://prod", "token": "prod-token", "ca.pem": "prod-ca"},
+    "test": {"servers": "https://test", "token": "test-token", "ca.pem": "test-ca"},
+    "plain": {"servers": "plain", "token": "plain-token"},
+    "open": {"servers": "http://open"},
+}
+
+CLUSTER_IDS = {"127.0.0.1:9001": "local"} | {
+    f"{host}:{port}": cluster_id
+    for host, cluster_id in {"prod": "1", "prod2": "1", "test": "2", "plain": "3", "open": "4", "x": "5"}.items()
+    for port in (80, 443)
+}
+"""``prod2`` is another address of ``prod``. The port shows whether a request has used HTTPS."""
+
+DONE = {"key": "k", "fence": "k:7", "create_revision": 7, "revision": 7, "created": True, "deleted": True}
+CHANGE = raw(200, b'event: put\nid: 8\ndata: {"key": "k", "value": "v", "revision": 8}\n\n')
+
+PROD = "prod:443 prod-token prod-ca"
+TEST = "test:443 test-token test-ca"
+LOCAL = "127.0.0.1:9001"
+
+
+class Case(NamedTuple):
+    """A target is where a request arrives, with its token and its CA if it has them."""
+
+    variables: str
+    options: str
+    target: str
+    """Of cloudctl, and of every program with ``--pass-connection``."""
+    job_target: str = ""
+    """Of a job without that option, if it differs."""
+    warning: tuple[str, ...] = ()
+    """What the warning about the job names."""
+
+
+CASES = [
+    Case("", "", LOCAL),
+    Case("", "-s x", "x:80"),
+    Case("", "-s x --token-file own", "x:80 own-token"),
+    Case("", "--client prod", PROD),
+    Case("", "--client plain", "plain:80 plain-token"),
+    Case("", "--client prod --token-file own", "prod:443 own-token prod-ca"),
+    Case("MINICLOUD_SERVER=x AUTH_TOKEN=t", "", "x:80 t"),
+    Case("MINICLOUD_CLIENT=prod", "", PROD),
+    Case("MINICLOUD_CLIENT=prod", "--client ./prod/", PROD),
+    Case("MINICLOUD_CLIENT=prod AUTH_TOKEN=t", "", "prod:443 t prod-ca"),
+    Case("MINICLOUD_SERVER=HTTP://x:80/,open", "-s x", "x:80"),
+    # With a folder that uses HTTPS, that is the default, and the only way for its token.
+    Case("", "--client prod -s prod2", "prod2:443 prod-token prod-ca"),
+    Case("", "--client prod -s http://x", "x:80"),
+    Case("", "--client prod -s http://x,https://prod", "x:80 prod-ca"),
+    Case("", "--client prod -s https://prod,http://x", PROD),
+    Case("", "--client prod -s http://x --token-file own", "x:80 own-token"),
+    Case("", "--client plain -s x", "x:80 plain-token"),
+    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=prod2", "", "prod2:443 prod-token prod-ca"),
+    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x", "", "x:80"),
+    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=prod-token", "", "x:80"),
+    Case("MINICLOUD_CLIENT=prod MINICLOUD_SERVER=http://x AUTH_TOKEN=t", "", "x:80 t"),
+    # The environment and the command line disagree.
+    Case("MINICLOUD_CLIENT=prod", "--client test", TEST, PROD, ("https://test", "https://prod")),
+    Case("MINICLOUD_CLIENT=prod", "--client open", "open:80", PROD, ("http://open", "https://prod")),
+    Case("MINICLOUD_CLIENT=prod", "-s http://x", "x:80", PROD, ("http://x", "https://prod")),
+    Case("MINICLOUD_SERVER=x AUTH_TOKEN=t", "--client prod", PROD, "x:80 t", ("https://prod", "MINICLOUD_SERVER")),
+    Case("MINICLOUD_SERVER=x", "-s open", "open:80", "x:80", ("open (from --server)", "x (from MINICLOUD_SERVER)")),
+    Case("MINICLOUD_SERVER=x", "--token-file own", "x:80 own-token", "x:80", ("--token-file", "no token")),
+    Case("AUTH_TOKEN=t", "--token-file own", f"{LOCAL} own-token", f"{LOCAL} t", ("--token-file", "AUTH_TOKEN")),
+    Case("AUTH_TOKEN=t", "--client open", "open:80 t", f"{LOCAL} t", ("http://open", LOCAL)),
+]
+
+
+class Surroundings:
+    """A shell that knows several clusters."""
+
+    def __init__(self, network: Network, cloudctl: Cloudctl) -> None:
+        self.network = network
+        self.cloudctl = cloudctl
+        self.authority = b""
+        """What the newest client trusts."""
+        self.started = Mock()
+        """Is called with a program and its environment."""
+
+    def export(self, variables: str) -> None:
+        os.environ.update(each.split("=") for each in variables.split())
+
+    def target_of_cloudctl(self, options: str = "") -> str:
+        done = self.cloudctl("put", "k", "v", *options.split())
+        assert done.status == 0, done.err
+        return self._last_target()
+
+    def target_of_python(self, *servers: str, **arguments: str) -> str:
+        self.network.result(TwistedClient.from_env(*servers, **arguments).put("k", "v"))
+        return self._last_target()
+
+    def enter(self, command: str, options: str) -> str:
+        """Take on the environment of the program that ``lock`` or ``watch`` starts. Return the messages."""
+        once = ["--count", "1"] if command == "watch" else []
+        done = self.cloudctl(command, "k", *once, *options.split(), "--", sys.executable)
+        assert done.status == 0, done.err
+        environment = self.started.call_args.args[1]
+        os.environ.clear()
+        os.environ.update(environment)
+        return done.err
+
+    def _last_target(self) -> str:
+        seen = self.network.seen[-1]
+        token = seen.headers.get("authorization", "").removeprefix("Bearer ")
+        return " ".join(filter(None, [seen.server, token, self.authority.decode()]))
+
+
+@pytest.fixture
+def shell(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Surroundings]:
+    shell = Surroundings(network, cloudctl)
+    monkeypatch.chdir(tmp_path)
+    Path("own").write_text("own-token")
+    for name, files in FOLDERS.items():
+        Path(name).mkdir()
+        for file, text in files.items():
+            Path(name, file).write_text(text, encoding="ascii" if file == "ca.pem" else "utf-16")
+    for server, cluster_id in CLUSTER_IDS.items():
+        done = document(DONE | {"cluster_id": cluster_id})
+        network.serve(server, always=lambda request, done=done: (CHANGE if b"watch" in request.uri else done)(request))
+
+    def transport(reactor, agent, authority, runtime) -> TreqTransport:
+        shell.authority = authority
+        return TreqTransport(network.clock, network.agent(), b"", runtime)
+
+    def run_for_watch(run, program, environment, stdin):
+        shell.started(program, environment)
+        return succeed(0)
+
+    monkeypatch.setattr(invocation, "_connect", _connect)
+    monkeypatch.setattr(twisted_client, "TreqTransport", transport)
+    monkeypatch.setattr(twisted_client, "trusting", Mock())
+    shell.started.return_value.configure_mock(is_asked_to_stop=False)
+    shell.started.return_value.has_died_of_our_signal.return_value = False
+    monkeypatch.setattr(jobs, "Job", shell.started)
+    monkeypatch.setattr(lock, "in_thread", lambda wait: succeed(0))
+    monkeypatch.setattr(watch, "in_thread", run_for_watch)
+    with patch.dict(os.environ):
+        yield shell
+
+
+def each_case(test: Callable) -> Callable:
+    names = [f"{case.variables} cloudctl {case.options}".strip() for case in CASES]
+    return pytest.mark.parametrize("case", CASES, ids=names)(test)
+
+
+@each_case
+def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surroundings, case: Case) -> None:
+    shell.export(case.variables)
+    assert shell.target_of_cloudctl(case.options) == case.target
+
+    options = dict(zip(case.options.split()[::2], case.options.split()[1::2], strict=True))
+    if "--client" not in options:  # Python has no argument for that.
+        arguments = {"servers": options.get("-s"), "token": options.get("--token-file") and "own-token"}
+        assert shell.target_of_python(**{name: text for name, text in arguments.items() if text}) == case.target
+
+    for command in ("lock", "watch"):
+        with patch.dict(os.environ):
+            assert shell.enter(command, f"{case.options} --pass-connection") == ""
+            assert shell.target_of_cloudctl() == shell.target_of_python() == case.target
+            assert os.environ.get("AUTH_TOKEN", "") in case.target, "curl must not get a token that we hold back"
+
+    messages = shell.enter("lock", case.options)
+    assert shell.target_of_cloudctl() == shell.target_of_python() == (case.job_target or case.target)
+    assert all(name in messages for name in case.warning)
+    assert ("--pass-connection" in messages) == bool(case.warning)
+    assert not any(token in messages for token in ("own-token", "prod-token", "test-token"))
+
+
+@pytest.mark.parametrize(
+    ("of_lock", "exported", "options", "target"),
+    [
+        ("--client prod", "MINICLOUD_CLIENT=test", "", TEST),
+        ("--client prod", "MINICLOUD_CLIENT=open", "", "open:80"),
+        ("--client prod", "", "--client open", "open:80"),
+        ("--client plain", "", "--client open", "open:80"),
+        ("-s x --token-file own", "MINICLOUD_CLIENT=test", "", TEST),
+        # What the job itself sets keeps its rank.
+        ("--client prod", "MINICLOUD_CLIENT=test AUTH_TOKEN=t", "", "test:443 t test-ca"),
+        ("--client prod", "MINICLOUD_CLIENT=test MINICLOUD_SERVER=x", "", "x:443 test-token test-ca"),
+        # Another name of the same folder is no other folder.
+        ("--client prod -s prod2 --token-file own", "MINICLOUD_CLIENT=./prod", "", "prod2:443 own-token prod-ca"),
+        ("--client prod", "MINICLOUD_SERVER=http://x", "", "x:80"),
+        ("--client prod", "MINICLOUD_SERVER=http://x MINICLOUD_CLIENT=", "", "x:80"),
+    ],
+)
+def test_only_what_the_lock_has_passed_on_yields_to_a_jobs_own_folder(
+    shell: Surroundings, of_lock: str, exported: str, options: str, target: str
+) -> None:
+    shell.enter("lock", of_lock)
+    shell.export(exported)
+    assert shell.target_of_cloudctl(options) == target
+    if not options:
+        assert shell.target_of_python() == target
+
+
+def test_a_job_has_the_three_variables(shell: Surroundings) -> None:
+    shell.enter("lock", "--client prod")
+    found = [os.environ[name] for name in ("MINICLOUD_SERVER", "AUTH_TOKEN", "MINICLOUD_CLIENT", "CLOUDCTL_FENCE")]
+    assert found == ["https://prod", "prod-token", str(Path("prod").absolute()), "k:7"]
+
+
+def test_a_lock_inside_a_job_passes_on_its_own_folder(shell: Surroundings) -> None:
+    shell.enter("lock", "--client prod")
+    assert shell.enter("lock", "--client open") == ""
+    assert shell.target_of_cloudctl() == "open:80"
+    assert "fence=k" in shell.network.seen[-1].uri
+
+
+def test_the_users_own_token_does_not_yield_because_a_lock_has_passed_it_on(shell: Surroundings) -> None:
+    shell.export("AUTH_TOKEN=t")
+    shell.enter("lock", "-s x --pass-connection")
+    assert shell.target_of_cloudctl("--client open") == "open:80 t"
+
+
+def test_a_line_of_the_shell_that_names_another_folder_does_not_get_the_shells_token(
+    shell: Surroundings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Path("lines").write_text("put k v\nput k v --client open\nput k v -s http://x\n")
+    with open("lines") as lines:
+        monkeypatch.setattr(sys, "stdin", lines)
+        assert shell.cloudctl("--client", "prod", "shell").status == 0
+    seen = [(each.server, each.headers.get("authorization")) for each in shell.network.seen]
+    assert seen == [("prod:443", "Bearer prod-token"), ("open:80", None), ("x:80", None)]
+
+
+@pytest.mark.parametrize(
+    ("variables", "named"),
+    [
+        ("", ""),
+        ("AUTH_TOKEN=own-token", ""),
+        ("MINICLOUD_SERVER=x", ""),
+        ("MINICLOUD_SERVER=open", "open (from MINICLOUD_SERVER)"),
+        ("AUTH_TOKEN=t", "the token from AUTH_TOKEN"),
+    ],
+)
+def test_watch_passes_nothing_on_unasked_and_warns_if_the_environment_names_something_else(
+    shell: Surroundings, variables: str, named: str
+) -> None:
+    shell.export(variables)
+    before = dict(os.environ)
+    messages = shell.enter("watch", "-s x --token-file own")
+    assert os.environ.keys() - before.keys() == {"CLOUDCTL_EVENT", "CLOUDCTL_KEY", "CLOUDCTL_REVISION"}
+    assert named in messages
+    assert bool(messages) == bool(named)
+
+
+def test_a_folder_that_only_the_job_would_read_does_not_stop_the_lock(shell: Surroundings) -> None:
+    shell.export("MINICLOUD_CLIENT=missing")
+    assert "environment is not usable" in shell.enter("lock", "--client prod")
+
+
+@pytest.mark.parametrize(
+    ("exported", "options", "is_fenced", "requests"),
+    [
+        ("", "", True, 1),
+        ("", "-s https://prod2", True, 2),
+        ("", "--client test", False, 2),
+        ("MINICLOUD_CLIENT=test", "", False, 2),
+        ("", "--client test --fence k:7", True, 1),
+        ("CLOUDCTL_FENCE=k:9", "--client test", True, 1),
+        ("CLOUDCTL_FENCE_ORIGIN=nonsense", "--client test", True, 1),
+    ],
+)
+def test_an_inherited_fence_applies_at_every_address_of_its_cluster_and_nowhere_else(
+    shell: Surroundings, exported: str, options: str, is_fenced: bool, requests: int
+) -> None:
+    shell.enter("lock", "--client prod")
+    shell.export(exported)
+    shell.network.seen.clear()
+    done = shell.cloudctl("put", "k", "v", *options.split())
+    assert (done.status, len(shell.network.seen)) == (0, requests)
+    assert ("fence=k" in shell.network.seen[-1].uri) == is_fenced
+    assert ("at https://prod, so its fence does not guard this write to https://test" in done.err) != is_fenced
+
+
+@pytest.mark.parametrize("hidden", ["prod:443", "test:443"])
+def test_a_fence_applies_if_a_cluster_does_not_tell_its_id(shell: Surroundings, hidden: str) -> None:
+    def behind_proxy(request):
+        return (raw(403) if request.uri.startswith(b"/cluster/") else document(DONE))(request)
+
+    shell.network.serve(hidden, always=behind_proxy)
+    shell.enter("lock", "--client prod")
+    assert shell.target_of_cloudctl("--client test") == TEST
+    assert "fence=k" in shell.network.seen[-1].uri
+
+
+@pytest.mark.parametrize("refusal", [problem(401, "unauthorized"), raw(401, b"<html>")], ids=["node", "proxy"])
+def test_a_401_says_why_no_token_was_sent(shell: Surroundings, refusal) -> None:
+    reason = "No token was sent to http://x:80: the client folder's token is for HTTPS"
+    shell.network.serve("x:80", always=refusal)
+    shell.export("MINICLOUD_CLIENT=prod")
+    for command in ("get k", "put k v", "watch k", "export"):
+        done = shell.cloudctl(*command.split(), "-s", "http://x")
+        assert (done.status, reason in done.err) == (1, True), done.err
+    assert "No token was sent" not in shell.cloudctl("get", "k", "-s", "http://x", "--token-file", "own").err
+
+    refusing = httpx.MockTransport(lambda request: httpx.Response(400 if "authorization" in request.headers else 401))
+    with pytest.raises(Unauthorized, match=reason):
+        Client.from_env("http://x", transport=refusing).get("k")
+
+
+def test_a_question_names_its_cluster(shell: Surroundings, monkeypatch: pytest.MonkeyPatch) -> None:
+    asked = Mock(return_value=False)
+    monkeypatch.setattr("click.confirm", asked)
+    monkeypatch.setattr(invocation.output, "is_interactive", lambda: True)
+    shell.network.serve("prod:443", document({"revision": 7, "written": 1, "deleted": 0, "plan": "p", "changes": []}))
+    shell.export("MINICLOUD_CLIENT=prod")
+    assert shell.cloudctl("undo", "k").status == 1
+    assert asked.call_args.args == (
+        f"Cluster: https://prod (from {Path('prod').absolute()})\nWrite 1 key and delete 0?",
+    )
+
+
+def test_no_command_asks_by_itself() -> None:
+    asking = {
+        file.name
+        for file in Path(cli.__file__).parent.rglob("*.py")
+        if any(call in file.read_text(encoding="utf-8") for call in ("click.confirm", "click.prompt"))
+    }
+    assert asking == {"invocation.py"}
