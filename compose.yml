@@ -2,8 +2,8 @@
 # With Prometheus on 9090 and Grafana on 3000: docker compose --profile monitoring up.
 
 x-node: &node
+  # Each node has its own tag, because Docker can fail when several builds write the same one. They share all layers.
   build: .
-  image: minicloud
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -27,6 +27,7 @@ x-node: &node
 services:
   node1:
     <<: *node
+    image: minicloud
     hostname: node1
     command: ["--config", "/configs/docker-node1.yaml"]
     ports: ["127.0.0.1:9001:9001"]
@@ -34,6 +35,7 @@ services:
 
   node2:
     <<: *node
+    image: minicloud:node2
     hostname: node2
     command: ["--config", "/configs/docker-node2.yaml"]
     ports: ["127.0.0.1:9002:9001"]
@@ -42,6 +44,7 @@ services:
 
   node3:
     <<: *node
+    image: minicloud:node3
     hostname: node3
     command: ["--config", "/configs/docker-node3.yaml"]
     ports: ["127.0.0.1:9003:9001"]

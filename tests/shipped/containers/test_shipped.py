@@ -143,7 +143,13 @@ def test_each_node_has_its_own_config(node: str, service: dict[str, Any]) -> Non
     assert {settings(node).advertise_addr.host, settings(node).raft_addr.host} == {node}, "its name in the network"
     assert service["hostname"] == node
     assert "entrypoint" not in service
-    assert (service["build"], service["image"]) == (".", image.IMAGE)
+
+
+def test_each_node_can_be_built_alone_and_no_two_builds_write_one_tag() -> None:
+    built = {name: service for name, service in COMPOSE["services"].items() if "build" in service}
+    assert {name: service["build"] for name, service in built.items()} == {"node1": ".", "node2": ".", "node3": "."}
+    assert len({service["image"] for service in built.values()}) == 3
+    assert built["node1"]["image"] == image.IMAGE
 
 
 def test_the_nodes_create_a_cluster_only_when_all_have_met(node: str, service: dict[str, Any]) -> None:
