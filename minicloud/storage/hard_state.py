@@ -41,6 +41,6 @@ def read_hard_state(files: Files) -> HardState:
     return decode_hard_state(data, file)
 
 
-def write_hard_state(files: Files, hard_state: HardState) -> None:
-    """Write the term and the vote to disk atomically. Raises DiskFull, OSError."""
-    replace_whole(files, HARD_STATE_FILE, encode_hard_state(hard_state))
+def write_hard_state(files: Files, hard_state: HardState, *, insist: bool = True) -> None:
+    """Write the term and the vote to disk atomically. See ``replace_whole``."""
+    replace_whole(files, HARD_STATE_FILE, encode_hard_state(hard_state), insist=insist)

@@ -50,10 +50,10 @@ def read_record(files: Files, name: str, instance_id: str, kind: type[Record]) -
         raise Damaged(file, 0, "it holds another kind of record") from None
 
 
-def write_record(files: Files, name: str, instance_id: str, record: Struct) -> None:
-    """Write a record to disk atomically. Raises DiskFull, OSError."""
+def write_record(files: Files, name: str, instance_id: str, record: Struct, *, insist: bool = True) -> None:
+    """Write a record to disk atomically. See ``replace_whole``."""
     payload = msgspec.json.encode(_OwnedRecord(instance_id, Raw(msgspec.json.encode(record))))
-    replace_whole(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload))
+    replace_whole(files, name + RECORD_SUFFIX, with_one_frame(_KIND, payload), insist=insist)
 
 
 def record_paths(files: Files) -> list[str]:

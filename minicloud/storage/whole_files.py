@@ -39,6 +39,15 @@ def opening(files: Files, path: str) -> Iterator[None]:
         raise FolderUnreachable(f"cannot open {files.describe(path)}: {error.strerror}") from error
 
 
+@contextlib.contextmanager
+def renaming(files: Files, path: str) -> Iterator[None]:
+    """Raise FolderUnreachable if a rename is not permitted. Such a rename has changed nothing."""
+    try:
+        yield
+    except PermissionError as error:
+        raise FolderUnreachable(f"cannot rename {files.describe(path)}: {error.strerror}") from error
+
+
 def prepare(files: Files, path: str, data: bytes) -> None:
     """Write a file under its temporary name and sync it; :func:`publish` gives it its final name.
 
@@ -62,20 +71,24 @@ def prepare(files: Files, path: str, data: bytes) -> None:
 
 
 def publish(files: Files, path: str) -> None:
-    """Give a prepared file its final name, replacing any existing file. Returns once the change is on disk."""
-    files.rename(path + TEMPORARY_SUFFIX, path)
+    """Give a prepared file its final name. Returns once the change is on disk. Raises OSError."""
+    files.rename(path + TEMPORARY_SUFFIX, path, insist=True)
     files.sync_dir(parent_of(path))
 
 
-def replace_whole(files: Files, path: str, data: bytes) -> None:
+def replace_whole(files: Files, path: str, data: bytes, *, insist: bool = True) -> None:
     """Replace the content of a file atomically, or create the file. Returns once the change is on disk.
 
+    A caller that tries again later does not ``insist``, see ``Files.rename``.
+
     Raises:
-        DiskFull: there is not enough room; the file is unchanged.
+        DiskFull: there is not enough room, or another program has the file open; the file is unchanged.
         OSError: a system call failed; the file has either its old or its new content.
     """
     prepare(files, path, data)
-    publish(files, path)
+    with renaming(files, path):
+        files.rename(path + TEMPORARY_SUFFIX, path, insist=insist)
+    files.sync_dir(parent_of(path))
 
 
 def discard(files: Files, path: str) -> None:

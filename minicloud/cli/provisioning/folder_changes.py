@@ -31,6 +31,7 @@ from attrs import Factory, define
 
 from minicloud.cli.display.output import write_message
 from minicloud.cli.formats.files import open_output
+from minicloud.held_files import when_released
 
 STAGING_PREFIX = ".init-"
 
@@ -86,7 +87,7 @@ def _new_staging_name(folder: Path) -> Path:
 def _take_leftovers(folder: Path, own: Path) -> list[Path]:
     """Return the staging folders of other runs, under new names. A run that still goes on then fails at its next step."""
     found = [each for each in folder.glob(f"{STAGING_PREFIX}*") if each != own and each.is_dir()]
-    return [each.rename(_new_staging_name(folder)) for each in found if not each.is_symlink()]
+    return [_rename(each, _new_staging_name(folder)) for each in found if not each.is_symlink()]
 
 
 def _check_names_are_free(folder: Path, change: FolderChange) -> None:
@@ -132,20 +133,21 @@ def _finish(folder: Path, staging: Path) -> tuple[str, list[str]]:
     for old, new in plan["set_aside"].items():
         if (folder / old).exists() and not (folder / new).exists():
             (folder / new).parent.mkdir(0o700, exist_ok=True)
-            (folder / old).rename(folder / new)
+            _rename(folder / old, folder / new)
     for staged in sorted(staging.glob(f"{_NEW}/*")):
         with suppress(FileNotFoundError):
-            (folder / staged.name).rmdir()  # This fails unless it is empty, so no data is ever replaced.
-        staged.rename(folder / staged.name)
+            # This fails unless it is empty, so no data is ever replaced.
+            when_released((folder / staged.name).rmdir)
+        _rename(staged, folder / staged.name)
     for staged in sorted(staging.glob(f"{_CHANGED}/*/*")):
         target = folder / staged.parent.name / staged.name
         for unfinished in target.parent.glob(f"{target.name}.????????.part"):  # See ``open_output``.
-            unfinished.unlink()
+            when_released(unfinished.unlink)
         _write(target, staged.read_bytes())
-        staged.unlink()
+        when_released(staged.unlink)
     _discard(staging / _NEW)
     _discard(staging / _CHANGED)
-    plan_file.unlink()
+    when_released(plan_file.unlink)
     _discard(staging)
     return plan["request"], plan["lines"]
 
@@ -156,10 +158,14 @@ def _discard(folder: Path) -> None:
         for each in folder.iterdir():
             is_data = each.name == "data" and folder.name not in (_NEW, _CHANGED)  # There, it is the name of a node.
             if each.is_symlink() or not each.is_dir():
-                each.unlink()
+                when_released(each.unlink)
             elif not is_data:
                 _discard(each)
         folder.rmdir()
+
+
+def _rename(old: Path, new: Path) -> Path:
+    return when_released(lambda: old.rename(new))
 
 
 def _write(path: Path, content: bytes) -> None:

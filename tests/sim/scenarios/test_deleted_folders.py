@@ -1,11 +1,14 @@
 """Data folders that are deleted, replaced or out of reach while their nodes run."""
 
+import errno
+
 import pytest
 
 from minicloud.kv.commands import Put
 from minicloud.node.errors import Suspended
 from minicloud.node.node import FOLDER_CHECK_S
 from minicloud.raft.messages import AppendReply, HeartbeatReply, VoteReply
+from minicloud.storage.hard_state import HARD_STATE_FILE
 from tests.sim.stage import (
     ELECTION_S,
     Traffic,
@@ -199,4 +202,28 @@ def test_a_node_that_pauses_before_it_installs_a_snapshot_catches_up(is_checked_
     unblock(world)
     settle(world)
     assert process.is_up
+    check(world)
+
+
+def test_nodes_whose_vote_is_held_by_another_program_wait_and_elect_a_leader_afterwards():
+    def refuse(operation, path):
+        if (operation, path) == ("rename", HARD_STATE_FILE):
+            raise PermissionError(errno.EACCES, "Access is denied")
+
+    world = cluster()
+    newest = write(world)
+    settle(world)
+    followers = [world.process(node_id) for node_id in ("n2", "n3")]
+    for process in followers:
+        process.disk.files.before_step = refuse
+    world.kill("n1")
+    world.run(3 * ELECTION_S)
+    assert world.up == followers
+    assert "folder_unreachable" in map(code, followers)
+    assert not any(process.node.status().is_leader for process in followers)
+    for process in followers:
+        process.disk.files.before_step = None
+    world.until(lambda: not any(map(code, world.up)), 1.1)
+    elect(world)
+    assert read(world) == newest.number
     check(world)

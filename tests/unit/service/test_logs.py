@@ -2,13 +2,14 @@
 
 import io
 import json
+import os
 
 import pytest
 from twisted.internet.error import ConnectionRefusedError
 from twisted.logger import Logger, LogLevel, LogPublisher
 from twisted.python.failure import Failure
 
-from minicloud.service.logs import LineObserver
+from minicloud.service.logs import LineObserver, PatientLogFile
 from minicloud.storage.errors import FolderInUse
 
 
@@ -140,3 +141,18 @@ def test_characters_that_the_console_cannot_show_are_escaped() -> None:
     assert text.buffer.getvalue().decode("cp1252").endswith("\\u043a\\u043b\\u044e\\u0447 \\U0001f600\n")
     LineObserver(as_json, "n", as_json=True)(event)
     assert json.loads(as_json.buffer.getvalue())["message"] == event["log_format"]
+
+
+def test_a_log_file_that_another_program_holds_loses_no_line_and_is_rotated_later(tmp_path, monkeypatch) -> None:
+    def refuse(old, new):
+        raise PermissionError(13, "Access is denied")
+
+    file = PatientLogFile.fromFullPath(str(tmp_path / "node.log"), rotateLength=5)
+    file.write("first\n")
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "rename", refuse)
+        file.write("second\n")
+    file.write("third\n")
+    file.close()
+    assert (tmp_path / "node.log.1").read_text() == "first\nsecond\n"
+    assert (tmp_path / "node.log").read_text() == "third\n"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import math
 import os
 import stat
 import subprocess
@@ -13,11 +14,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from minicloud import held_files
 from minicloud.raft.entries import HardState
 from minicloud.storage import real_files
 from minicloud.storage.errors import Damaged, FolderInUse, FolderUnreachable, StorageFailed, UnsafeFolder
 from minicloud.storage.files import read_all
 from minicloud.storage.folder import replace_folder
+from minicloud.storage.hard_state import read_hard_state
 from minicloud.storage.identity import Identity
 from minicloud.storage.real_files import RealFiles
 from minicloud.storage.storage import Storage
@@ -214,18 +217,60 @@ def test_a_file_that_another_program_has_open_for_a_moment_is_renamed_after_that
     assert open_storage(RealFiles(folder)).recovered.hard_state == HardState(3, "n2")
 
 
-def test_a_file_that_cannot_be_renamed_is_an_error(tmp_path, monkeypatch):
+@pytest.fixture
+def held(monkeypatch):
+    """No file can be replaced until the pauses add up to ``held.for_s``. The long wait is that of Windows."""
+    held = SimpleNamespace(for_s=0.0, pauses=[])
+    replace = real_files._replace
+
+    def replace_if_released(old, new):
+        if sum(held.pauses) < held.for_s:
+            raise PermissionError(errno.EACCES, "Access is denied")
+        replace(old, new)
+
+    monkeypatch.setattr(real_files, "_replace", replace_if_released)
+    monkeypatch.setattr(real_files, "LONG_WAIT_S", 60.0)
+    monkeypatch.setattr(held_files.time, "sleep", held.pauses.append)
+    return held
+
+
+def test_a_vote_whose_file_is_held_is_not_saved_and_can_be_saved_later(tmp_path, held):
     storage = open_storage(RealFiles(tmp_path / "data"))
-
-    def refuse(old, new):
-        raise PermissionError(errno.EACCES, "Access is denied")
-
-    pauses = []
-    monkeypatch.setattr(real_files, "_replace", refuse)
-    monkeypatch.setattr(real_files.time, "sleep", pauses.append)
-    with pytest.raises(StorageFailed, match="Access is denied"):
+    held.for_s = math.inf
+    with pytest.raises(FolderUnreachable, match="Access is denied"):
         storage.save_hard_state(HardState(3, "n2"))
-    assert 0.5 < sum(pauses) < 2
+    assert 0.5 < sum(held.pauses) < 2
+    assert read_hard_state(RealFiles(tmp_path / "data")) == HardState()
+    held.for_s = 0
+    storage.save_hard_state(HardState(3, "n2"))
+    assert read_hard_state(RealFiles(tmp_path / "data")) == HardState(3, "n2")
+    storage.close()
+
+
+@pytest.mark.parametrize(
+    "change",
+    [Storage.begin_segment, Storage.leave_cluster, lambda storage: storage.set_cluster("ours"), Storage.close],
+    ids=["a new segment", "leaving", "joining", "closing"],
+)
+def test_every_other_change_outlasts_a_file_that_is_held_for_long(tmp_path, held, change):
+    storage = open_storage(RealFiles(tmp_path / "data"))
+    append_synced(storage, entries(1, 3))
+    held.for_s = 30
+    change(storage)
+    assert held.pauses
+    storage.close()
+    with closing(open_storage(RealFiles(tmp_path / "data"))) as again:
+        assert again.recovered.entries == (() if change is Storage.leave_cluster else tuple(entries(1, 3)))
+        assert again.identity == storage.identity
+
+
+def test_a_segment_that_can_never_be_renamed_is_an_error(tmp_path, held):
+    storage = open_storage(RealFiles(tmp_path / "data"))
+    append_synced(storage, entries(1, 3))
+    held.for_s = math.inf
+    with pytest.raises(StorageFailed, match="Access is denied"):
+        storage.begin_segment()
+    storage.close()
 
 
 @needs_posix
@@ -321,6 +366,8 @@ def test_new_and_moved_folders_are_synced_at_once(tmp_path, monkeypatch):
 WITHOUT_DESCRIPTORS = """
 import contextlib, os, resource, sys
 from pathlib import Path
+from minicloud import held_files
+from minicloud.storage.hard_state import read_hard_state
 from minicloud.raft.entries import HardState
 from minicloud.storage.real_files import RealFiles
 from tests.support.storage import append_synced, entry, meta, open_in_cluster, take_snapshot
