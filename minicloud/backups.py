@@ -7,6 +7,8 @@ The last line has the number of keys and the SHA-256 of all earlier lines::
     {"key":"a","value":"1","revision":5,"create_revision":5,"version":1,"expires_in":null}
     {"keys":1,"sha256":"…"}
 
+With ``backup --all``, the first line has more fields, see :mod:`minicloud.full_backups`.
+
 The checksum is that of the text as a node wrote it. A copy with another encoding, other line ends or blank lines is still valid.
 """
 
@@ -14,12 +16,12 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from hashlib import sha256
 from typing import Any
 
-from attrs import frozen
+from attrs import field, frozen
 
 from minicloud.inputs.text import GARBLED, BadInput, TextFile, garbling_code_pages
 
@@ -44,6 +46,8 @@ IF_RESAVED = "If PowerShell's > has saved it, that may have changed the text; 'c
 
 _SPACE = b" \t\r"
 
+_START_FIELDS = frozenset(("format", "version", "cluster_id", "revision", "keys", "time"))
+
 
 @frozen
 class BackupStart:
@@ -54,7 +58,9 @@ class BackupStart:
     """The revision of the store that the backup captures."""
     keys: int
     time: str
-    """When the backup was made. Only informational."""
+    """When the backup was made."""
+    further: Mapping[str, Any] = field(factory=dict, hash=False)
+    """The other fields of the line, unchecked."""
 
     def document(self) -> dict[str, Any]:
         """Return the line as a JSON object."""
@@ -65,6 +71,7 @@ class BackupStart:
             "revision": self.revision,
             "keys": self.keys,
             "time": self.time,
+            **self.further,
         }
 
 
@@ -203,7 +210,8 @@ def _read_start(text: bytes) -> BackupStart:
         raise BadBackup(1, f"expected version {VERSION} of the format, not {found.get('version')!r}")
     match found.get("cluster_id"), found.get("revision"), found.get("keys"):
         case str(cluster_id), int(revision), int(keys) if 0 < revision < MAX_BACKUP_REVISION:
-            return BackupStart(cluster_id, revision, keys, str(found.get("time", "")))
+            further = {name: value for name, value in found.items() if name not in _START_FIELDS}
+            return BackupStart(cluster_id, revision, keys, str(found.get("time", "")), further)
     raise BadBackup(1, "expected cluster_id, revision and keys")
 
 

@@ -4,7 +4,7 @@ import { getJson, isRequestError, isUnauthorized, READ_TIMEOUT_MS, token } from 
 import { $ } from "./dom.js";
 
 const RETRY_MS = 5000;
-const UNKNOWN = { role: "none", prefixes: [] };
+const UNKNOWN = { role: "none", prefixes: [], read_prefixes: [] };
 
 /** The response of /rights. */
 let current = UNKNOWN;
@@ -28,7 +28,7 @@ async function load() {
     if (!isUnauthorized(error) && error.code !== "unknown_path") retryTimer = setTimeout(load, RETRY_MS);
   }
   if (token.get() !== sent) return;
-  current = found;
+  current = { ...UNKNOWN, ...found }; // Behind a load balancer, a node of 0.5 may respond.
   // base.css hides the classes "for-admin" and "for-writers" accordingly.
   document.body.dataset.may = !isLimited() ? "all" : current.read_only ? "read" : "write";
   listeners.forEach((listener) => listener());
@@ -43,17 +43,21 @@ function isLimited() {
   return current.role === "application";
 }
 
-/** Returns the prefixes of the token; none if it reaches all keys. */
+/** Returns the prefixes that the token may read; none if it reaches all keys. */
 export function ownPrefixes() {
-  return current.prefixes;
+  return [...current.prefixes, ...current.read_prefixes];
+}
+
+function isWithin(prefixes, key) {
+  return prefixes.length === 0 || prefixes.some((prefix) => key.startsWith(prefix));
 }
 
 export function reaches(key) {
-  return current.prefixes.length === 0 || current.prefixes.some((prefix) => key.startsWith(prefix));
+  return isWithin(ownPrefixes(), key);
 }
 
 export function mayWrite(key) {
-  return !isLimited() || (!current.read_only && reaches(key));
+  return !isLimited() || (!current.read_only && isWithin(current.prefixes, key));
 }
 
 export function mayEndLease(owner) {

@@ -14,6 +14,9 @@ from minicloud.client.transports.interface import NodeResponse
 _NEWER_FIELD = re.compile(r"unknown field (`(?:flags|lease|lock)`)")
 """How a node of 0.2 rejects a line of a later export or backup."""
 
+_NEWER_BODY_FIELD = re.compile(r"unknown field (?:`lease` - at .*\.put`|`read_prefixes`|`backup`)")
+"""How an older node rejects a lease in a transaction, or the later rights of a token."""
+
 _UNKNOWN_PARAMETER = re.compile(r"unknown parameter '([^']*)'")
 """How nodes before 0.4 reject a parameter. They say it only in words, which can no longer change."""
 
@@ -55,8 +58,6 @@ def _unknown_parameter(found: ProblemDetails) -> str | None:
 
 def _is_too_new(found: ProblemDetails) -> bool:
     """Return whether a node does not know the route or a parameter. The client sends only those of its own version."""
-    is_unknown_field = (
-        found.code == "bad_body" and "unknown field `lease` - at" in found.detail and ".put`" in found.detail
-    )
+    is_unknown_field = found.code == "bad_body" and _NEWER_BODY_FIELD.search(found.detail) is not None
     is_unknown_route = found.code in ("unsupported", "unknown_path", "method_not_allowed")
     return is_unknown_field or is_unknown_route or _unknown_parameter(found) is not None

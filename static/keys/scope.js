@@ -5,8 +5,10 @@ import { $, element, setText } from "../dom.js";
 import { linkedKey } from "./link.js";
 import { spelledOut } from "./names.js";
 
-/** The prefixes of the token; empty if it reaches all keys, or until the node has refused a request. */
+/** The prefixes that the token may read; empty if it reaches all keys, or until the node has refused a request. */
 let prefixes = [];
+/** The body of that refusal, which has the token's rights. */
+let rights = null;
 let current = "";
 let onChange = null;
 
@@ -27,9 +29,9 @@ export function scope() {
 /** Narrows the view if the error names other prefixes than those in use. Returns whether it did. */
 export function narrowAfter(error) {
   if (!(error instanceof ErrorResponse) || error.code !== "forbidden") return false;
-  const { prefixes: named, token_name: name, read_only: isReadOnly } = error.document;
-  if (!named?.length || JSON.stringify(named) === JSON.stringify(prefixes)) return false;
-  setText("keys-scope-text", `The token “${name}” may ${isReadOnly ? "read" : "read and write"} only keys that begin with`);
+  const named = [...(error.document.prefixes ?? []), ...(error.document.read_prefixes ?? [])];
+  if (named.length === 0 || JSON.stringify(named) === JSON.stringify(prefixes)) return false;
+  rights = error.document;
   use(named, named.find((prefix) => linkedKey()?.startsWith(prefix)) ?? named[0]);
   return true;
 }
@@ -50,5 +52,12 @@ function use(named, prefix) {
 function choose(prefix) {
   current = prefix;
   $("keys-prefix").selectedIndex = prefixes.indexOf(prefix);
+  if (prefix !== "") setText("keys-scope-text", `The token “${rights.token_name}” may ${rightTo(prefix)} keys that begin with`);
+  $("new-key").hidden = prefix !== "" && !rights.prefixes.some((each) => each.startsWith(prefix));
   onChange();
+}
+
+function rightTo(prefix) {
+  if (!rights.read_prefixes?.length) return rights.read_only ? "read only" : "read and write only";
+  return rights.prefixes.includes(prefix) ? "read and write" : "read";
 }

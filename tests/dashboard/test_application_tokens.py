@@ -85,6 +85,28 @@ async def test_a_prefix_token_browses_searches_and_follows_each_of_its_prefixes(
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_mixed_token_browses_its_read_prefixes_and_is_offered_no_change_there(
+    browser: Browser, cluster: Cluster
+) -> None:
+    keys = await open_with(browser, cluster, name="mixed", prefixes=["shop/"], read_prefixes=["bank/"])
+    page = keys.page
+    page.expect_errors("status of 403")
+
+    async def offered_for(key: str) -> list[str]:
+        await page.evaluate(f"location.hash = {json.dumps('#keys/' + key)}")
+        await page.until_text("value-title", key)
+        buttons = "['new-key', 'edit', 'delete', 'to-history']"
+        return await page.evaluate(f"{buttons}.filter((id) => document.getElementById(id).checkVisibility())")
+
+    await page.until_text("keys-scope-text", "The token “mixed” may read and write keys that begin with")
+    assert await offered_for("shop/apple") == ["new-key", "edit", "delete", "to-history"]
+    assert await offered_for("bank/apple") == ["to-history"]
+    await page.until_text("keys-scope-text", "The token “mixed” may read keys that begin with")
+    await until_rows(keys, "apple")
+    assert await page.text("locks-prefixes") == "The token reachesshop/bank/"
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_read_only_token_cannot_create_keys_and_is_told_that_it_was_revoked(
     browser: Browser, cluster: Cluster
 ) -> None:

@@ -145,7 +145,7 @@ def test_a_cluster_of_0_4_keeps_every_version_and_then_drops_repeats_first(sourc
             assert not keeps_value_despite_repeats("mixed"), "a new node leads, but an old one is still a member"
             restart(cluster, load, "node3")
             last = cluster.members["node3"]
-            wait_for(lambda: any("understand format 7" in node.log for node in cluster.up), "the format is raised")
+            wait_for(lambda: any("understand format 8" in node.log for node in cluster.up), "the format is raised")
             assert keeps_value_despite_repeats("upgraded")
         last.kill()
         last.start().wait_ready()

@@ -9,7 +9,7 @@ import re
 from bisect import bisect_left
 from itertools import zip_longest
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from minicloud.kv import store
 from minicloud.kv.commands import (
@@ -397,8 +397,8 @@ class Model:
                 if deletes:
                     self._set(key, None)
                 return DeleteDone(revision, deletes)
-            case CreateToken(name, digest, read_only, prefixes, ttl_ms, heir_of):
-                token = Token(name, digest, revision, read_only, prefixes, ttl_ms, heir_of)
+            case CreateToken(name):
+                token = Token(create_revision=revision, **asdict(command))
                 return TokenDone(revision, self.tokens.setdefault(name, token) is token)
             case RevokeToken(name):
                 return TokenDone(revision, self.tokens.pop(name, None) is not None)

@@ -162,13 +162,17 @@ class WaiterClient(_Tenant):
             await self._insist(Delete(fence.key, fence=fence))
 
 
+_RIGHTS = ({}, {"prefixes": ("run/",), "read_prefixes": ("shared/",)}, {"read_only": True, "backup": True})
+
+
 class TokenClient(_Tenant):
     """Creates a token, and revokes it. Another client may use the same name."""
 
     async def _run(self) -> None:
         name = self._request.key
         digest = sha256(b"%a" % self._request.amount).digest()
-        await self._insist(CreateToken(name, digest, ttl_ms=self._random.choice((0, self._request.ttl_ms))))
+        rights = _RIGHTS[self._request.amount % len(_RIGHTS)]
+        await self._insist(CreateToken(name, digest, ttl_ms=self._random.choice((0, self._request.ttl_ms)), **rights))
         await self._pause(self._random.expovariate(2.0))
         if not self._dies:
             await self._insist(RevokeToken(name))

@@ -4,7 +4,7 @@ from base64 import b64encode
 
 import pytest
 
-from minicloud.kv.commands import REPEATS_FORMAT, Delete, Edit, Forget, Guard, Put, Rewrite, SetRule
+from minicloud.kv.commands import Delete, Edit, Forget, Guard, Put, Rewrite, SetRule
 from minicloud.kv.history.reads import NotKept, key_at, versions_of
 from minicloud.kv.history.versions import DEFAULT_RULE, Attribution
 from minicloud.kv.watch_buffer import Position, WatchedKeys
@@ -121,7 +121,7 @@ def test_format_7_begins_after_the_last_upgrade_even_if_its_first_stamp_is_lost(
 
     propose(world, Put("k", b"2"))
     settle(world)
-    assert [process.node.store.history.format for process in world.up] == [REPEATS_FORMAT] * 3
+    assert [process.node.store.history.format for process in world.up] == [FORMAT] * 3
     check(world)
 
 

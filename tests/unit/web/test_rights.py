@@ -1,4 +1,4 @@
-"""What a prefix token and a read-only token may do, on every route. A route without a case here fails the first test."""
+"""What each kind of token may do, on every route. A route without a case here fails the first test."""
 
 import re
 from base64 import b64encode
@@ -36,7 +36,7 @@ class Case(NamedTuple):
     ``<session>`` for a lease of the prefix's owner."""
 
     right: str
-    """What it needs: read or write for ``@``, own (the lease), all (to read all keys), or admin. Any token that may write
+    """What it needs: read or write for ``@``, own (the lease), all (to read all keys), backup, or admin. Any token that may write
     can get something new, and any token a filtered list."""
     target: str
     body: bytes | None = None
@@ -151,6 +151,7 @@ CASES = {
     "PUT /v1/kv/{key}": [
         Case("write", "/v1/kv/@k?flags=1", b"x"),
         Case("write", "/v1/kv/@k?cas=1", b"x"),
+        Case("write", "/v1/kv/@held?acquire=<session>", b"x"),
         Case("own", "/v1/kv/app/k?acquire=<session>", b"x"),
         Case("own", "/v1/kv/app/k?release=<session>", b"x"),
     ],
@@ -176,8 +177,13 @@ CASES = {
     "GET /v1/session/info/{id}": [Case("own", "/v1/session/info/<session>")],
     "GET /v1/session/list": [Case("filtered", "/v1/session/list"), Case("filtered", "/v1/session/list?index=1")],
     "GET /v1/session/node/{name}": [Case("filtered", "/v1/session/node/n1")],
-    "GET /raft/backup": [Case("all", "/raft/backup"), Case("all", "/raft/backup?stale")],
-    "POST /raft/restore": [Case("admin", "/raft/restore", EMPTY, NDJSON)],
+    "GET /raft/backup": [
+        Case("all", "/raft/backup"),
+        Case("all", "/raft/backup?stale"),
+        Case("backup", "/raft/backup?all"),
+        Case("backup", "/raft/backup?all&stale"),
+    ],
+    "POST /raft/restore": [Case("admin", "/raft/restore" + query, EMPTY, NDJSON) for query in ("", "?all")],
     "POST /raft/join": [Case("admin", "/raft/join", b'{"node_id":"new","raft_addr":"10.0.0.7:9011"}', JSON)],
     "POST /raft/remove": [Case("admin", "/raft/remove", b'{"node_id":"n3"}', JSON)],
     "POST /raft/transfer": [Case("admin", "/raft/transfer", b"{}", JSON)],
@@ -197,16 +203,20 @@ GUARDED = sorted(name for name, declared in DECLARED.items() if declared.access 
 
 
 class Stage:
-    """A cluster with hidden keys, and three tokens."""
+    """A cluster with hidden keys, and a token of each kind. ``mixed`` has the leases of ``app``."""
 
     def __init__(self):
         self.world = world = RealWorld(new_cluster(), auth_token=TOKEN, auth_reads=True)
         self.app = new_token(world, "app", prefixes=["app/", "other/"])
         self.reader = new_token(world, "reader", read_only=True)
         self.writer = new_token(world, "writer")
+        self.mixed = new_token(world, "mixed", replaces="app", prefixes=["app/"], read_prefixes=["shared/"])
+        self.backup = new_token(world, "backup", backup=True)
+        world.fill(["shared/k"])
         world.apply(PutMany(tuple((key, HIDDEN_VALUE, 0) for key in HIDDEN_KEYS)))
         self.sent = 0
         self.leases = {"zoo/": world.ask("POST", "/leases?ttl=1d&name=unnamed", self.writer).json["id"], "app/": 0}
+        self.leases["shared/"] = self.leases["zoo/"]
         world.ask("PUT", "/v1/session/create", self.writer, b'{"Name":"unnamed","Node":"n1"}')
         self.prepare()
 
@@ -266,46 +276,69 @@ def test_every_route_that_needs_a_token_has_cases():
     assert sorted(route for route, cases in CASES.items() if cases) == GUARDED
 
 
+@pytest.fixture(params=["app", pytest.param("mixed", marks=pytest.mark.thorough)])
+def limited(stage, request):
+    """A token that may write ``app/``, and may not read ``zoo/``."""
+    return getattr(stage, request.param)
+
+
 @pytest.mark.parametrize("route", GUARDED)
-def test_a_prefix_token_learns_and_changes_nothing_outside_its_prefixes(stage, route, node):
+def test_a_prefix_token_learns_and_changes_nothing_outside_its_prefixes(stage, limited, route, node):
     stage.prepare()
     before = stage.state
     for case in CASES[route]:
         if case.right in ("new", "filtered"):
             continue  # it names nothing, so it has no outside
-        response = stage.send(route, case, "zoo/", stage.app, node)
+        response = stage.send(route, case, "zoo/", limited, node)
         right = "read" if "fence=@" in case.target else {"all": "read", "own": "lease"}.get(case.right, case.right)
         assert_forbidden(response, right, case)
         assert_no_leak(response, case)
         if route.startswith("GET"):
-            assert stage.send(route, case, "zoo/", stage.app, node, "HEAD").code == 403, case
+            assert stage.send(route, case, "zoo/", limited, node, "HEAD").code == 403, case
     assert stage.state == before
 
 
 @pytest.mark.parametrize("route", GUARDED)
-def test_a_prefix_token_works_inside_its_prefixes_and_learns_nothing_else_there(stage, route, node):
+def test_a_prefix_token_works_inside_its_prefixes_and_learns_nothing_else_there(stage, limited, route, node):
     hidden = stage.hidden
     for case in CASES[route]:
-        if case.right not in ("all", "admin"):
+        if case.right not in ("all", "backup", "admin"):
             stage.prepare()
-            response = stage.send(route, case, "app/", stage.app, node)
+            response = stage.send(route, case, "app/", limited, node)
             assert response.code in (200, 204, 304), (case, response)
             assert_no_leak(response, case)
     assert stage.hidden == hidden
 
 
 @pytest.mark.parametrize("route", GUARDED)
-def test_a_read_only_token_reads_everything_and_changes_nothing(stage, route, node):
+def test_a_mixed_token_reads_its_read_prefixes_and_changes_nothing_there(stage, route, node):
+    hidden = stage.hidden
+    for case in CASES[route]:
+        stage.prepare()
+        before = stage.state
+        if case.right == "read" or "fence=@" in case.target:  # A fence only reads its key.
+            response = stage.send(route, case, "shared/", stage.mixed, node)
+            assert response.code in (200, 304), (case, response)
+            assert_no_leak(response, case)
+        elif case.right == "write":
+            assert_forbidden(stage.send(route, case, "shared/", stage.mixed, node), "write", case)
+            assert stage.state == before
+    assert stage.hidden == hidden
+
+
+@pytest.mark.parametrize("route", GUARDED)
+@pytest.mark.parametrize("name", ["reader", pytest.param("backup", marks=pytest.mark.thorough)])
+def test_a_read_only_token_reads_everything_and_changes_nothing(stage, name, route, node):
     stage.prepare()
     before = stage.state
     for case in CASES[route]:
-        response = stage.send(route, case, "zoo/", stage.reader, node)
-        if case.right in ("read", "all", "filtered"):
+        response = stage.send(route, case, "zoo/", getattr(stage, name), node)
+        if case.right in ("read", "all", "filtered") or case.right == name == "backup":
             assert response.code in (200, 304), (case, response)
         elif case.right == "own":
             assert response.code == 403, (case, response)
         else:
-            assert_forbidden(response, "admin" if case.right == "admin" else "write", case)
+            assert_forbidden(response, case.right if case.right in ("admin", "backup") else "write", case)
     assert stage.state == before
 
 
@@ -313,6 +346,10 @@ def test_a_read_only_token_reads_everything_and_changes_nothing(stage, route, no
 def test_a_token_for_all_keys_is_no_administrator(stage, route, node):
     for case in CASES[route]:
         assert_forbidden(stage.send(route, case, "zoo/", stage.writer, node), "admin", case)
+
+
+def test_a_token_for_all_keys_gets_no_hashes(stage, node):
+    assert stage.world.ask("GET", "/raft/backup?all", stage.writer, node=node).json["right"] == "backup"
 
 
 def test_open_routes_show_a_prefix_token_no_keys(stage, node):
@@ -337,6 +374,38 @@ def test_a_forbidden_request_names_the_missing_right(stage):
     assert (problem["token_name"], problem["prefixes"], problem["read_only"]) == ("app", ["app/", "other/"], False)
     detail = stage.world.ask("PUT", "/kv/a", stage.reader, b"x").json["detail"]
     assert detail == "The token 'reader' may not write the key 'a': it is read-only."
+    problem = stage.world.ask("PUT", "/kv/shared/k", stage.mixed, b"x").json
+    assert problem["detail"] == (
+        "The token 'mixed' may not write the key 'shared/k': "
+        "it may write keys that begin with 'app/', and only read those that begin with 'shared/'."
+    )
+    assert (problem["prefixes"], problem["read_prefixes"], problem["read_only"]) == (["app/"], ["shared/"], False)
+
+
+def test_a_mixed_token_may_preview_the_undo_of_a_revision_with_read_prefixes_but_not_run_it(stage, node):
+    ask = stage.world.ask
+    puts = b",".join(
+        b'{"put":{"key":"%b/undone-%b","value":"x"}}' % (each, node.encode()) for each in (b"app", b"shared")
+    )
+    revision = ask("POST", "/txn", BEARER | JSON, b'{"then":[%b]}' % puts).json["revision"]
+    before = stage.state
+    assert ask("POST", f"/undo?revision={revision}&dry_run", stage.mixed, node=node).code == 200
+    for query in (f"revision={revision}", f"revisions={revision}&partial"):
+        assert "that the token may only read" in ask("POST", f"/undo?{query}", stage.mixed, node=node).json["detail"]
+    assert stage.state == before
+
+
+def test_a_mixed_token_cannot_delete_what_it_only_reads_by_revoking_an_inherited_lease(stage, node):
+    ask = stage.world.ask
+    lease = ask("POST", "/leases?ttl=1d", stage.writer).json["id"]
+    assert ask("PUT", f"/kv/shared/leased?lease={lease}", stage.writer, b"x").code == 200
+    heir = new_token(stage.world, f"heir-{node}", replaces="writer", prefixes=["app/"], read_prefixes=["shared/"])
+    settle(stage.world.cluster)
+    assert ask("GET", f"/leases/{lease}", heir, node=node).json["keys"] == ["shared/leased"]
+    assert ask("DELETE", f"/leases/{lease}", heir, node=node).json["right"] == "write"
+    session = session_id(stage.world.node(), lease)
+    assert ask("PUT", f"/v1/session/destroy/{session}", heir, node=node).code == 403
+    assert ask("DELETE", f"/leases/{lease}", stage.writer).code == 200
 
 
 @pytest.mark.parametrize("key", ["app/../zoo/k", "app/%2E%2E/zoo/k", "app%2F..%2Fzoo%2Fk"])

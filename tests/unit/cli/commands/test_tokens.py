@@ -55,11 +55,42 @@ def test_the_list_has_the_rights_and_no_secret(cluster: StandInCluster, cloudctl
     assert json.loads(cloudctl("-o", "json", "token", "list").out)["tokens"][0] == created
 
 
+def test_a_token_reads_some_prefixes_and_writes_others(cluster: StandInCluster, cloudctl: Cloudctl, tmp_path) -> None:
+    created = cloudctl("token", "create", "shop", "--prefix", "run/", "--read-prefix", "a/", "--read-prefix", "b/")
+    (tmp_path / "token").write_bytes(created.out)
+    own = ("--token-file", str(tmp_path / "token"))
+    cloudctl("put", "b/1", "setting")
+    assert cloudctl("get", "b/1", *own).out == b"setting"
+    assert cloudctl("put", "run/1", "x", *own).status == 0
+    assert "only read those that begin with 'a/' or 'b/'" in cloudctl("put", "b/1", "x", *own).err
+    cloudctl("token", "create", "shop-2", "--replaces", "shop")
+    cloudctl("token", "create", "viewer", "--read-prefix", "a/")
+    cloudctl("token", "create", "nightly", "--backup")
+    assert cloudctl("token", "list").out.decode().splitlines()[1:] == [
+        "nightly\tread, backup\t(all keys)\tnever",
+        "shop\tread, write\trun/ (read only: a/ b/)\tnever",
+        "shop-2\tread, write\trun/ (read only: a/ b/)\tnever",
+        "viewer\tread\ta/\tnever",
+    ]
+
+
+def test_rights_that_would_not_be_as_meant_are_refused_or_named(cluster: StandInCluster, cloudctl: Cloudctl) -> None:
+    assert cloudctl("token", "create", "a", "--prefix", "a/", "--read-prefix", "").status == 2
+    assert cloudctl("token", "create", "a", "--backup", "--prefix", "a/").status == 2
+    covered = cloudctl("token", "create", "a", "--prefix", "shop/", "--read-prefix", "shop/config/")
+    assert (covered.status, covered.out) == (1, b"")
+    assert "could still write 'shop/config/'" in covered.err
+    cloudctl("token", "create", "viewer", "--read-prefix", "a/")
+    heir = cloudctl("token", "create", "heir", "--replaces", "viewer", "--prefix", "run/", "--read-prefix", "a/")
+    assert "'heir' is read-only like 'viewer'" in heir.err
+
+
+@pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])
 @pytest.mark.parametrize("prefix", ["shop/*", "a/,b/"])
 def test_a_prefix_like_a_pattern_or_a_list_gives_a_warning(
-    cluster: StandInCluster, cloudctl: Cloudctl, prefix: str
+    cluster: StandInCluster, cloudctl: Cloudctl, option: str, prefix: str
 ) -> None:
-    created = cloudctl("token", "create", "shop", "--prefix", prefix)
+    created = cloudctl("token", "create", "shop", option, prefix)
     assert (created.status, len(created.out.splitlines())) == (0, 1)
     assert f"Warning: {prefix!r} is one prefix" in created.err
 

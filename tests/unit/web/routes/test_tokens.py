@@ -9,6 +9,7 @@ from minicloud.kv.commands import Put, RevokeToken
 from minicloud.node import node as node_module
 from minicloud.raft.messages import AppendEntries
 from minicloud.web.limits import MAX_IMPORTED_KEYS
+from minicloud.wire.handshake import RIGHTS_FORMAT
 from tests.sim.stage import Traffic, elect, fall_behind, isolate, rejoin, settle, world_of
 from tests.support.memory_http import dechunk, encode_request
 from tests.support.world import RealWorld
@@ -54,6 +55,49 @@ def test_a_token_is_created_listed_and_revoked(world, node):
     revoke(world)
 
 
+MIXED = {"prefixes": ["a/run/"], "read_prefixes": ["a/"]}
+NO_LIMITS = {"read_only": False, "prefixes": [], "read_prefixes": [], "backup": False}
+
+
+@pytest.mark.parametrize(
+    ("old", "asked", "stored"),
+    [
+        (None, MIXED, MIXED),
+        (None, {"read_prefixes": ["a/", "a/"]}, {"read_only": True, "prefixes": ["a/"]}),
+        (None, MIXED | {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
+        (None, {"backup": True}, {"read_only": True, "backup": True}),
+        (MIXED, {}, MIXED),
+        (MIXED, {"prefixes": ["b/"]}, {"prefixes": ["b/"]}),
+        (MIXED, {"read_prefixes": ["b/"]}, {"read_only": True, "prefixes": ["b/"]}),
+        (MIXED, {"read_only": True}, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
+        ({"read_only": True}, MIXED, {"read_only": True, "prefixes": ["a/run/", "a/"]}),
+        ({"read_only": True}, {"backup": True}, {"read_only": True, "backup": True}),
+        ({"backup": True}, {}, {"read_only": True, "backup": True}),
+        ({"backup": True}, {"prefixes": ["b/"]}, {"read_only": True, "prefixes": ["b/"]}),
+    ],
+)
+def test_a_token_gets_the_rights_that_are_asked_for_or_inherited(world, old, asked, stored):
+    if old is not None:
+        new_token(world, "old", **old)
+        asked = asked | {"replaces": "old"}
+    created = world.ask("POST", "/tokens", BEARER | JSON, json.dumps({"name": "new", **asked}).encode()).json
+    listed = world.ask("GET", "/tokens", BEARER).json["tokens"][0]
+    for document in (created, listed):
+        assert {name: document[name] for name in NO_LIMITS} == NO_LIMITS | stored
+
+
+def test_the_rights_of_format_8_wait_for_the_last_member():
+    cluster = world_of(founding_format=RIGHTS_FORMAT - 1)
+    cluster.machines["n3"].format = RIGHTS_FORMAT - 1
+    cluster.restart("n3")
+    elect(cluster, "n1")
+    world = RealWorld(cluster, auth_token=TOKEN)
+    for rights in (MIXED, {"backup": True}):
+        body = json.dumps({"name": "app", **rights}).encode()
+        assert world.ask("POST", "/tokens", BEARER | JSON, body).problem == "upgrade_needed"
+    new_token(world, "app", read_prefixes=["a/"])
+
+
 @pytest.mark.parametrize(
     "fields",
     [
@@ -67,6 +111,13 @@ def test_a_token_is_created_listed_and_revoked(world, node):
         {"prefixes": ["a\n"]},
         {"prefixes": ["a" * 1025]},
         {"prefixes": [str(number) for number in range(33)]},
+        {"read_prefixes": [""]},
+        {"prefixes": ["a/"], "read_prefixes": ["b\n"]},
+        {"prefixes": ["a/"], "read_prefixes": [str(number) for number in range(32)]},
+        {"prefixes": ["shop/"], "read_prefixes": ["shop/config/"]},
+        {"prefixes": ["shop/"], "read_prefixes": ["shop/"]},
+        {"backup": True, "prefixes": ["a/"]},
+        {"backup": True, "read_prefixes": ["a/"]},
         {"prefix": "a/"},
         {"read_only": "yes"},
         {"ttl": "soon"},

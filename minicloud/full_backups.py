@@ -1,0 +1,88 @@
+"""What ``backup --all`` saves besides the keys: the tokens' hashes, and the history's rules.
+
+They are two more fields in the first line of a backup, see :mod:`minicloud.backups`::
+
+    {…,"tokens":[{"name":"shop","sha256":"…",…}],"history_rules":[{"prefix":"",…}]}
+
+So the checksum covers them, and a reader that wants only the keys skips them, also in 0.5.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import Meta, Struct
+
+from minicloud.backups import BackupStart, BadBackup
+
+TOKEN_NAME = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
+"""A name that began with a dash would look like an option to cloudctl, and clients remove ``..``
+from a path."""
+
+_Prefixes = tuple[Annotated[str, Meta(min_length=1)], ...]
+
+
+class SavedToken(Struct, frozen=True, forbid_unknown_fields=True):
+    """A token in a backup. A field that is missing or unknown is an error: it might limit it."""
+
+    name: Annotated[str, Meta(pattern=rf"\A{TOKEN_NAME}\Z")]
+    sha256: Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+    read_only: bool
+    prefixes: _Prefixes
+    read_prefixes: _Prefixes
+    backup: bool
+    application: int
+    """The same for tokens that share their leases. The number means nothing outside the file."""
+    expires_in_ms: Annotated[int, Meta(ge=0, le=2**63 - 1)] | None
+    """What it had left at the time of the backup. None if it never expires."""
+
+
+class SavedRule(Struct, frozen=True, forbid_unknown_fields=True):
+    """A rule of the history in a backup."""
+
+    prefix: str
+    versions: int
+    age_ms: int
+
+
+class TokensAndRules(Struct, frozen=True):
+    """The fields of the first line that ``restore --all`` needs."""
+
+    time: Annotated[datetime, Meta(tz=True)]
+    tokens: list[SavedToken]
+    """In the order of their creation."""
+    history_rules: list[SavedRule]
+
+    def left_ms(self, token: SavedToken, now_s: float) -> int | None:
+        """Return how long a token still has at a Unix time; 0 if it has expired, None if it never does."""
+        if token.expires_in_ms is None:
+            return None
+        passed_s = max(0.0, now_s - self.time.timestamp())  # A clock that is behind adds no time.
+        return max(0, token.expires_in_ms - round(passed_s * 1000))
+
+
+def further_fields(tokens: list[SavedToken], rules: list[SavedRule]) -> dict[str, Any]:
+    """Return the ``BackupStart.further`` of such a backup."""
+    return {"tokens": tokens, "history_rules": rules}
+
+
+def is_full(start: BackupStart) -> bool:
+    """Return whether a backup was made with ``--all``."""
+    return "tokens" in start.further
+
+
+def tokens_and_rules(start: BackupStart) -> TokensAndRules:
+    """Return what a backup has that was made with ``--all``. Raises BadBackup."""
+    try:
+        found = msgspec.convert(start.document(), TokensAndRules)
+    except msgspec.ValidationError as error:
+        raise BadBackup(1, str(error)) from None
+    names = {token.name for token in found.tokens}
+    hashes = {token.sha256 for token in found.tokens}
+    if min(len(names), len(hashes)) < len(found.tokens):
+        raise BadBackup(1, "a token occurs twice")
+    if len({rule.prefix for rule in found.history_rules}) < len(found.history_rules):
+        raise BadBackup(1, "a history rule occurs twice")
+    return found
