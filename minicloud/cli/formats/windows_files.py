@@ -1,4 +1,7 @@
-"""Creates a private file on Windows. There, a file's mode means nothing: a new file inherits who may read it from its folder."""
+"""Decides who may read a file on Windows.
+
+There, a file's mode means nothing: a new file inherits its access list from its folder.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +24,12 @@ _INVALID_HANDLE = wintypes.HANDLE(-1).value
 _TOKEN_USER = 1
 _SDDL_REVISION = 1
 _GENERIC_WRITE = 0x40000000
+_WRITE_DAC = 0x40000
+_WRITE_OWNER = 0x80000
+_OWNER_INFORMATION = 1
+_ACCESS_LIST_INFORMATION = 4
+_MAX_DESCRIPTOR_BYTES = 128 * 1024
+"""An access list has at most 64 KiB."""
 _CREATE_NEW = 1
 _FILE_ATTRIBUTE_NORMAL = 0x80
 
@@ -38,11 +47,24 @@ def create_private(path: str) -> int:
     _check(parse(rules, _SDDL_REVISION, ctypes.byref(descriptor), None))
     try:
         attributes = ctypes.byref(_SecurityAttributes(ctypes.sizeof(_SecurityAttributes), descriptor, False))
-        handle = _kernel32.CreateFileW(path, _GENERIC_WRITE, 0, attributes, _CREATE_NEW, _FILE_ATTRIBUTE_NORMAL, None)
+        access = _GENERIC_WRITE | _WRITE_DAC | _WRITE_OWNER
+        handle = _kernel32.CreateFileW(path, access, 0, attributes, _CREATE_NEW, _FILE_ATTRIBUTE_NORMAL, None)
         _check(handle != _INVALID_HANDLE)
     finally:
         _kernel32.LocalFree(descriptor)
     return msvcrt.open_osfhandle(handle, os.O_WRONLY | os.O_NOINHERIT)
+
+
+def copy_rights(path: str, descriptor: int) -> None:
+    """Give a file from :func:`create_private` the access list and the owner of another.
+
+    What is not permitted, or what the file system does not have, stays as it is.
+    """
+    handle = wintypes.HANDLE(msvcrt.get_osfhandle(descriptor))
+    rights = ctypes.create_string_buffer(_MAX_DESCRIPTOR_BYTES)
+    for part in (_ACCESS_LIST_INFORMATION, _OWNER_INFORMATION):
+        if _advapi32.GetFileSecurityW(path, part, rights, len(rights), ctypes.byref(wintypes.DWORD())):
+            _advapi32.SetKernelObjectSecurity(handle, part, rights)
 
 
 def _own_user() -> str:

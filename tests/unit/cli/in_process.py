@@ -3,6 +3,7 @@
 import io
 from collections.abc import Callable
 
+import pytest
 from attrs import frozen
 
 SERVER = "127.0.0.1:9001"
@@ -28,3 +29,24 @@ class Terminal(io.StringIO):
 
     def isatty(self) -> bool:
         return True
+
+
+def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    """Type an answer."""
+
+    def ask(question: str) -> str:
+        print(question, end="")
+        return text
+
+    monkeypatch.setattr("sys.stdin", Terminal())
+    monkeypatch.setattr("click.termui.visible_prompt_func", ask)
+
+
+class _Pipe(io.BytesIO):
+    def seekable(self) -> bool:
+        return False
+
+
+def pipe_in(monkeypatch: pytest.MonkeyPatch, content: bytes) -> None:
+    """Make stdin a pipe with this content."""
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(_Pipe(content)))

@@ -13,7 +13,8 @@ import pytest
 from minicloud.cli.formats.files import open_output
 from minicloud.client.transports.uploads import PIECE_BYTES
 from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw, silence
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal, answer, pipe_in
+from tests.unit.cli.real_routes import simulated_cluster
 
 LINES = (
     b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":7,"keys":2,"time":"2026-01-31T12:00:00Z"}\n'
@@ -87,9 +88,39 @@ def test_backup_writes_nothing_but_the_backup_to_stdout(network: Network, cloudc
 
 
 def test_a_stale_backup_needs_no_quorum(network: Network, cloudctl: Cloudctl, file: Path) -> None:
-    network.serve(SERVER, COUNT, raw(200, BACKUP))
-    assert cloudctl("backup", "--stale", str(file)).status == 0
+    contact = {"minicloud_last_contact_ms": "60000"}
+    network.serve(SERVER, raw(200, b'{"count": 2}', **contact), raw(200, BACKUP, **contact))
+    done = cloudctl("backup", "--stale", str(file))
+    assert (done.status, done.err) == (0, "2 keys saved\n")
     assert ["stale" in seen.uri for seen in network.seen] == [True, True]
+
+
+def test_a_backup_from_a_node_that_has_restarted_alone_warns_and_replaces_no_file(
+    network: Network, cloudctl: Cloudctl, file: Path
+) -> None:
+    network.serve(SERVER, COUNT, raw(200, BACKUP), COUNT, raw(200, BACKUP))
+    file.write_bytes(b"of last night")
+    refused = cloudctl("backup", "--stale", str(file))
+    assert (refused.status, file.read_bytes(), list(file.parent.iterdir())) == (1, b"of last night", [file])
+    assert "give a new name" in refused.err
+    done = cloudctl("backup", "--stale", str(file.with_name("new")))
+    assert (done.status, file.with_name("new").read_bytes()) == (0, BACKUP)
+    assert "Warning: Keys may be missing" in done.err
+
+
+def test_a_file_that_a_scanner_holds_is_replaced_a_moment_later(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    refusals = [PermissionError(), PermissionError()]
+    replace = os.replace
+
+    def replace_unless_held(source: str, target: str) -> None:
+        if refusals:
+            raise refusals.pop()
+        replace(source, target)
+
+    monkeypatch.setattr(os, "replace", replace_unless_held)
+    with open_output(str(file)) as stream:
+        stream.write(b"new")
+    assert (file.read_bytes(), list(file.parent.iterdir())) == (b"new", [file])
 
 
 def test_a_restore_sends_the_whole_file(network: Network, cloudctl: Cloudctl, file: Path) -> None:
@@ -139,31 +170,36 @@ def test_an_export_is_not_restored(network: Network, cloudctl: Cloudctl, file: P
     assert network.seen == []
 
 
-def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    """Type an answer."""
-
-    def ask(question: str) -> str:
-        print(question, end="")
-        return text
-
-    monkeypatch.setattr("sys.stdin", Terminal())
-    monkeypatch.setattr("click.termui.visible_prompt_func", ask)
-
-
-def test_a_restore_asks_first(
+def test_a_restore_says_what_it_erases_and_whose_backup_it_is_and_asks(
     network: Network, cloudctl: Cloudctl, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    network.serve(SERVER, RESTORED)
+    world = simulated_cluster(network, monkeypatch)
+    world.put("kept", b"1")
     answer(monkeypatch, "")
     refused = cloudctl("restore", str(file))
-    assert (refused.status, network.seen) == (1, [])
-    assert (
-        "Cluster: http://127.0.0.1:9001\nReplace all keys with the 2 keys in this backup from 2026-01-31T12:00:00Z? [y/N]"
-        in refused.err
-    )
+    assert (refused.status, world.value("kept")) == (1, b"1")
+    assert "Warning: the backup is from another cluster. It is from c, and this is " in refused.err
+    assert "The history of all keys is erased, so this cannot be undone." in refused.err
+    assert SERVER in refused.err
+    assert "Replace all keys with the 2 keys in this backup from 2026-01-31T12:00:00Z? [y/N]" in refused.err
     assert refused.err.endswith("Nothing was changed.\n")
+
+    cloudctl("backup", str(file))
     answer(monkeypatch, "y")
-    assert cloudctl("restore", str(file)).status == 0
+    done = cloudctl("restore", str(file))
+    assert done.status == 0
+    assert "The backup is from this cluster." in done.err
+
+
+def test_a_restore_reads_a_pipe_and_checks_it_first(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network.serve(SERVER, RESTORED)
+    pipe_in(monkeypatch, DAMAGED)
+    assert "stdin is damaged at line 4" in cloudctl("restore", "-", "--yes").err
+    pipe_in(monkeypatch, BACKUP)
+    assert cloudctl("restore", "-", "--yes").status == 0
+    assert [seen.body for seen in network.seen] == [BACKUP]
 
 
 def test_a_restore_in_a_script_needs_the_option_yes(

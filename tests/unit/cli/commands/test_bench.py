@@ -7,7 +7,7 @@ import pytest
 
 from minicloud.cli.commands.bench import MAX_CONNECTIONS
 from minicloud.http.limits import DEFAULT_CONNECTIONS, SHARE_OF_ONE_ADDRESS
-from tests.support.scripted_servers import Network, problem
+from tests.support.scripted_servers import NO_LEADER, Network, document, problem
 from tests.unit.cli.bench_server import Store
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
@@ -112,3 +112,8 @@ def test_invalid_settings_are_a_usage_error(cloudctl: Cloudctl, wrong: tuple[str
 
 def test_a_node_accepts_as_many_connections_as_bench_may_open() -> None:
     assert MAX_CONNECTIONS < DEFAULT_CONNECTIONS * SHARE_OF_ONE_ADDRESS
+
+
+def test_bench_does_not_exit_as_unchanged_if_it_leaves_keys_behind(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, document({"revision": 1, "created": True}), always=NO_LEADER)
+    assert cloudctl("bench", "get", "--connections", "1", "--timeout", "1s").status == 6

@@ -9,7 +9,7 @@ from minicloud.cli.command import cli
 from minicloud.cli.commands.retention import DEFAULT_AGE_S, DEFAULT_VERSIONS
 from minicloud.kv.history.versions import DEFAULT_RULE
 from tests.support.scripted_servers import document
-from tests.unit.cli.in_process import SERVER
+from tests.unit.cli.in_process import SERVER, answer
 from tests.unit.cli.real_routes import simulated_cluster
 
 
@@ -30,6 +30,60 @@ def test_rules_are_set_listed_and_removed(cloudctl, world):
     assert "keeps no history" in cloudctl("history-rule", "list").err
 
 
+def serve_rules(network, *rules):
+    """Serve these rules, each as prefix, versions and age, and accept any change."""
+    listed = [{"prefix": prefix, "versions": versions, "age": age} for prefix, versions, age in rules]
+    current = document({"rules": listed, "history_bytes": 0, "max_history_bytes": 1, "groups": [], "revision": 1})
+    changed = document({"changed": True, "deleted": 3, "revision": 2})
+    network.serve(SERVER, always=lambda request: (current if request.method == b"GET" else changed)(request))
+
+
+def changes(network):
+    return [seen.method for seen in network.seen if seen.method != "GET"]
+
+
+@pytest.mark.parametrize("words", [("set", "--age", "7"), ("set", "new/", "--age", "1.5"), ("remove", "")])
+def test_a_slip_that_erases_the_history_needs_an_answer_on_a_terminal(cloudctl, network, monkeypatch, terminal, words):
+    serve_rules(network, ("", 10, "30d"))
+    answer(monkeypatch, "n")
+    declined = cloudctl("history-rule", *words, on=terminal)
+    assert (declined.status, changes(network)) == (1, [])
+    assert "[y/N]" in declined.err and SERVER in declined.err
+    for unasked in (cloudctl("history-rule", *words), cloudctl("history-rule", *words, "--yes", on=terminal)):
+        assert unasked.status == 0
+        assert "erased for good" in unasked.err and "[y/N]" not in unasked.err
+    answer(monkeypatch, "y")
+    assert cloudctl("history-rule", *words, on=terminal).status == 0
+    assert len(changes(network)) == 3
+
+
+@pytest.mark.parametrize(
+    ("words", "is_stricter"),
+    [
+        (("set", "--age", "7m"), True),
+        (("set", "app/", "--versions", "9"), True),
+        (("set", "config/"), True),
+        (("remove", "config/"), True),
+        (("set", "--versions", "11"), False),
+        (("set", "logs/", "--versions", "1", "--age", "1s"), False),
+        (("remove", "logs/"), False),
+        (("remove", "none/"), False),
+    ],
+)
+def test_any_other_stricter_rule_gets_a_warning(cloudctl, network, monkeypatch, terminal, words, is_stricter):
+    serve_rules(network, ("", 10, "30d"), ("config/", 100, "30d"), ("logs/", 0, "30d"))
+    answer(monkeypatch, "n")
+    done = cloudctl("history-rule", *words, on=terminal)
+    assert (done.status, "Warning: " in done.err) == (0, is_stricter)
+
+
+@pytest.mark.parametrize(("prefix", "named"), [("logs/old/", "logs/old/"), ("l", "logs/"), ("app/", None)])
+def test_a_delete_says_which_keys_no_undo_brings_back(cloudctl, network, terminal, prefix, named):
+    serve_rules(network, ("", 10, "30d"), ("logs/", 0, "30d"))
+    warning = f"Warning: the history keeps nothing for {named!r}, so undo cannot bring those keys back.\n"
+    assert cloudctl("delete", "--prefix", prefix, on=terminal).err == (warning if named else "")
+
+
 def test_the_defaults_are_those_of_the_store():
     assert (DEFAULT_RULE.versions, DEFAULT_RULE.age_ms) == (DEFAULT_VERSIONS, DEFAULT_AGE_S * 1000)
 
@@ -48,10 +102,10 @@ def test_one_limit_keeps_the_other_and_no_limit_resets_both(cloudctl, world):
     assert set_rule("config/") == (10, "2592000s")
     assert set_rule("logs/", "--versions", "0") == (0, "2592000s")
     assert set_rule("logs/audit/", "--age", "1h") == (10, "3600s")
-    done = cloudctl("history-rule", "set", "config/db/", "--age", "2d")
+    done = cloudctl("history-rule", "set", "config/db/", "--age", "8d")
     assert (done.out, done.err) == (
         b"config/db/: rule set\n",
-        "Each of these keys keeps up to 200 earlier versions, for 2d.\n",
+        "Each of these keys keeps up to 200 earlier versions, for 8d.\n",
     )
     suggested = ShellComplete(cli, {}, "cloudctl", "").get_completions(["history-rule", "remove"], "lo")
     assert [each.value for each in suggested] == ["logs/", "logs/audit/"]

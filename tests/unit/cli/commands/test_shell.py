@@ -11,6 +11,7 @@ import pytest
 
 from minicloud.cli.commands.shell import _read_words, split
 from tests.support.person import CTRL_C, CTRL_D, CTRL_U, TAB, UP, Person
+from tests.support.ports import free_ports
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
 from tests.unit.cli.fake_node import fake_node
 
@@ -91,3 +92,20 @@ def test_words_can_be_quoted(monkeypatch: pytest.MonkeyPatch) -> None:
     assert split("""put 'a b' "c d" e\\ f #g""") == ["put", "a b", "c d", "e f", "#g"]
     monkeypatch.setattr("sys.platform", "win32")
     assert split(r"put k @C:\new\file") == ["put", "k", r"@C:\new\file"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("first", "status"), [("get k", 5), ("put k v", 6)])
+def test_a_file_of_commands_exits_as_unavailable_only_if_it_has_written_nothing(
+    node: str, first: str, status: int
+) -> None:
+    (closed,) = free_ports(1)
+    done = subprocess.run(
+        [*PYTHON_M_CLOUDCTL, "-s", node, "shell"],
+        env=environment(),
+        input=f"{first}\nget k -s 127.0.0.1:{closed}\n".encode(),
+        capture_output=True,
+        timeout=START_LIMIT_S,
+        check=False,
+    )
+    assert done.returncode == status

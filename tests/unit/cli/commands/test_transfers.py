@@ -2,6 +2,7 @@
 
 import io
 import os
+import stat
 import sys
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,7 @@ import pytest
 
 from minicloud.cli.commands import transfers
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, problem, raw, silence
-from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
+from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal, pipe_in
 
 LINES = b'{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n'
 COUNT = document({"count": 2})
@@ -36,6 +37,83 @@ def test_an_incomplete_export_is_an_error(network: Network, cloudctl: Cloudctl) 
     done = cloudctl("export")
     assert (done.status, done.out) == (5, LINES[:30])
     assert "the connection broke before the last key arrived" in done.err
+
+
+def test_no_command_takes_an_export_that_broke_off_between_two_lines_for_complete(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken_after_a_line(request: Any) -> int:
+        request.write(LINES.splitlines(keepends=True)[0])
+        request.transport.loseConnection()
+        return silence(request)
+
+    network.serve(SERVER, COUNT, broken_after_a_line)
+    pipe_in(monkeypatch, cloudctl("export").out)
+    done = cloudctl("import", "-")
+    assert (done.status, len(network.seen)) == (1, 2)
+    assert "line 2" in done.err
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has access lists instead")
+def test_an_export_keeps_the_mode_and_the_owner_of_a_file_and_a_new_one_is_private(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path
+) -> None:
+    network.serve(SERVER, COUNT, raw(200, LINES), COUNT, raw(200, LINES))
+    file = tmp_path / "keys.ndjson"
+    cloudctl("export", "--to", str(file))
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
+    file.chmod(0o640)
+    if os.getuid() == 0:
+        os.chown(file, 4242, 4243)
+    before = file.stat()
+    assert cloudctl("export", "--to", str(file)).err == "2 keys saved\n"
+    after = file.stat()
+    assert after.st_ino != before.st_ino, "a reader never sees half of the file"
+    assert (after.st_mode, after.st_uid, after.st_gid) == (before.st_mode, before.st_uid, before.st_gid)
+
+
+@pytest.mark.parametrize(
+    ("options", "exported"),
+    [
+        ((), b""),
+        (("--format", "json"), b""),
+        (("--format", "env"), b'{"key":"app/A","value":"1","expires_in":"3s"}\n'),
+        (("--format", "env", "--as-variables"), b'{"key":"app/folder/","value":""}\n'),
+    ],
+)
+def test_an_export_that_requires_keys_writes_nothing_without_them(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path, options: tuple[str, ...], exported: bytes
+) -> None:
+    network.serve(SERVER, always=lambda request: (COUNT if b"count" in request.uri else raw(200, exported))(request))
+    file = tmp_path / "settings"
+    file.write_bytes(b"the last good ones")
+    assert cloudctl("export", "app/", "--require-keys", "--to", str(file), *options).status == 3
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"the last good ones"]
+    printed = cloudctl("export", "app/", "--require-keys", *options)
+    assert (printed.status, printed.out) == (3, b"")
+    assert cloudctl("export", "app/", "--to", str(file), *options).status == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "advice"),
+    [
+        ("app.env", (), "its name suggests env. For that, give --format env."),
+        (".env.local", ("--format", "json"), "give --format env."),
+        ("APP.YML", ("--format", "env"), "give --format yaml."),
+        ("keys.jsonl", ("--format", "yaml"), "omit --format."),
+        ("keys.ndjson.gz", (), "export does not write that."),
+        ("app.yml", ("--format", "yaml"), None),
+        (".env", ("--format", "env"), None),
+        ("json", (), None),
+    ],
+)
+def test_a_name_that_suggests_another_format_gets_a_remark(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path, name: str, options: tuple[str, ...], advice: str | None
+) -> None:
+    network.serve(SERVER, *([] if options else [COUNT]), raw(200, LINES))
+    done = cloudctl("export", "--to", str(tmp_path / name), *options)
+    assert done.status == 0
+    assert done.err.endswith(f"{advice or '2 keys saved'}\n")
 
 
 def test_an_export_to_a_file_appears_only_when_it_is_complete(
@@ -105,6 +183,14 @@ def test_a_part_of_an_import_is_sent_again_until_a_node_has_written_it(
     assert [seen.body for seen in network.seen] == [LINES] * 4
     first, *attempts = (seen.headers["idempotency-key"] for seen in network.seen)
     assert len(set(attempts)) == 1 and first not in attempts, "a node must recognise a retry, and only a retry"
+
+
+@pytest.mark.parametrize(("parts", "status"), [(0, 5), (1, 6)])
+def test_an_import_exits_as_unavailable_only_if_it_has_written_nothing(
+    network: Network, cloudctl: Cloudctl, file: str, parts: int, status: int
+) -> None:
+    network.serve(SERVER, *[written(2)] * parts, always=NO_LEADER)
+    assert cloudctl("import", file, "--timeout", "1s").status == status
 
 
 def test_the_error_for_an_invalid_line_has_its_number_in_the_file(

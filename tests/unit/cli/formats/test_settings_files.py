@@ -14,7 +14,7 @@ from dotenv import dotenv_values
 from ruamel.yaml import YAML
 
 from minicloud.cli.formats.import_files import KeyFile
-from minicloud.cli.formats.settings_files import dump, warnings
+from minicloud.cli.formats.settings_files import Setting, dump, warnings
 from minicloud.inputs.text import TextFile
 from tests.support.scripted_servers import Network, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
@@ -28,6 +28,10 @@ def random_text(random: Random, pieces: list[str]) -> str:
     return "".join(random.choices(pieces, k=random.randint(0, 4)))
 
 
+def settings(values: dict[str, bytes]) -> list[Setting]:
+    return [Setting(name=name, key=name, value=value) for name, value in values.items()]
+
+
 def as_apply_reads(content: bytes) -> dict[str, bytes]:
     return {one.key: one.value for _, one in KeyFile(TextFile(BytesIO(content)), only_settings=True).entries()}
 
@@ -38,7 +42,7 @@ def variables(count: int) -> dict[str, bytes]:
     for number in range(count):
         one = {f"V{number}": random_text(random, TEXTS + SPECIAL).encode()}
         try:
-            dump("env", one, "")
+            dump("env", settings(one))
         except click.ClickException:
             continue
         values |= one
@@ -52,7 +56,7 @@ def test_random_keys_are_read_as_they_were(form: str) -> None:
     random = Random(1)
     for _ in range(200):
         values = {random_text(random, NAMES): random_text(random, TEXTS + SPECIAL).encode() for _ in range(4)}
-        assert as_apply_reads(dump(form, values, "")) == values
+        assert as_apply_reads(dump(form, settings(values))) == values
 
 
 @pytest.mark.parametrize("form", ["yaml", "json"])
@@ -61,23 +65,23 @@ def test_random_keys_are_read_as_they_were(form: str) -> None:
 )
 def test_keys_that_look_like_something_else_are_read_as_they_were(form: str, names: list[str]) -> None:
     values = dict.fromkeys(names, b"1")
-    assert as_apply_reads(dump(form, values, "")) == values
+    assert as_apply_reads(dump(form, settings(values))) == values
 
 
 def test_yaml_holds_any_value() -> None:
     values = {"binary": b"\xff\0", "like a path": b"C:\temp"}
-    assert as_apply_reads(dump("yaml", values, "")) == values
+    assert as_apply_reads(dump("yaml", settings(values))) == values
 
 
 def test_variables_are_read_as_they_were() -> None:
     values = variables(1000)
-    assert as_apply_reads(dump("env", values, "")) == values
+    assert as_apply_reads(dump("env", settings(values))) == values
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell")
 def test_shells_read_variables_as_text(tmp_path: Path) -> None:
     values = variables(1000) | {"FIRST": b"=ls", "LATER": b"/bin:=ls"}
-    (tmp_path / "env").write_bytes(dump("env", values, ""))
+    (tmp_path / "env").write_bytes(dump("env", settings(values)))
     script = ". ./env; printf '%s\\0' " + " ".join(f'"${name}"' for name in values)
     for shell in ["sh", *filter(shutil.which, ("bash", "zsh"))]:
         done = subprocess.run([shell, "-c", script], cwd=tmp_path, capture_output=True, check=True)
@@ -85,20 +89,20 @@ def test_shells_read_variables_as_text(tmp_path: Path) -> None:
 
 
 def test_what_zsh_would_expand_is_quoted() -> None:
-    assert dump("env", {"A": b"=ls", "B": b"/bin:=ls", "C": b"YQ=="}, "") == b"A='=ls'\nB='/bin:=ls'\nC=YQ==\n"
+    assert dump("env", settings({"A": b"=ls", "B": b"/bin:=ls", "C": b"YQ=="})) == b"A='=ls'\nB='/bin:=ls'\nC=YQ==\n"
 
 
 def test_a_warning_names_exactly_the_keys_that_python_dotenv_misreads() -> None:
     values = variables(300) | {"DEFAULT": b"${X:-1}", "NO_VARIABLE": b"${X:1} ${"}
-    read = dotenv_values(stream=StringIO(dump("env", values, "").decode()))
+    read = dotenv_values(stream=StringIO(dump("env", settings(values)).decode()))
     misread = [name for name, value in values.items() if read[name] != value.decode()]
-    assert [warning.split("'")[1] for warning in warnings("env", values, "")] == misread != []
+    assert [warning.split("'")[1] for warning in warnings("env", settings(values))] == misread != []
 
 
 def test_yaml_of_any_version_reads_text_as_text() -> None:
     texts = ["08540", "12e4567", "1e3", "0o17", "-.5", "+1_0e3", "0b1", "y", "N", "1.", ".NaN", "-_", "1:30", "1.2.3"]
     values = {text: text.encode() for text in texts}
-    written = dump("yaml", values, "").decode()
+    written = dump("yaml", settings(values)).decode()
     for directive in ("%YAML 1.1\n", "%YAML 1.2\n"):
         assert YAML(typ="safe", pure=True).load(directive + written) == {text: text for text in texts}
     assert "\n1.2.3: 1.2.3\n" in written
@@ -145,3 +149,21 @@ def test_the_warning_about_python_dotenv_goes_to_stderr(network: Network, cloudc
     done = cloudctl("export", "app/", "--format", "env")
     assert (done.status, done.out) == (0, b"A='$1'\nB='${HOME}'\n")
     assert done.err.startswith("Warning: python-dotenv reads 'app/B' differently") and "app/A" not in done.err
+
+
+def test_keys_become_the_variables_of_run(network: Network, cloudctl: Cloudctl) -> None:
+    serve(network, {"key": "app/db/", "value": ""}, {"key": "app/db/host-name", "value": "a b"})
+    as_env = ("export", "app/", "--format", "env")
+    assert "--as-variables" in cloudctl(*as_env).err
+    assert cloudctl(*as_env, "--as-variables").out == b"DB_HOST_NAME='a b'\n"
+    assert cloudctl(*as_env, "--as-variables", "--name-prefix", "APP_").out == b"APP_DB_HOST_NAME='a b'\n"
+    assert cloudctl(*as_env, "--name-prefix", "APP_").status == 2
+    assert cloudctl("export", "app/", "--format", "json", "--as-variables").status == 2
+
+
+@pytest.mark.parametrize("line", [{"key": "app/db.host", "value": "2"}, {"key": "app/db/port", "value": "\0"}])
+def test_a_key_that_cannot_be_a_variable_is_named(network: Network, cloudctl: Cloudctl, line) -> None:
+    serve(network, {"key": "app/db/host", "value": "1"}, line)
+    done = cloudctl("export", "app/", "--format", "env", "--as-variables")
+    assert (done.status, done.out) == (1, b"")
+    assert repr(line["key"]) in done.err
