@@ -19,10 +19,9 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from minicloud.kv.commands import REPEATS_FORMAT, Forget, HistoryCommand, RemoveRule, SetRule, Stamped
-from minicloud.kv.history import listing, undo
+from minicloud.kv.history import listing, recording, undo
 from minicloud.kv.history import reads as history_reads
 from minicloud.kv.history.reads import NotKept
-from minicloud.kv.history.recording import MAX_HISTORY_BYTES
 from minicloud.kv.history.versions import Forgetting, RetentionRule, Version
 from minicloud.kv.outcomes import Conflict, HistoryDone, Outcome
 from minicloud.kv.ranges import KeyRange
@@ -97,7 +96,7 @@ class HistoryModel:
         """For the records of the current entry."""
         self.rules: dict[str, RetentionRule] = {}
         self._stamp = Stamped(None, 0)
-        self._limit_bytes = MAX_HISTORY_BYTES
+        self._limit_bytes = recording.MAX_HISTORY_BYTES
         self._clock_ms = 0
         self._written_ms: dict[int, int] = {}
         """For each revision, the first reading of the clock at or after it."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import define, field
 
+from minicloud.kv import commands
 from minicloud.kv.history import undo
 from minicloud.kv.history.plans import EditPlan
 from minicloud.kv.history.versions import Version
@@ -43,6 +44,8 @@ class TrueUndo:
     """The keys that must change."""
     conflicts: set[str] = field(factory=set)
     """The keys that must be left out, because others have changed them since, or because they expire or are held."""
+    back_already: set[str] = field(factory=set)
+    """Those of them that have their old value again. An undo of several steps counts them as done: it may have written them itself."""
     skipped: set[str] = field(factory=set)
     """The keys that the undo of a prefix spares, because they expire or are held."""
     uncertain: set[str] = field(factory=set)
@@ -50,6 +53,8 @@ class TrueUndo:
     may_be_incomplete: bool = False
     """Whether a store need not know which keys there were."""
     is_of_one_key: bool = False
+    selected_keys: int = 0
+    """How many keys the author or the revisions have changed. That decides whether the undo has several steps."""
 
 
 def true_undo(
@@ -147,9 +152,13 @@ def _take_back(
 ) -> None:
     if not selected:
         return
+    true.selected_keys += 1
     since_first = [each for each in versions if each.revision >= selected[0].revision]
     if is_in_use or since_first != selected:
         true.conflicts.add(key)
+        is_back = _content_at(versions, selected[0].revision - 1) == _content_at(versions, versions[-1].revision)
+        if is_back and not is_in_use:
+            true.back_already.add(key)
     else:
         _want(true, key, versions, selected[0].revision - 1)
 
@@ -175,7 +184,8 @@ def disagreement(
         may_be_dropped = key in edits and reason == "unknown" and not true.is_of_one_key
         if not is_true_conflict and not may_be_dropped and key not in true.uncertain:
             return f"it leaves out {key} as {reason}, but {true} is right"
-    for key in {*true.wanted, *true.conflicts} - {*edits, *left_out}:
+    done = true.back_already if true.selected_keys > commands.MAX_EDITS else ()
+    for key in {*true.wanted, *true.conflicts} - {*edits, *left_out, *done}:
         if not (admits_unnamed and key in true.uncertain):
             return f"it says nothing of {key}, but {true} is right"
     return None

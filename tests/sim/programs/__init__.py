@@ -5,7 +5,9 @@
 ``fleet``           starts the programs of a run, and ends them
 ``program``         what a program can do: call a client, and compare the result with the log
 ``log``             what really happened, according to the model of the store
+``health``          whether the faults excuse a call that has failed
 ``keys``            programs that read and write keys
+``transfers``       programs that import and export keys
 ``following``       programs with watches and mirrors
 ``holding``         programs with locks and leases
 ``history``         programs that read the history, apply, forget and restore

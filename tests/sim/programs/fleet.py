@@ -8,8 +8,9 @@ from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
-from tests.sim.programs import consul, following, history, holding, keys, tokens, undoing
+from tests.sim.programs import consul, following, history, holding, keys, tokens, transfers, undoing
 from tests.sim.programs.following import Follower
+from tests.sim.programs.health import Health
 from tests.sim.programs.hosts import Host
 from tests.sim.programs.log import Log
 from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, Call, Program, Unverifiable, check_effects
@@ -58,6 +59,8 @@ PROGRAMS = FOLLOWERS | _by_name(
     keys.add,
     keys.transact,
     keys.list_keys,
+    transfers.import_keys,
+    transfers.export_keys,
     holding.lock,
     holding.lease,
     history.read_at,
@@ -81,6 +84,7 @@ class Fleet:
         self.world = world
         self.servers = world.servers
         self.log = Log(world)
+        self.health = Health(world)
         self.hosts = [
             Host(self.servers.tcp, f"c{number}", Random(f"host {number} of {seed}")) for number in range(HOSTS)
         ]
@@ -155,6 +159,7 @@ class Fleet:
         world.until(lambda: all(each.kind in FOLLOWERS for each in self._running), DONE_S, "all programs end")
         self._wait_for_followers()
         self.is_ending = True
+        self.health.disturb()
         for host in self.hosts:
             self.servers.tcp.reset(host.node_id)  # That ends the blocking queries.
         world.until(lambda: not self._running, DONE_S, "all followers end")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from minicloud.client import ClientError, Compacted, WatchEvent
 from minicloud.kv.records import Change
 from tests.sim.programs.log import values_of
-from tests.sim.programs.program import PREFIX, Program, is_outage
+from tests.sim.programs.program import PREFIX, Program
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -21,6 +21,9 @@ LOOK_S = 0.5
 
 BEGIN_AGAIN_S = 0.3
 """Pause after a watch or a mirror has failed."""
+
+SECOND_START_S = 0.001
+"""Less than a mirror needs for its first listing."""
 
 NO_GAPS = "a watch has no gap or duplicate"
 TRUE_STATES = "a mirror shows only states that existed"
@@ -52,13 +55,14 @@ class Follower:
         """Follow the keys, and begin again after each error."""
         fleet = self.program.fleet
         while not fleet.is_ending:
+            began_s = fleet.world.clock.rightNow
             try:
                 await self.follow()
             except ClientError as error:
                 fleet.world.note("must begin again", self.who, repr(error))
                 fleet.world.counts[f"follower: {type(error).__name__}"] += 1
-                if self.is_checked and not (is_outage(error) or isinstance(error, Compacted)):
-                    raise Violation("every error has a reason", f"{self.who} follows keys: {error!r}") from error
+                if self.is_checked and not isinstance(error, Compacted):
+                    self.program.check_outage(f"{self.who} follows keys", error, began_s)
                 await self.program.pause(BEGIN_AGAIN_S)
 
 
@@ -155,6 +159,8 @@ class StateWatcher(Follower):
                     values.pop(event.key, None)
                 else:
                     values[event.key] = event.value
+                if event.kind == "synced":
+                    self.program.note_listing(len(values))
                 if event.ends_revision:
                     self._values = dict(values)
                     index = self._find(values, index) if self.is_checked else index
@@ -189,12 +195,37 @@ class MirrorReader(Follower):
 
     async def follow(self) -> None:
         self._index = self.log.newest
-        async with self.program.kv.mirror(PREFIX) as mirror:
-            self._mirror = mirror
-            self.program.start(self._loop_slowly(mirror))
-            while not self.program.fleet.is_ending:
-                self._check()
-                await mirror.wait(LOOK_S)
+        mirror = self.program.kv.mirror(PREFIX)
+        if self.program.random.random() < 0.5:
+            async with mirror:
+                await self._read(mirror)
+            return
+        try:
+            await self._read(await mirror.start())
+        finally:
+            await mirror.close()
+
+    async def _start_too(self, mirror: AsyncMirror, began: int) -> None:
+        """Call ``start`` while another task is starting the mirror. Both must return only with the keys."""
+        await self.program.pause(SECOND_START_S)
+        try:
+            await mirror.start()
+        except ClientError:
+            return  # The other task checks the error.
+        except RuntimeError:
+            return  # The first start has failed already, and that has closed the mirror.
+        self.program.fleet.world.reached.add("mirrors that start twice")
+        snapshot = mirror.snapshot()
+        if self.is_checked and self.log.index_of(snapshot.revision) < began:
+            raise Violation(TRUE_STATES, f"{self.who} starts with the old revision {snapshot.revision}")
+
+    async def _read(self, mirror: AsyncMirror) -> None:
+        self._mirror = mirror
+        self.program.note_listing(len(mirror))
+        self.program.start(self._loop_slowly(mirror))
+        while not self.program.fleet.is_ending:
+            self._check()
+            await mirror.wait(LOOK_S)
 
     async def _loop_slowly(self, mirror: AsyncMirror) -> None:
         """Wait in the body of a loop over the keys. That must not make another task read old values."""

@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from functools import partial
 from io import BytesIO
-from math import inf
 
-from minicloud.client import Conflict, NotFound, NotKept, Unavailable
+from minicloud.client import Conflict, ErrorResponse, NotFound, NotKept, Unavailable
+from minicloud.kv import commands
 from tests.sim.programs.log import permanent_values_of
-from tests.sim.programs.program import PREFIX, Call, Program, expect
+from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, Call, Program, expect
 from tests.sim.violation import Violation
 
 TRUE_HISTORY = "the history is true"
-
-UPLOAD_S = 1.0
-"""A client adds time for sending a body. For the bodies here, that is less than this."""
-
-
-async def _all_of(items: AsyncIterator) -> list:
-    return [item async for item in items]
 
 
 async def read_at(program: Program) -> None:
@@ -55,9 +47,12 @@ async def apply(program: Program) -> None:
     values = {program.any_key(): program.new_value() for _ in range(3)}
     send = partial(program.kv.apply, PREFIX, {key.removeprefix(PREFIX): value for key, value in values.items()})
     call = await program.write(
-        f"apply {sorted(values)}", lambda note: send(note=note), refusals=(Conflict,), extra_s=UPLOAD_S
+        f"apply {sorted(values)}", lambda note: send(note=note), refusals=(Conflict, "too_many"), extra_s=UPLOAD_S
     )
-    if not call.has_failed:
+    if isinstance(call.error, ErrorResponse) and call.error.problem.code == "too_many":
+        seen = {key for state in program.states_during(call) for key in permanent_values_of(state, PREFIX)}
+        expect(call, len(seen | values.keys()) > commands.MAX_EDITS, True, HAS_REASON)
+    elif not call.has_failed:
         entry = program.entry_of(call)
         expect(call, permanent_values_of(entry.after, PREFIX), values)
         _expect_counts(call, entry.changes)
@@ -91,13 +86,13 @@ async def set_rule(program: Program) -> None:
 
 async def restore(program: Program) -> None:
     """Make a backup, and restore it a little later. A client may repeat a restore, so it can take effect more than once."""
-    saved = await program.call("backup", _all_of(program.admin.backup()), extra_s=inf)
+    saved = await program.download("backup", program.admin.backup())
     if saved.has_failed:
         return
     states = program.states_during(saved)
     await program.pause(program.ttl_s)
     program.fleet.possible_restores += 1
-    restoring = program.admin.restore(BytesIO(b"".join(saved.result)))
+    restoring = program.admin.restore(BytesIO(saved.result))
     call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S)  # Another may replace it.
     if isinstance(call.error, Unavailable | Conflict):
         program.fleet.possible_restores -= 1

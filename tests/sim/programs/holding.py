@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from minicloud.client import ClientError, LeaseLost, LockLost, LockTaken
 from tests.sim.programs.log import State
-from tests.sim.programs.program import PREFIX, Program, expect, is_outage
+from tests.sim.programs.program import AVAILABLE, PREFIX, Program, expect
 from tests.sim.violation import Violation
 
 LOCKS = "locks/"
@@ -41,10 +41,16 @@ async def _hold(program: Program, began: int, held, is_held: Callable[[State], b
         await program.pause(program.ttl_s / LOOKS_A_TTL)
 
 
-def _check_error(program: Program, error: ClientError, *refusals: type[ClientError]) -> None:
+def _check_error(program: Program, error: ClientError, began_s: float) -> None:
+    """Check an error that has ended the block of a lock or a lease. Without a fault, only a restore takes those away."""
     program.fleet.world.counts[f"holder: {type(error).__name__}"] += 1
-    if not (isinstance(error, refusals) or is_outage(error) or program.fleet.servers.has_other_cluster_answered):
-        raise Violation("every error has a reason", f"{program.host.node_id}: {program.request.kind}: {error!r}")
+    what = f"{program.host.node_id}: {program.request.kind}"
+    if isinstance(error, LockTaken) or program.fleet.servers.has_other_cluster_answered:
+        return
+    if not isinstance(error, LockLost | LeaseLost):
+        program.check_outage(what, error, began_s)
+    elif program.fleet.health.has_served_everywhere(program.host, began_s) and not program.log.model.restores:
+        raise Violation(AVAILABLE, f"there was no fault: {what}: {error!r}")
 
 
 async def lock(program: Program) -> None:
@@ -52,6 +58,7 @@ async def lock(program: Program) -> None:
     name = LOCKS + program.random.choice(("a", "a", "b"))
     timeout_s = program.random.choice(LOCK_WAIT_S)
     began = program.log.newest
+    began_s = program.fleet.world.clock.rightNow
     fence = ""
     try:
         async with program.kv.lock(name, program.ttl_s, value=program.host.node_id, timeout_s=timeout_s) as held:
@@ -61,7 +68,7 @@ async def lock(program: Program) -> None:
             await _hold(program, began, held, lambda state: _is_fence_of(state, fence), fence)
             await _put_with_fence(program, fence)
     except ClientError as error:
-        _check_error(program, error, LockTaken, LockLost)
+        _check_error(program, error, began_s)
     if fence:
         await _put_with_fence(program, fence)
 
@@ -84,6 +91,7 @@ async def lease(program: Program) -> None:
     """Register a key with a lease, and keep it for a while."""
     key = f"{PREFIX}services/{program.fleet.new_name('service')}"
     began = program.log.newest
+    began_s = program.fleet.world.clock.rightNow
     try:
         async with program.kv.lease(program.ttl_s) as held:
             program.fleet.world.counts["holder: lease"] += 1
@@ -95,4 +103,4 @@ async def lease(program: Program) -> None:
             expect(call, program.entry_of(call).changes, {key: b"up"})
             await _hold(program, began, held, lambda state: key in state, f"the lease {held.id} with {key}")
     except ClientError as error:
-        _check_error(program, error, LeaseLost)
+        _check_error(program, error, began_s)

@@ -63,6 +63,7 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         auth_reads=random.random() < 0.5,
         forwards_writes=random.random() < 0.3,
         small_watch_buffer=random.random() < 0.5,
+        small_rewrites=seed % 2 == 1,
     )
     stretch = random.choice(STRETCHES)
     has_minute_of_lag = bool(kinds) and random.random() < MINUTE_OF_LAG_SHARE

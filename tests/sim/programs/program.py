@@ -7,13 +7,15 @@ states of that time. A write carries a note that no other has, which shows its e
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from math import inf
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from attrs import define
 
-from minicloud.client import ClientError, ErrorResponse, ForeignRedirect, OutcomeUnknown, Unavailable
+from minicloud.client import ClientError, ErrorResponse, ForeignRedirect, OutcomeUnknown, StoreFull, Unavailable
+from minicloud.web.listings import exports
 from tests.sim.programs.log import Applied, Log, State
 from tests.sim.violation import Violation
 
@@ -28,11 +30,17 @@ PREFIX = "app/"
 OVERTIME_S = 0.01
 """How much longer than its timeout a call may take."""
 
+UPLOAD_S = 1.0
+"""A client adds time for sending a body. For the bodies here, that is less than this."""
+
+AVAILABLE = "a healthy majority serves"
+HAS_REASON = "every error has a reason"
 LINEARIZABLE = "calls are linearizable"
 COUNTS_ONCE = "a write counts once"
 NOTHING_CHANGED = "a write that has failed changes nothing"
 
-Refusals = tuple[type[ClientError], ...]
+Refusals = tuple[type[ClientError] | str, ...]
+"""Classes of errors, and the codes of those that have no class of their own."""
 
 
 class Unverifiable(Exception):
@@ -53,6 +61,8 @@ class Call:
     """Whether it may write in several revisions, and fail after some."""
     spares_later_writes: bool = False
     """Whether its later steps must leave alone the keys that have changed since its first."""
+    only_server: str | None = None
+    """The one server that is asked. None for a client, which tries them all."""
     result: Any = None
     error: BaseException | None = None
     effects: list[int] | None = None
@@ -104,14 +114,31 @@ class Program:
 
     # Calls
 
-    async def call(self, what: str, work: Awaitable[Any], *, refusals: Refusals = (), extra_s: float = 0.0) -> Call:
+    async def call(
+        self,
+        what: str,
+        work: Awaitable[Any],
+        *,
+        refusals: Refusals = (),
+        extra_s: float = 0.0,
+        only_server: str | None = None,
+    ) -> Call:
         """Wait for a call. Raises Violation or Unverifiable.
 
         ``refusals``: the errors that are right in some states; the caller checks them. ``extra_s``: what the call adds to the timeout.
+        ``only_server``: for a request that is sent once, without our client.
         """
-        call = Call(self.host.node_id, what, self.log.newest)
+        call = Call(self.host.node_id, what, self.log.newest, only_server=only_server)
         await self._finish(call, work, refusals, extra_s)
         return call
+
+    async def download(self, what: str, pieces: AsyncIterator[bytes]) -> Call:
+        """Read a long response, as in ``call``. It may take any time while it moves."""
+
+        async def read_all() -> bytes:
+            return b"".join([piece async for piece in pieces])
+
+        return await self.call(what, read_all(), extra_s=inf)
 
     async def write(
         self,
@@ -139,6 +166,7 @@ class Program:
         host = self.host
         world = self.fleet.world
         began_s = host.reactor.seconds()
+        began_in_world_s = world.clock.rightNow
         freezes = host.freezes
         world.note("calls", host.node_id, f"{call.what} {call.note}")
         try:
@@ -155,10 +183,25 @@ class Program:
             raise Violation("no call outlives its timeout", f"{took_s:.3f} s of {host.timeout_s + extra_s} s: {call}")
         if self.fleet.servers.has_other_cluster_answered:
             raise Unverifiable
-        if call.has_failed and not (isinstance(call.error, refusals) or is_outage(call.error)):
-            raise Violation("every error has a reason", f"{call}: {call.error!r}")
+        if call.has_failed and not _is_among(call.error, refusals):
+            self.check_outage(f"{call.who}: {call.what} {call.note}", call.error, began_in_world_s, call.only_server)
 
     # Checks
+
+    def check_outage(self, what: str, error: BaseException, began_s: float, only_server: str | None = None) -> None:
+        """Check that the faults explain an error that is no refusal. See ``Health`` for the arguments."""
+        settings = self.fleet.world.settings
+        if not is_outage(error):
+            raise Violation(HAS_REASON, f"{what}: {error!r}")
+        if isinstance(error, StoreFull) and (settings.store_limits or settings.disk_bytes):
+            return
+        if why := self.fleet.health.why_no_excuse(self.host, began_s, only_server):
+            raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")
+
+    def note_listing(self, key_count: int) -> None:
+        """Take note that a node has sent so many keys at one revision."""
+        if key_count > exports.MAX_BLOCK_KEYS:
+            self.fleet.world.reached.add("large listings")
 
     def states_during(self, call: Call) -> list[State]:
         """Return the states in which a call that has just ended may have taken effect."""
@@ -184,8 +227,13 @@ class Program:
         return self.log.applied(index)
 
 
+def _is_among(error: BaseException, refusals: Refusals) -> bool:
+    code = error.problem.code if isinstance(error, ErrorResponse) else None
+    return any(each == code if isinstance(each, str) else isinstance(error, each) for each in refusals)
+
+
 def is_outage(error: BaseException | None) -> bool:
-    """Return whether any call may fail like this while there are faults."""
+    """Return whether any call may fail like this without a healthy majority."""
     if isinstance(error, ErrorResponse):
         return error.problem.status > 500
     return isinstance(error, Unavailable | OutcomeUnknown | ForeignRedirect)

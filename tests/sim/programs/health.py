@@ -1,0 +1,159 @@
+"""Decides whether the faults excuse a call that has failed.
+
+A *healthy majority* is a leader and enough followers that no fault touches. While a host reaches one,
+its calls must succeed. A client needs time to find it, so a failure is excused in these cases only:
+
+=====================================  ==========================================================
+the majority has been there            the failure is excused if
+=====================================  ==========================================================
+since SETTLE_S before the call began   the call's time has run out, and was less than SILENCE_S
+                                       for each server that is not healthy
+since a later moment                   it has been there for less than that time and RECOVERY_S
+=====================================  ==========================================================
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from minicloud.client.calls import SHORTEST_RETRY_S, SILENCE_S
+from minicloud.client.routing import LONGEST_PAUSE_S
+from minicloud.node.conditions import Severity
+from tests.sim.network import HEALTHY
+
+if TYPE_CHECKING:
+    from tests.sim.process import Process
+    from tests.sim.programs.hosts import Host
+    from tests.sim.world import World
+
+LOOK_S = 0.05
+"""How often the nodes are looked at. Faults also announce themselves, so a shorter one is noticed, too."""
+
+SETTLE_S = 0.5
+"""Time for a new leader to commit its first entry, and for the bytes that a cut has delayed."""
+
+RESPONSE_S = SHORTEST_RETRY_S + 0.25
+"""What a call needs once it has passed the silent servers. With less, a client does not send a write."""
+
+RECOVERY_S = SILENCE_S + LONGEST_PAUSE_S + SETTLE_S
+"""When the majority appears, a client may have just begun an attempt in vain. It pauses after that."""
+
+
+@frozen
+class Majority:
+    """The healthy members. It counts as another one after any change."""
+
+    leader: Process
+    term: int
+    members: tuple[Process, ...]
+    running: tuple[Process, ...]
+    """Also the unhealthy ones. A request is lost if the process that has it ends."""
+
+
+class Health:
+    """Knows since when the cluster has had its healthy majority."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._majority: Majority | None = None
+        self._since_s = 0.0
+        self._committed = 0
+        """The leader's commit index at the last look. A healthy member has applied that by the next."""
+        self._keep_looking()
+
+    def disturb(self) -> None:
+        """Take note that a fault begins or ends."""
+        self._since_s = self._world.clock.rightNow
+
+    def why_no_excuse(self, host: Host, began_s: float, only_server: str | None = None) -> str:
+        """Return why a call that fails now should have succeeded; empty if the faults excuse it.
+
+        ``began_s``: by the world's clock. ``only_server``: for a request that is sent only once.
+        """
+        self._look()
+        if self._majority is None or not self._is_in_touch(host):
+            return ""
+        servers = host.servers if only_server is None else [only_server]
+        unhealthy = [server for server in servers if not self._serves(server, host)]
+        if unhealthy == servers:
+            return ""
+        now_s = self._world.clock.rightNow
+        needed_s = len(unhealthy) * SILENCE_S + RESPONSE_S
+        if self._since_s + SETTLE_S <= began_s:
+            has_run_out = now_s - began_s > host.timeout_s - SHORTEST_RETRY_S - LONGEST_PAUSE_S
+            is_excused = bool(unhealthy) and has_run_out and host.timeout_s < needed_s
+        else:
+            is_excused = only_server is not None or now_s - max(began_s, self._since_s) < needed_s + RECOVERY_S
+        if is_excused:
+            return ""
+        names = ", ".join(process.node_id for process in self._majority.members)
+        return f"it took {now_s - began_s:.2f} s, and {names} have been healthy for {now_s - self._since_s:.2f} s"
+
+    def has_served_everywhere(self, host: Host, began_s: float) -> bool:
+        """Return whether all servers of a host have been healthy since that time of the world's clock."""
+        self._look()
+        is_steady = self._majority is not None and self._since_s + SETTLE_S <= began_s
+        return is_steady and self._is_in_touch(host) and all(self._serves(server, host) for server in host.servers)
+
+    # The host
+
+    def _is_in_touch(self, host: Host) -> bool:
+        is_slow = host.node_id in self._world.servers.tcp.bytes_per_s
+        is_hindered = host.is_frozen or is_slow or self._world.clients.response_loss
+        return not is_hindered and self._are_linked(host.node_id, self._majority.leader.node_id)
+
+    def _serves(self, server: str, host: Host) -> bool:
+        return any(
+            server == f"http://{process.machine.http_addr}" and self._are_linked(host.node_id, process.node_id)
+            for process in self._majority.members
+        )
+
+    def _are_linked(self, one: str, other: str) -> bool:
+        network = self._world.network
+        return network.passes(one, other) and network.passes(other, one)
+
+    # The cluster
+
+    def _keep_looking(self) -> None:
+        self._look()
+        leader = self._world.leader
+        self._committed = 0 if leader is None else leader.raft.commit_index
+        self._world.clock.call_in(LOOK_S, self._keep_looking)
+
+    def _look(self) -> None:
+        majority = self._find_majority()
+        if majority != self._majority:
+            self._majority = majority
+            self.disturb()
+
+    def _find_majority(self) -> Majority | None:
+        world = self._world
+        leader = world.leader
+        if leader is None or world.network.conditions != HEALTHY or world.has_open_changes:
+            return None
+        members = tuple(process for process in world.up if self._is_healthy(process, leader))
+        configuration = leader.raft.configuration
+        voters = [process for process in members if process.node_id in configuration.voters]
+        if leader not in voters or len(voters) < configuration.quorum:
+            return None
+        return Majority(leader, leader.raft.current_term, members, tuple(world.up))
+
+    def _is_healthy(self, process: Process, leader: Process) -> bool:
+        raft = process.raft
+        member = leader.raft.configuration.get(process.node_id)
+        is_member = member is not None and member.addresses == (process.machine.raft_addr, process.machine.http_addr)
+        is_running = not process.is_held and process in self._world.servers.tcp.listeners
+        has_good_disk = not process.disk.sync_s and process.disk.files.capacity is None
+        follows = (raft.leader_id, raft.current_term) == (leader.node_id, leader.raft.current_term)
+        return (
+            is_member
+            and is_running
+            and has_good_disk
+            and follows
+            and not process.is_foreign
+            and not process.node._driver.conditions.first_problem(Severity.SHOWN)
+            and process.node.store.applied_index >= self._committed
+            and self._are_linked(process.node_id, leader.node_id)
+        )
