@@ -5,6 +5,7 @@ Read the server in this order:
 - ``messages``: request and response types.
 - ``problems``: every kind of error response.
 - ``reader``: parses bytes into requests. ``header_cache`` saves it most of that work.
+- ``exchange``: takes a request through the application.
 - ``connection``: serves one client.
 - ``output``: writes to one client.
 - ``turns``: limits the time spent on HTTP in each turn (one iteration of the reactor's event loop).
