@@ -1,12 +1,13 @@
 """The HTTP interface to keys and to the cluster.
 
 ``routes`` contains the routes, one module for each subject. ``routing`` registers them with Klein. ``site`` checks each request,
-then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings, ``forwarding`` redirects or forwards
-requests to the leader, ``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes.
+then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings,
+``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes.
 
 Routes share ``reading`` and ``proposing``, which reach the store, ``idempotency`` for retries, and
 ``moments`` for the history. The sub-packages have what several routes share:
 
+- ``forwarding``: redirects or forwards requests to the leader.
 - ``bodies``: the JSON in requests and responses.
 - ``listings``: cursors, and long lists of keys.
 - ``waits``: long polls and the heartbeats of watches.

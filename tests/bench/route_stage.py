@@ -11,6 +11,7 @@ from minicloud.consul.transactions import MAX_STEPS
 from minicloud.kv.leases import MAX_LEASE_KEYS
 from minicloud.kv.tokens import MAX_TOKENS
 from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.peer.proofs import member_proof, secret_from_token
 from minicloud.wire.limits import MAX_PREFIXES
 from tests.bench.route_table import LARGEST_VALUE, LONGEST_KEY, token
 from tests.support.cluster import Cluster, Node, wait_for
@@ -38,6 +39,8 @@ class Stage:
         """The revisions of the last :meth:`delete_all`."""
         self.session = ""
         """The id of the last :meth:`fill_session`."""
+        self.authorization = f"Bearer {ADMIN_TOKEN}".encode()
+        self.member_proof = member_proof(secret_from_token(ADMIN_TOKEN))
         self._owner_token = ""
         self._numbers = itertools.count()
 

@@ -33,7 +33,7 @@ def test_every_route_but_the_status_needs_the_token(make_client):
 
 def test_a_token_in_the_query_is_in_no_url_and_no_log(make_client, monkeypatch):
     consul, events, urls = make_client(auth_token=TOKEN), [], []
-    sender = consul.world.servers[consul.world.id_of("follower")].application.forwarder._sender
+    sender = consul.world.servers[consul.world.id_of("follower")].application.sender
     fetch = sender.fetch
 
     def fail_once(method, url, *rest, **named):

@@ -199,7 +199,7 @@ DECLARED = {
     for route in (*ROUTES.routes, *RouteTable(ConsulApi.app).routes)
     for _, declared in route.endpoints.values()
 }
-GUARDED = sorted(name for name, declared in DECLARED.items() if declared.access is not Access.OPEN)
+GUARDED = sorted(name for name, declared in DECLARED.items() if declared.access not in (Access.OPEN, Access.MEMBER))
 
 
 class Stage:
