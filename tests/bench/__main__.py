@@ -14,7 +14,19 @@ import traceback
 from pathlib import Path
 
 from minicloud import __version__
-from tests.bench import clients, distance, failover, growth, locks, production, rates, retries, routes, streams
+from tests.bench import (
+    applying,
+    clients,
+    distance,
+    failover,
+    growth,
+    locks,
+    production,
+    rates,
+    retries,
+    routes,
+    streams,
+)
 from tests.bench.load import Missing
 from tests.bench.run import Run
 
@@ -32,6 +44,7 @@ PARTS = {
     "distance": distance.measure_distance,
     "watches": streams.measure_watches,
     "transfers": streams.measure_transfers,
+    "apply": applying.measure_apply,
     "failover": failover.measure_failover,
     "store": growth.measure_store,
     "history": growth.measure_history,

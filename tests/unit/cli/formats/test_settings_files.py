@@ -33,7 +33,10 @@ def settings(values: dict[str, bytes]) -> list[Setting]:
 
 
 def as_apply_reads(content: bytes) -> dict[str, bytes]:
-    return {one.key: one.value for _, one in KeyFile(TextFile(BytesIO(content)), only_settings=True).entries()}
+    return {
+        one.key: one.value
+        for _, one in KeyFile(TextFile(BytesIO(content)), only_settings=True, is_strict=True).entries()
+    }
 
 
 def variables(count: int) -> dict[str, bytes]:

@@ -1,0 +1,68 @@
+"""``apply`` of exports and backups, with the real routes on a simulated cluster."""
+
+import json
+
+import pytest
+
+from tests.unit.cli.in_process import pipe_in
+from tests.unit.cli.real_routes import simulated_cluster
+
+
+@pytest.fixture
+def world(network, monkeypatch):
+    return simulated_cluster(network, monkeypatch)
+
+
+def stored(cloudctl, prefix):
+    lines = map(json.loads, cloudctl("export", prefix).out.splitlines())
+    return {line["key"].removeprefix(prefix): line.get("value", line.get("value_base64")) for line in lines}
+
+
+def test_staging_is_promoted_in_one_revision_that_undo_takes_back(cloudctl, world, monkeypatch):
+    staging = {"staging/": b"", "staging/db/host": b"db2", "staging/logo": b"\xff", "staging2/other": b"1"}
+    for key, value in (staging | {"live/db/host": b"db1", "live/old": b"1"}).items():
+        world.put(key, value)
+    for key in ("staging/session", "live/visitor"):
+        world.put(f"{key}?ttl=1h", b"1")
+    before = stored(cloudctl, "live/")
+    export = cloudctl("export").out
+
+    def promote(*options):
+        pipe_in(monkeypatch, export)
+        return cloudctl("apply", "-", "--only", "staging/", "--prefix", "live/", *options)
+
+    assert (promote("--check").status, stored(cloudctl, "live/")) == (4, before)
+    done = promote("--yes", "-o", "json")
+    assert "Left out: 1 key with a TTL or a lease." in done.err
+    assert stored(cloudctl, "live/") == {"": "", "db/host": "db2", "logo": "/w==", "visitor": "1"}
+    assert promote("--check").status == 0
+    cloudctl("undo", "--revision", str(json.loads(done.out)["revision"]), "--yes")
+    assert stored(cloudctl, "live/") == before
+
+
+@pytest.mark.thorough
+def test_one_prefix_comes_back_from_a_backup_and_its_flags_get_a_warning(cloudctl, world, tmp_path):
+    file = str(tmp_path / "backup.ndjson")
+    world.ask("PUT", "/v1/kv/app/db?flags=7", body=b"good")
+    world.put("other/key", b"yesterday")
+    cloudctl("backup", file)
+    for key in ("app/db", "app/new", "other/key"):
+        world.put(key, b"today")
+    done = cloudctl("apply", file, "--only", "app/", "--yes")
+    assert "Warning: apply does not carry over the flags of 'app/db'." in done.err
+    assert stored(cloudctl, "") == {"app/db": "good", "other/key": "today"}
+
+    assert "--only PREFIX" in cloudctl("apply", file, "--prefix", "app/", "--yes").err
+    missing = ("apply", file, "--only", "none/", "--prefix", "app/", "--yes")
+    assert (cloudctl(*missing).status, stored(cloudctl, "app/")) == (1, {"db": "good"})
+    assert (cloudctl(*missing, "--allow-empty").status, stored(cloudctl, "app/")) == (0, {})
+
+
+@pytest.mark.thorough
+def test_a_person_learns_which_values_no_undo_brings_back(cloudctl, world, terminal, tmp_path):
+    cloudctl("history-rule", "set", "app/secrets/", "--versions", "0")
+    for key in ("app/host", "app/secrets/password"):
+        world.put(key, b"old")
+    (tmp_path / "settings.yaml").write_text("host: new\nsecrets:\n  password: new\n  added: new\n")
+    done = cloudctl("apply", str(tmp_path / "settings.yaml"), "--prefix", "app/", "--yes", on=terminal)
+    assert "Warning: the history keeps nothing for 'app/secrets/password', so undo cannot" in done.err
