@@ -106,7 +106,7 @@ class KeysPage:
         await self.search_by_prefix()
         await self.page.fill("search", prefix)
         named = await self.page.evaluate(
-            f"import('/static/keys/names.js').then((text) => text.spelledOut({json.dumps(prefix)}))"
+            f"import('./static/keys/names.js').then((text) => text.spelledOut({json.dumps(prefix)}))"
         )
         end = json.dumps(f" with “{named}”") if prefix else "/^[0-9,]+ keys?$/.exec(label)?.[0]"
         await self.page.until(

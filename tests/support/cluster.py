@@ -193,7 +193,11 @@ class Cluster:
     def _add(self, name: str, http_port: int, raft_port: int, settings: dict[str, object]) -> Node:
         config = f"{name}.yaml"
         (self.folder / config).write_text(yaml.safe_dump(settings), encoding="utf-8")
-        node = self.members[name] = Node(name, config, self.folder, http_port, raft_port, self.command)
+        return self.adopt(Node(name, config, self.folder, http_port, raft_port, self.command))
+
+    def adopt(self, node: Node) -> Node:
+        """Add a node whose config exists. Does not start the node."""
+        self.members[node.name] = node
         self._all.append(node)
         return node
 

@@ -1,4 +1,4 @@
-"""Runs nginx with the shipped ``nginx.conf``."""
+"""Runs nginx, with the shipped ``nginx.conf`` or with another config."""
 
 from __future__ import annotations
 
@@ -50,7 +50,6 @@ class Proxy:
 @contextlib.contextmanager
 def nginx_for(folder: Path, node_ports: Sequence[int], location: str = "/") -> Iterator[Proxy]:
     """Run nginx with the shipped example. Only what the guide names is changed: the addresses and the location."""
-    nginx = program("nginx")
     (port,) = free_ports(1)
     example = (CONFIGS / "nginx.conf").read_text(encoding="utf-8")
     example = example.replace("listen 80;", f"listen 127.0.0.1:{port};")
@@ -58,18 +57,26 @@ def nginx_for(folder: Path, node_ports: Sequence[int], location: str = "/") -> I
     for number, node_port in enumerate(node_ports, 1):
         example = example.replace(f"10.0.0.{number}:9001", f"127.0.0.1:{node_port}")
     assert "10.0.0." not in example
+    with running_nginx(folder, example, port):
+        yield Proxy(port)
+
+
+@contextlib.contextmanager
+def running_nginx(folder: Path, directives: str, port: int) -> Iterator[None]:
+    """Run nginx with these directives in its ``http`` block. They must make it listen on ``port``."""
+    nginx = program("nginx")
     config = folder / "nginx.conf"
     folders = "".join(
         f"{name}_temp_path {folder}/{name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     )
     config.write_text(
         f"daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events {{}}\n"
-        f"http {{ access_log off; {folders}\n{example} }}"
+        f"http {{ access_log off; {folders}\n{directives} }}"
     )
     with subprocess.Popen([nginx, "-p", str(folder), "-e", "stderr", "-c", str(config)]) as process:
         try:
             wait_until_it_listens(port, process)
-            yield Proxy(port)
+            yield
         finally:
             process.terminate()
 

@@ -1,0 +1,108 @@
+"""Chooses the examples that run in a team's surroundings: all that use cloudctl or Python, but for these exceptions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import evolve, frozen
+
+from tests.shipped.guides.session import RUN
+from tests.support import document
+from tests.support.document import Block, Example
+
+MORE_JOBS = "tests/surroundings/more_jobs.md"
+
+OTHER_GUIDES = {
+    "docs/production.md": "Its commands set up the machines of a cluster.",
+    "docs/deployment.md": "Its commands set up the machines of a cluster.",
+    "docs/consul.md": "Its examples are Consul's own tools, which the stage 'consul' runs.",
+    "docs/benchmarks.md": "The benchmark starts its own clusters.",
+    "docs/testing.md": "The tests start their own clusters.",
+}
+"""The guides that are not for the users of a running cluster, each with the reason."""
+
+
+@frozen
+class Exempt:
+    """The examples that have this text are not run."""
+
+    text: str
+    reason: str
+    only_in: str = ""
+    """The name of the surroundings; empty for all. Such an example must change no key."""
+
+
+EXEMPT = (
+    Exempt("cloudctl dev", "It starts a cluster of its own."),
+    Exempt("def test_counter(minicloud)", "The fixture starts a node of its own."),
+    Exempt('ca_file="ca.pem"', "It is about a server, a CA and a token of its own."),
+    Exempt("cloudctl remove node4", "It ends the steps that add a node, which use twistd."),
+    Exempt("kill -9 $(lsof", "It kills a node, and so makes its own surroundings."),
+    Exempt("cloudctl recover", "It works on the folder of a stopped node."),
+    Exempt("cloudctl status --check", "It rightly exits with 5 while a member hangs.", only_in="hung_server"),
+)
+
+
+@frozen
+class Endless:
+    """How to run a program whose guide shows no output, or one that depends on the surroundings."""
+
+    prints: str
+    before: str = ""
+    """Commands that give it work."""
+
+
+ENDLESS = {
+    'kv.mirror("flags/")': Endless(prints="dark mode: off\n"),
+    'kv.lock("report/leader"': Endless(prints="report 1\nreport 2\n"),
+    'kv.watch("queue/"': Endless(
+        prints="working on resize cat.jpg\n", before='cloudctl put queue/cat "resize cat.jpg"\n'
+    ),
+    "cloudctl status --watch": Endless(prints="…\nVerdict: …\n"),
+}
+"""By a text in the program."""
+
+UNFINISHED_PREFIXES = ("report/", "queue/")
+"""The keys of those programs. They depend on the moment at which a program is stopped."""
+
+
+def is_for_clients(example: Example) -> bool:
+    """Return whether an example uses cloudctl or Python."""
+    block = example.block
+    return block.language == "python" or (block.language == "sh" and "cloudctl " in block.text)
+
+
+def is_exempt(example: Example, surroundings: str = "") -> bool:
+    return any(each.text in example.block.text and each.only_in in ("", surroundings) for each in EXEMPT)
+
+
+def examples_of(guide: str) -> list[Example]:
+    """Return the examples to run, with the files to save for them and the commands that prepare them."""
+    return [step for example in document.examples(guide) if _is_chosen(example) for step in _steps(example)]
+
+
+def _is_chosen(example: Example) -> bool:
+    block = example.block
+    if is_for_clients(example):
+        return not is_exempt(example)
+    is_file = block.language in RUN and "." in block.mark
+    is_preparation = block.language == "sh" and not block.mark and not any(map(block.text.count, ("curl ", "twistd ")))
+    return is_file or is_preparation
+
+
+def _steps(example: Example) -> Iterator[Example]:
+    block = example.block
+    endless = next((each for text, each in ENDLESS.items() if text in block.text), None)
+    if endless is None:
+        yield example
+        return
+    if endless.before:
+        yield evolve(example, block=Block("sh", "", endless.before, block.line), output=None)
+    yield evolve(example, block=evolve(block, mark="endless"), output=Block("text", "", endless.prints, block.line))
+
+
+GUIDES = [
+    guide
+    for guide in (*document.GUIDES, MORE_JOBS)
+    if guide not in OTHER_GUIDES and any(map(is_for_clients, examples_of(guide)))
+]
