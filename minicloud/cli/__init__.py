@@ -2,7 +2,7 @@
 
 ``main`` is the entry point, and ``command`` runs one command line. Each module in ``commands/`` defines a few commands.
 A command is a plain function: ``invocation`` gives it the options and a client, and ``reactor_thread`` lets it wait for that
-client, whose reactor runs in a thread.
+client, whose reactor runs in a thread. ``interrupts`` lets Ctrl+C stop the calling script, too.
 
 ``group`` lists the commands by job, ``options`` has the options that they share, and ``moments`` reads times as people type them.
 ``review`` shows the changes of ``apply`` and ``undo``, asks, and makes them.

@@ -135,7 +135,7 @@ def test_an_interrupted_bench_shows_its_results_and_deletes_its_keys(shared: Clu
         assert time.monotonic() < deadline
     process.send_signal(signal.SIGINT)
     out, _nothing = process.communicate(timeout=START_LIMIT_S)
-    assert process.returncode == 130
+    assert process.returncode == -signal.SIGINT
     assert out.splitlines()[1].startswith(b"put\t")
     assert shared.cloudctl("list", "bench/").stdout == ""
 
@@ -153,7 +153,7 @@ def test_status_watch_runs_until_ctrl_c(shared: Cluster) -> None:
         assert process.poll() is None, shown
         shown += os.read(ours, 65536)
     process.send_signal(signal.SIGINT)
-    assert process.wait(START_LIMIT_S) == 130
+    assert process.wait(START_LIMIT_S) == -signal.SIGINT
     os.close(ours)
     assert b"Leader" in shown
     assert b"Traceback" not in shown

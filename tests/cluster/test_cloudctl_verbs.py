@@ -184,7 +184,7 @@ def test_watch_shows_each_change_until_ctrl_c(cluster: Cluster, server: str, clo
         cloudctl("put", "other", "2")
         cloudctl("delete", "test/a")
         assert [watch.line(), watch.line()] == ["put\ttest/a\t2\\t3", "delete\ttest/a"]
-        assert watch.end() == 130
+        assert watch.end() == -signal.SIGINT
 
 
 @pytest.mark.thorough
@@ -290,11 +290,11 @@ def test_a_program_ends_when_cloudctl_is_killed(cluster: Cluster, server: str) -
 def test_the_lock_is_released_if_its_program_cannot_be_started(
     cluster: Cluster, server: str, cloudctl: Any, tmp_path: Path
 ) -> None:
-    script = tmp_path / "without-interpreter"
-    script.write_text("echo hello\n")
+    script = tmp_path / "script"
+    script.write_text("#!/no/such/interpreter\n")
     script.chmod(0o700)
     with Running(cluster, server, "lock", "test/lock", "--ttl", "1h", "--", str(script)) as lock:
-        assert f"cannot start '{script}': Exec format error" in lock.rest()
+        assert f"cannot start '{script}': No such file or directory" in lock.rest()
         assert lock.wait() == 1
     assert cloudctl("list", "test/") == ""
 
@@ -331,4 +331,4 @@ def test_a_program_under_a_lock_can_use_the_terminal(server: str) -> None:
     person = Person("lock", "test/lock", *program(text), MINICLOUD_SERVER=server)
     person.wait_for(b"name? ", then=b"ann\n")
     person.wait_for(b"hello ann", b"again? ", then=CTRL_C)
-    assert person.status() == 130
+    assert person.status() == -signal.SIGINT

@@ -108,10 +108,10 @@ def test_a_job_in_the_background_says_that_it_needs_the_terminal_and_gets_it_wit
 
 def test_ctrl_c_reaches_a_job_that_has_not_needed_the_terminal(node: Node) -> None:
     job = python("signal.pthread_sigmask(0, [2, 15]); print('runs', flush=True); print('got', signal.sigwait([2, 15]))")
-    person = at_shell(node, f"trap : INT; {LOCK} {job} < /dev/null; exit $?")
+    person = at_shell(node, f"exec {LOCK} {job} < /dev/null")
     person.wait_for(b"runs\r\n", then=CTRL_C)
     person.wait_for(b"got 2", then=b"")
-    assert person.status() == 130
+    assert person.status() == -signal.SIGINT
     assert revision_of_lock(node) is None
 
 
@@ -155,13 +155,13 @@ def test_after_sigterm_the_child_of_a_shell_may_finish_and_keeps_the_lock(node: 
     assert revision_of_lock(node) is None
 
 
-@pytest.mark.parametrize("name", ["SIGHUP", "SIGINT"])
-def test_without_a_terminal_every_request_to_stop_reaches_the_job_as_sigterm(node: Node, name: str) -> None:
+@pytest.mark.parametrize(("name", "code"), [("SIGHUP", 130), ("SIGINT", -signal.SIGINT)])
+def test_without_a_terminal_every_request_to_stop_reaches_the_job_as_sigterm(node: Node, name: str, code: int) -> None:
     with running(node, "--grace", "1h", "--", *shlex.split(CLEANS_UP)) as lock:
         lock.send_signal(getattr(signal, name))
         assert lock.stdout.readline() == "cleans up\n"
         assert lock.communicate("well\n", START_LIMIT_S)[0] == "finished well\n"
-        assert lock.returncode == 130
+        assert lock.returncode == code
 
 
 def test_the_child_of_a_script_that_a_signal_has_killed_does_not_go_on_without_the_lock(node: Node) -> None:
@@ -179,6 +179,6 @@ def test_ctrl_c_cuts_the_grace_short(node: Node) -> None:
         lock.terminate()
         assert lock.stdout.readline() == "cleans up\n"
         os.kill(lock.pid, signal.SIGINT)
-        assert lock.wait(START_LIMIT_S) == 130
+        assert lock.wait(START_LIMIT_S) == -signal.SIGINT
         assert lock.stdout.read() == ""
     assert revision_of_lock(node) is None

@@ -5,12 +5,14 @@ A thread waits for each program, because Twisted's ``spawnProcess`` needs an ext
 ``Tethered`` starts a program that cannot outlive this process, even if this process is killed.
 
 No signal handler runs after SIGKILL, so somebody else must end the program: a watchdog process on POSIX systems, and the kernel on Windows.
-Linux's PR_SET_PDEATHSIG is not enough, because it misses the program's own children.
+Linux's PR_SET_PDEATHSIG is not enough, because it misses the program's own children. The watchdog knows
+only a process group, which is enough for a node. A job has a ``keeper`` instead.
 """
 
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import signal
 import subprocess
@@ -34,13 +36,23 @@ def run(program: Sequence[str], environment: Mapping[str, str], stdin: bytes) ->
 def start(
     how: Callable[..., _Started], program: Sequence[str], environment: Mapping[str, str], **options: Any
 ) -> _Started:
-    """Start a program with ``Popen`` or ``Tethered``, and with this environment. Raises click.ClickException."""
+    """Start a program with ``Popen`` or a class like it, and with this environment. Raises click.ClickException."""
     try:
-        return how(program, env=environment, **options)
+        try:
+            return how(program, env=environment, **options)
+        except OSError as error:
+            if error.errno != errno.ENOEXEC or sys.platform == "win32":
+                raise
+        return how(with_shell(program), env=environment, **options)
     except OSError as error:
         raise click.ClickException(
             f"cannot start {program[0]!r}: {error.strerror}. If it is a script, put its interpreter before it."
         ) from None
+
+
+def with_shell(program: Sequence[str]) -> list[str]:
+    """Return the command line for a file that the system cannot run. As for ``execvp``, it is a script without ``#!``."""
+    return ["/bin/sh", *program]
 
 
 def exit_status(code: int) -> int:
@@ -52,6 +64,7 @@ if sys.platform == "win32":
     from ctypes import wintypes
 
     _CREATE_SUSPENDED = 0x4
+    _BASIC_ACCOUNTING_INFORMATION = 1
     _EXTENDED_LIMIT_INFORMATION = 9
     _KILL_ON_JOB_CLOSE = 0x2000
     _PROCESS_ALL_ACCESS = 0x1FFFFF
@@ -72,6 +85,17 @@ if sys.platform == "win32":
         """JOBOBJECT_EXTENDED_LIMIT_INFORMATION."""
 
         _fields_ = (("basic", _BasicLimits), ("io", ctypes.c_uint64 * 6), ("memory", ctypes.c_size_t * 4))
+
+    class _Accounting(ctypes.Structure):
+        """JOBOBJECT_BASIC_ACCOUNTING_INFORMATION."""
+
+        _fields_ = (
+            ("times", ctypes.c_int64 * 4),
+            ("page_faults", wintypes.DWORD),
+            ("total_processes", wintypes.DWORD),
+            ("active_processes", wintypes.DWORD),
+            ("terminated_processes", wintypes.DWORD),
+        )
 
     _kernel = ctypes.WinDLL("kernel32", use_last_error=True)
     _kernel.CreateJobObjectW.restype = wintypes.HANDLE
@@ -100,8 +124,25 @@ if sys.platform == "win32":
             ctypes.WinDLL("ntdll").NtResumeProcess(handle)
             _kernel.CloseHandle(handle)
 
+        def wait(self) -> int:
+            """Wait for the first process, and return its return code."""
+            return self.process.wait()
+
+        def has_processes(self) -> bool:
+            """Return whether one of its processes still runs."""
+            counts = _Accounting()
+            size = ctypes.sizeof(counts)
+            _kernel.QueryInformationJobObject(
+                self._job, _BASIC_ACCOUNTING_INFORMATION, ctypes.byref(counts), size, None
+            )
+            return bool(counts.active_processes)
+
         def end(self, force: bool = False) -> None:
             """Kill all its processes. Windows has no signal that asks them to end."""
+            self.kill()
+
+        def kill(self) -> None:
+            """Kill all its processes."""
             if self._job:
                 _kernel.TerminateJobObject(self._job, 1)
 
@@ -120,6 +161,8 @@ if sys.platform == "win32":
             )
 
 else:
+    from minicloud.cli.processes.keeper import signal_group
+
     _WATCHDOG = "import os, signal, sys; group = sys.stdin.read(); group and os.killpg(int(group), signal.SIGKILL)"
     """Gets the id of a process group on stdin. The input ends when the system closes the files of our dead process."""
 
@@ -149,17 +192,8 @@ else:
 
         def end(self, force: bool = False) -> None:
             """Send SIGTERM to all its processes, or SIGKILL with ``force``."""
-            self.signal_all(signal.SIGKILL if force else signal.SIGTERM)
-
-        def signal_all(self, number: int) -> bool:
-            """Send a signal to all its processes, and return whether there are any. The signal 0 only asks that."""
-            if self._watchdog.returncode is not None:  # After a release, another process group may get the same id.
-                return False
-            try:
-                os.killpg(self.process.pid, number)
-            except (ProcessLookupError, PermissionError):  # All have ended.
-                return False
-            return True
+            if self._watchdog.returncode is None:  # After a release, another process group may get the same id.
+                signal_group(self.process.pid, signal.SIGKILL if force else signal.SIGTERM)
 
         def release(self) -> None:
             """Let the processes that still run outlive this one."""

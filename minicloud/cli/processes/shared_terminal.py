@@ -1,4 +1,4 @@
-"""Shares the terminal between the job of ``cloudctl lock`` and the programs beside it. For POSIX systems only.
+"""Shares the terminal between a job and the programs beside it. For POSIX systems only.
 
 The job has a process group of its own, so that it can be ended with all its children. But only one group, the *foreground*, may read the
 terminal. If a process of another group tries, the system suspends that whole group with SIGTTIN, or with SIGTTOU if it changes the
@@ -27,27 +27,36 @@ import sys
 from contextlib import suppress
 
 from minicloud.cli.display import output
+from minicloud.cli.processes.keeper import signal_group
 
 assert sys.platform != "win32"
 
 _SENTINEL = """\
 import os, signal, sys
-for name in "SIGHUP SIGINT SIGQUIT SIGTERM SIGUSR1 SIGUSR2".split():
-    signal.signal(getattr(signal, name), signal.SIG_IGN)
-for name in "SIGTTIN SIGTTOU".split():
-    signal.signal(getattr(signal, name), signal.SIG_DFL)
-os.setpgid(0, int(sys.argv[1]))
+from_terminal = {signal.SIGTTIN, signal.SIGTTOU}
+for number in from_terminal:
+    signal.signal(number, signal.SIG_DFL)
 os.killpg(0, signal.SIGCONT)
+signal.pthread_sigmask(signal.SIG_UNBLOCK, from_terminal)
 sys.stdin.read()
+sys.exit(signal.SIGINT if signal.SIGINT in signal.sigpending() else 0)
 """
-"""A process that joins the job's group, and is suspended with it. Only a parent learns that a process is suspended, and the job's first
-process may ignore the signal, as ``timeout`` does. The sentinel first resumes the group, so that an earlier attempt is repeated."""
+"""A process in the job's group, which shows what the terminal does to that group. It begins with all signals blocked.
+
+It is suspended with the group. Only a parent learns that a process is suspended, and the job's first process may ignore the signal, as
+``timeout`` does. The sentinel first resumes the group, so that an earlier attempt is repeated.
+
+When its input ends, its exit status tells whether the group has got SIGINT."""
+
+SENTINEL_LIMIT_S = 5.0
+"""How long the sentinel may take to exit, in seconds. It may still be starting."""
 
 
 class SharedTerminal:
     """The controlling terminal of cloudctl, while a job runs."""
 
     def __init__(self, descriptor: int, job_group: int) -> None:
+        self._sentinel = _start_sentinel(job_group)
         self._descriptor = descriptor
         self._job_group = job_group
         self._job_waits = False
@@ -58,12 +67,6 @@ class SharedTerminal:
         self._handlers = {each: signal.signal(each, self._note_own_group) for each in (signal.SIGTTIN, signal.SIGTTOU)}
         if os.isatty(0) and os.isatty(1):
             self._give_to_job()
-        self._sentinel = subprocess.Popen(
-            [sys.executable, "-I", "-S", "-c", _SENTINEL, str(job_group)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
 
     @classmethod
     def with_job(cls, job_group: int) -> SharedTerminal | None:
@@ -72,7 +75,11 @@ class SharedTerminal:
             descriptor = os.open("/dev/tty", os.O_RDWR | os.O_NONBLOCK)
         except OSError:
             return None
-        return cls(descriptor, job_group)
+        try:
+            return cls(descriptor, job_group)
+        except PermissionError:  # The sentinel cannot join the group, because the job has ended already.
+            os.close(descriptor)
+            return None
 
     def attend(self) -> None:
         """Give the terminal to the group that waits for it. Call this several times a second."""
@@ -82,7 +89,14 @@ class SharedTerminal:
             self._take_back()
         elif self._job_waits and not self._give_to_job() and not self._has_told_user:
             self._has_told_user = True
-            output.write_message("cloudctl: The command waits for the terminal, and holds the lock. Resume it with fg.")
+            output.write_message("cloudctl: The command cannot go on without the terminal. Resume it with fg.")
+
+    def has_sent_ctrl_c(self) -> bool:
+        """Return whether the job's group has got SIGINT. This ends the sentinel, so ask only when the job has ended."""
+        self._sentinel.send_signal(signal.SIGCONT)
+        with suppress(subprocess.TimeoutExpired):
+            self._sentinel.communicate(timeout=SENTINEL_LIMIT_S)
+        return self._sentinel.returncode == signal.SIGINT
 
     def close(self) -> None:
         """Take the terminal back for good."""
@@ -103,7 +117,7 @@ class SharedTerminal:
         process, status = os.waitpid(self._sentinel.pid, os.WNOHANG | os.WUNTRACED)
         if not process:
             return False
-        if not os.WIFSTOPPED(status):  # It has found the job's group empty, or was killed with it.
+        if not os.WIFSTOPPED(status):  # It was killed with the job's group.
             self._sentinel.returncode = os.waitstatus_to_exitcode(status)
             return False
         return os.WSTOPSIG(status) in (signal.SIGTTIN, signal.SIGTTOU)
@@ -115,7 +129,7 @@ class SharedTerminal:
         self._has_given_it = True
         self._job_waits = False
         self._set_foreground(self._job_group)
-        _resume(self._job_group)
+        signal_group(self._job_group, signal.SIGCONT)
         return True
 
     def _take_back(self) -> None:
@@ -126,7 +140,7 @@ class SharedTerminal:
             self._set_foreground(os.getpgrp())
         if self._own_group_waits and self._foreground() == os.getpgrp():
             self._own_group_waits = False
-            _resume(os.getpgrp())
+            signal_group(os.getpgrp(), signal.SIGCONT)
 
     def _foreground(self) -> int | None:
         try:
@@ -144,9 +158,18 @@ class SharedTerminal:
             signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 
 
-def _resume(group: int) -> None:
-    with suppress(ProcessLookupError, PermissionError):  # All have ended.
-        os.killpg(group, signal.SIGCONT)
+def _start_sentinel(job_group: int) -> subprocess.Popen[bytes]:
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    try:
+        return subprocess.Popen(
+            [sys.executable, "-I", "-S", "-c", _SENTINEL],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            process_group=job_group,
+        )
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 
 
 def _is_empty(group: int) -> bool:

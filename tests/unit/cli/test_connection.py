@@ -13,9 +13,9 @@ from twisted.internet.defer import succeed
 
 from minicloud import cli
 from minicloud.cli import invocation
-from minicloud.cli.commands import lock, watch
+from minicloud.cli.commands import watch
 from minicloud.cli.invocation import _connect
-from minicloud.cli.processes import jobs
+from minicloud.cli.processes import jobs, supervision
 from minicloud.client import Client, TwistedClient, Unauthorized, twisted_client
 from minicloud.client.transports.with_treq import TreqTransport
 from tests.support.scripted_servers import Network, document, problem, raw
@@ -156,10 +156,9 @@ def shell(
     monkeypatch.setattr(invocation, "_connect", _connect)
     monkeypatch.setattr(twisted_client, "TreqTransport", transport)
     monkeypatch.setattr(twisted_client, "trusting", Mock())
-    shell.started.return_value.configure_mock(is_asked_to_stop=False)
-    shell.started.return_value.has_died_of_our_signal.return_value = False
+    shell.started.return_value.configure_mock(is_asked_to_stop=False, is_stopping=False)
     monkeypatch.setattr(jobs, "Job", shell.started)
-    monkeypatch.setattr(lock, "in_thread", lambda wait: succeed(0))
+    monkeypatch.setattr(supervision, "in_thread", lambda wait: succeed(0))
     monkeypatch.setattr(watch, "in_thread", run_for_watch)
     with patch.dict(os.environ):
         yield shell

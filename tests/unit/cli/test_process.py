@@ -114,7 +114,7 @@ def test_a_silent_name_server_does_not_delay_the_exit(tmp_path: Path) -> None:
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 @pytest_twisted.ensureDeferred
-async def test_an_interrupted_write_exits_with_130_and_a_warning(network: Network, server: Scripted) -> None:
+async def test_an_interrupted_write_warns_and_dies_of_the_signal(network: Network, server: Scripted) -> None:
     arrived: Deferred[None] = Deferred()
 
     def interrupt(request: Any) -> int:
@@ -125,14 +125,14 @@ async def test_an_interrupted_write_exits_with_130_and_a_warning(network: Networ
     run = start("-server", f"127.0.0.1:{server.port}", "put", "k", "v")
     await arrived.addTimeout(START_LIMIT_S, reactor)
     run.process.send_signal(signal.SIGINT)
-    assert await run.ended == 130
+    assert await run.ended == -signal.SIGINT
     assert b"may still take effect" in run.err
 
 
 @pytest.mark.thorough
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows sends Ctrl+C to all processes of a console")
 @pytest_twisted.ensureDeferred
-async def test_a_bench_that_is_interrupted_twice_exits_with_130(network: Network, server: Scripted) -> None:
+async def test_a_bench_that_is_interrupted_twice_dies_of_the_signal(network: Network, server: Scripted) -> None:
     def interrupt(request: Any) -> int:
         run.process.send_signal(signal.SIGINT)
         return silence(request)
@@ -141,7 +141,7 @@ async def test_a_bench_that_is_interrupted_twice_exits_with_130(network: Network
     server.script[:] = [document({"revision": 1, "created": True}), interrupt, interrupt]
     alone = ("--connections", "1", "--timeout", "300")
     run = start("bench", "put", *alone, "-server", f"127.0.0.1:{server.port}")
-    assert await run.ended == 130
+    assert await run.ended == -signal.SIGINT
     assert [seen.method for seen in network.seen] == ["PUT", "PUT", "DELETE"]
     assert b"that may not have been deleted: 1." in run.err
     assert b"Traceback" not in run.err

@@ -1,0 +1,104 @@
+"""cloudctl's side of the keeper. For POSIX systems only."""
+
+from __future__ import annotations
+
+import errno
+import marshal
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from minicloud.cli.processes import keeper
+
+assert sys.platform != "win32"
+
+
+class KeptProgram:
+    """A program and all its descendants. Until ``release``, they are killed if this process dies. Raises OSError."""
+
+    def __init__(self, program: Sequence[str], *, env: Mapping[str, str]) -> None:
+        self.return_code: int | None = None
+        """Of the first process, as in ``subprocess``. None while it runs."""
+        self._start_keeper()
+        # As bytes in a pipe, because the keeper's Python would change its environment, and may have another encoding.
+        arguments = [os.fsencode(each) for each in program]
+        environment = {os.fsencode(name): os.fsencode(text) for name, text in env.items()}
+        with suppress(BrokenPipeError):
+            marshal.dump((arguments, environment), self._orders)
+            self._orders.flush()
+        started = self._next_report()
+        if started is None or started < 0:
+            self.release()
+            error = errno.ECHILD if started is None else -started
+            raise OSError(error, os.strerror(error))
+        self.pid = started
+        """The id of the first process, and of its process group."""
+
+    def wait(self) -> int:
+        """Wait for the first process, and return its return code."""
+        code = self._next_report()
+        if code is None:  # Somebody has killed the keeper. Nobody could tell when the job ends.
+            keeper.signal_tree(self.pid, self.pid, signal.SIGKILL)
+            code = -signal.SIGKILL
+        self.return_code = code
+        return code
+
+    def has_processes(self) -> bool:
+        """Return whether a descendant still runs. Call this only after ``wait`` has returned."""
+        os.set_blocking(self._reports.fileno(), False)
+        return self._reports.read(1) is None or keeper.signal_group(self.pid, 0)
+
+    def signal_first(self, number: int) -> None:
+        """Send a signal to the first process."""
+        if self.return_code is None:
+            with suppress(ProcessLookupError, PermissionError):  # It has just ended, or has become another user.
+                os.kill(self.pid, number)
+
+    def signal_group(self, number: int) -> None:
+        """Send a signal to the processes that a terminal would send it to."""
+        keeper.signal_group(self.pid, number)
+
+    def signal_all(self, number: int, *, skips_group: bool = False) -> None:
+        """Send a signal to all processes, or to those that have left the group."""
+        keeper.signal_tree(self._keeper.pid, self.pid, number, skips_group=skips_group)
+
+    def kill(self) -> None:
+        """Kill all processes. The keeper goes on until none is left."""
+        self.signal_all(signal.SIGKILL)
+        self._close_orders()
+
+    def release(self) -> None:
+        """Let the processes that still run outlive this one."""
+        self._keeper.kill()
+        self._keeper.wait()
+        self._close_orders()
+        self._reports.close()
+
+    def _start_keeper(self) -> None:
+        their_orders, orders = os.pipe()
+        reports, their_reports = os.pipe()
+        self._orders = open(orders, "wb")  # noqa: SIM115 - open until the release
+        self._reports = open(reports, "rb", buffering=0)  # noqa: SIM115
+        theirs = (their_orders, their_reports)
+        try:
+            for descriptor in theirs:
+                os.set_inheritable(descriptor, True)
+            # Python opens its own files so that no child inherits them. So the job gets just those that cloudctl was given.
+            # The keeper has a group of its own, so that SIGKILL for our group spares it. The job needs our session's terminal.
+            self._keeper = subprocess.Popen(
+                [sys.executable, "-I", "-S", keeper.__file__, *map(str, theirs)], close_fds=False, process_group=0
+            )
+        finally:
+            for descriptor in theirs:
+                os.close(descriptor)
+
+    def _next_report(self) -> int | None:
+        report = self._reports.read(keeper.REPORT.size)
+        return keeper.REPORT.unpack(report)[0] if report else None
+
+    def _close_orders(self) -> None:
+        with suppress(BrokenPipeError):
+            self._orders.close()
