@@ -1,7 +1,13 @@
 """The options of ``watch``."""
 
 import json
+import sys
+from collections.abc import Callable
 
+import pytest
+from twisted.internet.task import deferLater
+
+from minicloud.cli.commands import watch
 from tests.support.scripted_servers import Network, problem, raw, silence
 from tests.unit.cli.in_process import SERVER, Cloudctl, Terminal
 
@@ -43,3 +49,77 @@ def test_an_unknown_program_is_reported_before_anything_is_sent(network: Network
     assert cloudctl("lock", "name").status == 2
     assert "put -- before the command: -- echo hi" in cloudctl("lock", "name", "echo", "hi").err
     assert network.seen == []
+
+
+# --batch
+
+
+def change(revision: int, *, is_last: bool | None = True, event_id: str | None = None) -> bytes:
+    data = {"key": "k", "value": "v", "revision": revision} | ({} if is_last is None else {"ends_revision": is_last})
+    event_id = (f"{revision}" if is_last else f"{revision}.1") if event_id is None else event_id
+    return (f"id: {event_id}\n" * bool(event_id) + f"event: put\ndata: {json.dumps(data)}\n\n").encode()
+
+
+def synced(revision: int) -> bytes:
+    return b'event: synced\nid: %d\ndata: {"revision":%d}\n\n' % (revision, revision)
+
+
+@pytest.fixture
+def batches(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
+    """Return a function that sends a piece of a stream each second, and returns the revisions of the program's runs."""
+
+    def batches(pieces: list[bytes], *options: str, program_takes_s: float = 0.0) -> list[str]:
+        revisions = []
+
+        def stream(request):
+            for second, piece in enumerate(pieces):
+                network.clock.callLater(second, request.write, piece)
+            return silence(request)
+
+        async def run_program(_run, _program, environment, stdin) -> int:
+            assert (stdin, "CLOUDCTL_KEY" in environment) == (b"", False)
+            revisions.append(environment["CLOUDCTL_REVISION"])
+            await deferLater(network.clock, program_takes_s)
+            return 0
+
+        monkeypatch.setattr(watch, "in_thread", run_program)
+        network.serve(SERVER, stream)
+        done = cloudctl("watch", "--batch", *options, "--", sys.executable, interrupted_after_s=len(pieces) + 1)
+        assert (done.status, done.err) == (0 if "--count" in options else 130, "")
+        return revisions
+
+    return batches
+
+
+def test_a_batch_waits_for_the_end_of_its_revision(batches) -> None:
+    half = change(9, is_last=False)
+    assert batches([change(8, is_last=False) * 500, change(8) + half, half, change(9), change(10, is_last=False)]) == [
+        "8",
+        "9",
+    ]
+
+
+def test_all_that_arrives_while_the_program_runs_is_one_batch(batches) -> None:
+    assert batches([change(8), change(9), change(10), change(11)], program_takes_s=3.5) == ["8", "11"]
+
+
+@pytest.mark.parametrize("keys", [0, 200])
+@pytest.mark.parametrize("is_last", [False, None], ids=["current node", "node of 0.3"])
+def test_the_initial_keys_are_one_batch(batches, keys: int, is_last: bool | None) -> None:
+    listed = b": begins\n\n" + change(3, is_last=is_last, event_id="") * keys
+    assert batches([listed, listed + synced(7), change(8)], "--initial") == ["7", "8"]
+
+
+def test_count_counts_batches(batches) -> None:
+    assert batches([change(8) + change(9), change(10), change(11)], "--count", "2") == ["9", "10"]
+
+
+def test_a_watch_in_batches_reports_its_failure(network: Network, cloudctl: Cloudctl) -> None:
+    network.serve(SERVER, problem(410, "compacted", "only the changes after 9"))
+    done = cloudctl("watch", "--batch", "--from", "7", "--", sys.executable)
+    assert (done.status, "only the changes after 9" in done.err) == (1, True)
+
+
+def test_batch_needs_a_program(cloudctl: Cloudctl) -> None:
+    done = cloudctl("watch", "--batch")
+    assert (done.status, "--batch needs a command" in done.err) == (2, True)
