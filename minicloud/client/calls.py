@@ -8,6 +8,7 @@ from attrs import define, evolve, field
 
 from minicloud.client.errors import ClientError, FailedAttempt, OutcomeUnknown, Unavailable
 from minicloud.client.older_nodes import check_version, rejects_idempotency_key
+from minicloud.client.proxies import check_refusal
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import problem
 from minicloud.client.transports.interface import NodeResponse
@@ -38,6 +39,10 @@ class Call:
     deadline: float
     longest_silence_s: float
     """Up to which ``silence_s`` may grow."""
+    extra_s: float = 0.0
+    """Time for the node's work, which is not in ``deadline`` until a live node is found."""
+    ping_s: float = SILENCE_S
+    """How long a server may take to respond to a ping."""
     attempts: dict[str, FailedAttempt] = field(factory=dict)
     """The failed attempts since the last pause, by server."""
     reasons: dict[str, FailedAttempt] = field(factory=dict)
@@ -51,6 +56,11 @@ class Call:
     attempted_at: float = 0.0
     """When the latest attempt began."""
 
+    def add_extra_time(self) -> None:
+        """Move the deadline by ``extra_s``, once."""
+        self.deadline += self.extra_s
+        self.extra_s = 0.0
+
     def has_time_for(self, server: str, now: float) -> bool:
         """Return whether an attempt may begin.
 
@@ -58,7 +68,7 @@ class Call:
         there is time for its response.
         """
         left_s = self.deadline - now
-        if not self.reasons or not self.request.writes or self.unknown is not None:
+        if not self.reasons or not self.request.may_change or self.unknown is not None:
             return left_s > 0
         usual_s = min(SHORTEST_RETRY_S, (self.deadline - self.started_at) / 4)
         return left_s > max(usual_s, 1.5 * self.refusal_s.get(server, 0.0))
@@ -111,6 +121,7 @@ class Call:
             is_outcome = is_outcome or problem(response).code in ("unknown_path", "upgrade_needed")
         if self.unknown is not None and not is_outcome:
             raise self._outcome_unknown(self.unknown)
+        check_refusal(self.request, response)
         check_version(self.request, response)
         return response
 

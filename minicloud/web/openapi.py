@@ -178,6 +178,7 @@ class Description:
             yield from header.problems
         if declared.template.endswith("{key}"):
             yield Code.INVALID_KEY
+            yield Code.KEY_CHANGED
         if declared.body is not None and not isinstance(declared.body, bytes):
             yield Code.BAD_BODY
             yield Code.UNSUPPORTED_MEDIA_TYPE

@@ -38,6 +38,10 @@ class Network(MemoryNetwork):
 
     clock: MemoryReactorClock = field(factory=MemoryReactorClock)
     seen: list[Seen] = field(factory=list)
+    pinged: list[str] = field(factory=list)
+    """The server of each ping. Pings are not in ``seen``."""
+    pings: dict[str, Responder] = field(factory=dict)
+    """By server: its response to a ping. By default, only a server that is always silent fails."""
 
     def serve(self, server: str, *script: Responder, always: Responder | None = None) -> None:
         """Add a server that sends the responses in ``script``, one after the other, and then always ``always``."""
@@ -98,6 +102,9 @@ class Scripted(Resource):
             name.decode().lower(): values[-1].decode() for name, values in request.requestHeaders.getAllRawHeaders()
         }
         method, uri = request.method.decode(), request.uri.decode()
+        if request.path.endswith(b"/raft/ping"):
+            self.network.pinged.append(self.server)
+            return self.network.pings.get(self.server, silence if self.always is silence else raw(204))(request)
         self.network.seen.append(Seen(self.server, method, uri, headers, request.content.read()))
         reply = self.script.pop(0) if self.script else self.always
         assert reply is not None, f"{self.server} has no response left for {method} {uri}"

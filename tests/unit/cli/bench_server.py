@@ -3,7 +3,6 @@
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote
 
 from attrs import define, field
 
@@ -27,7 +26,7 @@ class Store:
         if method == "GET":
             return found(self.keys[key], 1)(request)
         if method == "DELETE":
-            prefix = quote(request.args[b"prefix"][0], safe="")
+            prefix = request.args[b"prefix"][0].decode()
             deleted = [self.keys.pop(each) for each in list(self.keys) if each.startswith(prefix)]
             return document({"revision": 1, "deleted": len(deleted)})(request)
         request.content.seek(0)

@@ -55,7 +55,7 @@ def test_a_read_from_a_silent_server_times_out(
 def test_a_write_to_a_silent_server_times_out_with_an_unknown_outcome(
     network: Network, cloudctl: Cloudctl, command: tuple[str, ...], place: str
 ) -> None:
-    network.serve(SERVER, always=silence)
+    network.serve(SERVER, silence)
     status, took_s = timed(network, cloudctl, *PLACES[place](command))
     assert (status, took_s) == (6, pytest.approx(TIMEOUT_S, abs=STEPS_S))
 

@@ -8,6 +8,7 @@ import pytest
 
 from minicloud.client import Compacted, InvalidResponse, Unavailable, WatchEvent
 from minicloud.client.requests import STREAM_SILENCE_S
+from minicloud.client.routing import MEMBERS
 from tests.support.scripted_servers import STEP_S, Network, Responder, problem, raw, silence
 
 A, B = "a:9001", "b:9002"
@@ -261,7 +262,7 @@ def test_it_leaves_a_failed_server_although_other_calls_prefer_it(network: Netwo
     event = network.start(anext(events))
     network.cut(A)
     network.settle()
-    client._router._prefer(f"http://{A}")  # As when a call that began earlier gets its response.
+    client._router._order.prefer(f"http://{A}", MEMBERS)  # As when a call that began earlier gets its response.
     assert network.result(event).revision == 8
 
 

@@ -51,7 +51,7 @@ def test_all_keys_are_below_bench_and_have_the_requested_size(store: Store, clou
     assert prefix.startswith("bench/")
     assert done.err == f"All keys are below {prefix}, and are kept.\n"
     assert json.loads(done.out)["keys_left"] == 5
-    assert sorted(store.keys) == [f"{prefix}{number:07}".replace("/", "%2F") for number in range(5)]
+    assert sorted(store.keys) == [f"{prefix}{number:07}" for number in range(5)]
     assert {len(value) for value in store.keys.values()} == {7}
 
 

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from twisted.internet.defer import succeed
 
 from minicloud.client import Conflict, NotFound, Unauthorized
 from minicloud.node.errors import ProposalUnresolved
@@ -112,7 +113,7 @@ def test_mistakes_have_their_exit_status(cluster: StandInCluster, cloudctl: Clou
     assert cloudctl("token", "revoke", "b").status == cloudctl("token", "revoke", "../kv/a").status == 3
     assert cloudctl("token", "create", "b", "--prefix", "").status == cloudctl("token").status == 2
     assert cloudctl("token", "create", "a b").status == 1
-    cluster.nodes["node1"].script.append(ProposalUnresolved())
+    cluster.nodes["node1"].script += [succeed(None), ProposalUnresolved()]  # The first step is the ping.
     unknown = cloudctl("token", "create", "c")
     assert (unknown.status, unknown.out) == (6, b"")
     assert "revoke it, and create it again" in unknown.err

@@ -1,6 +1,7 @@
 """The client with the real HTTP routes of three scripted nodes, in memory."""
 
 import pytest
+from twisted.internet.defer import succeed
 
 from minicloud.client import (
     Conflict,
@@ -72,7 +73,7 @@ def test_membership_changes_and_transfers_reach_the_node(network, cluster) -> No
     network.result(client.join("node4", "127.0.0.1:9014"))
     network.result(client.remove("node4", force=True))
     network.result(client.transfer("node2"))
-    calls = cluster.nodes["node1"].calls
+    calls = [call for call in cluster.nodes["node1"].calls if call[0] != "read_barrier"]
     assert [call[0] for call in calls] == ["join", "remove", "transfer"]
     assert calls[0][1].http_addr == "127.0.0.1:9004"
 
@@ -106,10 +107,10 @@ def test_a_former_leader_forwards_a_change_to_the_new_one(network, cluster) -> N
     ],
 )
 def test_each_error_of_a_node_has_its_own_exception(network, cluster, error, exception) -> None:
-    cluster.nodes["node1"].script.append(error)
+    cluster.nodes["node1"].script += [succeed(None), error]
     with pytest.raises(exception):
         network.result(network.client(FIRST).remove("x"))
-    assert len(cluster.nodes["node1"].calls) == 1
+    assert [call[0] for call in cluster.nodes["node1"].calls] == ["read_barrier", "remove"]
 
 
 @pytest.mark.parametrize(

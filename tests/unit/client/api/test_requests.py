@@ -48,6 +48,11 @@ def test_a_value_that_is_neither_bytes_nor_text_is_rejected_before_a_request(net
 @pytest.mark.parametrize(
     ("key", "path"),
     [
+        ("app/db/host", "/kv/app/db/host"),
+        ("app/.env/a..b/", "/kv/app/.env/a..b/"),
+        ("app/ü", "/kv/app/%C3%BC"),
+        ("a/.", "/kv/a%2F."),
+        ("../a", "/kv/..%2Fa"),
         ("a//b", "/kv/a%2F%2Fb"),
         ("a/../b", "/kv/a%2F..%2Fb"),
         ("/x", "/kv/%2Fx"),
@@ -346,5 +351,5 @@ def test_status_sends_the_token_to_members_and_one_request_to_each(network: Netw
 
 
 def test_every_character_of_a_key_is_encoded_as_a_url_needs_it() -> None:
-    for key in (f"a/{chr(code)}" for code in range(300)):
-        assert key_path(key) == "/kv/" + quote(key, safe="")
+    for key in (f"a/b{chr(code)}" for code in range(300)):
+        assert key_path(key) == "/kv/" + quote(key, safe="/")

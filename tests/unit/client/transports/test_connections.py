@@ -36,7 +36,7 @@ class Page(Resource):
 
     def render(self, request: Any) -> Any:
         self.client_ports.append(request.getClientAddress().port)
-        if self.resets:
+        if self.resets and request.path != b"/raft/ping":
             request.transport.abortConnection()
             return NOT_DONE_YET
         request.setHeader("ETag", '"4"')
@@ -93,7 +93,7 @@ async def test_a_reset_after_the_request_leaves_the_outcome_of_a_change_unknown(
     page.resets = True
     with pytest.raises(OutcomeUnknown, match="the connection closed before the response"):
         await client.remove("node4")
-    assert len(page.client_ports) == requests_before + 1
+    assert len(page.client_ports) == requests_before + 2, "the ping, and one attempt"
     assert len(set(page.client_ports)) == 1
 
 

@@ -1,0 +1,153 @@
+"""A hung node costs seconds, whatever the call."""
+
+from io import BytesIO
+
+import pytest
+
+from minicloud.client import OutcomeUnknown, Unavailable
+from minicloud.client.calls import SILENCE_S
+from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence
+
+A, B, C = "a:9001", "b:9002", "c:9003"
+DONE = document(
+    {"revision": 7, "deleted": 1, "written": 1, "restored": 1, "token": "secret", "changes": [], "plan": "p"}
+)
+LOST = problem(504, "outcome_unknown", "its response did not arrive")
+
+CALLS = {
+    "create_token": lambda kv: kv.create_token("app"),
+    "join": lambda kv: kv.join("node4", "d:9014"),
+    "remove": lambda kv: kv.remove("node4"),
+    "transfer": lambda kv: kv.transfer(),
+    "restore": lambda kv: kv.restore(BytesIO(b"backup")),
+    "large put": lambda kv: kv.put("k", bytes(300_000)),
+    "large import": lambda kv: kv.import_lines(bytes(300_000)),
+    "undo": lambda kv: kv.undo(revision=3),
+    "dry run": lambda kv: kv.undo(revision=3, dry_run=True),
+    "delete_prefix": lambda kv: kv.delete_prefix("a/"),
+    "forget": lambda kv: kv.forget("k"),
+    "set_history_rule": lambda kv: kv.set_history_rule("a/"),
+}
+READS_AT_THE_LEADER = {
+    "undo": lambda kv: kv.undo("k", dry_run=True),
+    "large undo": CALLS["dry run"],
+    "apply": lambda kv: kv.apply("a/", {"b": "1"}, dry_run=True),
+    "txn": lambda kv: kv.txn(then=[{"get": {"key": "k"}}]),
+}
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_a_hung_node_is_passed_and_never_gets_the_write(network: Network, call: str) -> None:
+    network.serve(A, always=silence)
+    network.serve(B, DONE)
+    network.result(CALLS[call](network.client(A, B)), within_s=SILENCE_S + 0.5)
+    assert [seen.server for seen in network.seen] == [B]
+
+
+def test_a_node_that_has_just_responded_is_pinged_too(network: Network) -> None:
+    network.serve(A, DONE, always=silence)
+    network.serve(B, DONE)
+    client = network.client(A, B)
+    network.result(client.put("k", b"v"))
+    assert network.pinged == []
+    assert network.result(client.create_token("app")).secret == "secret"
+
+
+@pytest.mark.parametrize("servers", [[A], [A, B]])
+@pytest.mark.parametrize("call", ["undo", "create_token"])
+def test_if_all_nodes_hang_nothing_is_sent_and_the_timeout_holds(network: Network, call: str, servers) -> None:
+    for server in servers:
+        network.serve(server, always=silence)
+    with pytest.raises(Unavailable):
+        network.result(CALLS[call](network.client(*servers, timeout_s=5)), within_s=5.1)
+    assert network.seen == []
+
+
+def test_a_follower_whose_leader_hangs_gets_the_write_after_the_election(network: Network) -> None:
+    network.serve(A, DONE)
+    network.pings[A] = NO_LEADER
+    created = network.start(network.client(A).create_token("app"))
+    network.advance(1)
+    assert network.seen == []
+    del network.pings[A]
+    assert network.result(created).secret == "secret"
+
+
+@pytest.mark.parametrize("refusal", [problem(404, "unknown_path"), raw(404), raw(403)], ids=["0.5", "404", "403"])
+def test_the_write_is_sent_if_a_node_or_a_proxy_does_not_know_the_ping(network: Network, refusal) -> None:
+    network.serve(A, always=DONE)
+    network.pings[A] = refusal
+    client = network.client(A)
+    for _ in range(2):
+        network.result(client.remove("node4"), within_s=0.5)
+
+
+def test_an_undo_leaves_a_node_that_hangs_after_it_got_the_request(network: Network) -> None:
+    network.serve(A, silence)
+    network.serve(B, DONE)
+    undone = network.start(network.client(A, B).undo(revision=3))
+    network.advance(0.1)
+    network.pings[A] = silence
+    network.result(undone, within_s=2 * SILENCE_S + 0.5)
+    first, second = network.seen
+    assert first.headers["idempotency-key"] == second.headers["idempotency-key"]
+
+
+def test_an_undo_is_sent_again_if_the_leader_changes(network: Network) -> None:
+    network.serve(A, silence, DONE)
+    network.pings[A] = raw(204, minicloud_leader="node2")
+    undone = network.start(network.client(A).undo(revision=3))
+    network.advance(0.1)
+    network.pings[A] = raw(204, minicloud_leader="node3")
+    assert network.result(undone, within_s=SILENCE_S + 0.5).revision == 7
+
+
+def test_an_undo_that_was_left_may_have_taken_effect(network: Network) -> None:
+    network.serve(A, silence)
+    undone = network.start(network.client(A, B).undo(revision=3))
+    network.advance(0.1)
+    network.pings[A] = silence
+    with pytest.raises(OutcomeUnknown):
+        network.result(undone)
+
+
+def test_a_long_undo_on_a_live_node_is_left_alone(network: Network) -> None:
+    def late(request):
+        network.clock.callLater(30, lambda: (request.write(DONE(request)), request.finish()))
+        return silence(request)
+
+    network.serve(A, late)
+    network.serve(B)
+    assert network.result(network.client(A, B).undo(revision=3)).revision == 7
+
+
+@pytest.mark.parametrize("failure", [silence, LOST, raw(502)], ids=["silence", "504", "502"])
+@pytest.mark.parametrize("call", READS_AT_THE_LEADER)
+def test_what_changes_nothing_never_has_an_unknown_outcome(network: Network, call: str, failure) -> None:
+    network.serve(A, always=failure)
+    with pytest.raises(Unavailable):
+        network.result(READS_AT_THE_LEADER[call](network.client(A, timeout_s=1)), within_s=62)
+
+
+@pytest.mark.parametrize(
+    "sends_on",
+    [redirect(f"http://{C}"), raw(200, b'{"revision": 7}', minicloud_forwarded_to=f"http://{C}")],
+    ids=["redirected", "forwarded"],
+)
+def test_reads_stay_on_the_first_server_while_writes_go_to_the_leader(network: Network, sends_on) -> None:
+    network.serve(A, sends_on, found(b"near", 7))
+    network.serve(C, always=DONE)
+    client = network.client(A, B, C)
+    for _ in range(4):
+        network.result(client.put("k", b"v"))
+    assert network.result(client.get("k", stale=True)).value == b"near"
+
+
+def test_a_server_that_refuses_a_write_keeps_the_reads_but_not_the_writes(network: Network) -> None:
+    network.serve(A, NO_LEADER, found(b"near", 7))
+    network.serve(B, always=DONE)
+    client = network.client(A, B)
+    network.result(client.put("k", b"v"))
+    assert network.result(client.get("k", stale=True)).value == b"near"
+    network.result(client.put("k", b"v"))
+    assert [seen.server for seen in network.seen] == [A, B, A, B]
