@@ -393,7 +393,16 @@ def _check_revision(store: Store, state: HistoryState, kept: dict[str, list[Vers
     left = [key for key in kept for each in kept[key] if each.revision == revision and each.keys]
     found = finish(undo.keys_of_revisions(store, [revision]))
     _expect(f"keys of {revision}", found.keys, left)
-    _expect(f"whether {revision} is whole", not found.unknown_revisions, bool(true) and left == true)
+    if true:
+        _expect(
+            f"whether {revision} is whole", (not found.unknown_revisions, found.empty_revisions), (left == true, [])
+        )
+    elif revision > state.complete_since and _has_lost_nothing(state, kept):
+        _expect(f"whether {revision} is empty", (found.unknown_revisions, found.empty_revisions), ([], [revision]))
+
+
+def _has_lost_nothing(state: HistoryState, kept: dict[str, list[Version]]) -> bool:
+    return all(len(kept[key]) == len(versions) for key, versions in state.versions.items())
 
 
 def _check_time(store: Store, model: Model, keys: tuple[str, bool], random: Random) -> None:

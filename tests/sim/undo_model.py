@@ -1,7 +1,8 @@
 """What an undo should do, worked out from all versions that there ever were, and the comparison of a plan with that.
 
 A store has fewer versions than the model. So it may say that it does not know, wherever the rules do not promise the answer. But it must
-never write a wrong value, take back a write that was not asked for, or leave a key out without saying so.
+never write a wrong value, take back a write that was not asked for, or leave a key out without saying so. And a key that only others
+have changed must never be in the way of an undo by author.
 """
 
 from __future__ import annotations
@@ -50,6 +51,10 @@ class TrueUndo:
     """The keys that the undo of a prefix spares, because they expire or are held."""
     uncertain: set[str] = field(factory=set)
     """The keys of which a store need not know enough."""
+    of_others: set[str] = field(factory=set)
+    """For an undo by author: the keys that only other authors have changed."""
+    may_be_unchecked: set[str] = field(factory=set)
+    """For an undo by author: the uncertain keys for which a remark is enough."""
     may_be_incomplete: bool = False
     """Whether a store need not know which keys there were."""
     is_of_one_key: bool = False
@@ -93,6 +98,7 @@ def true_undo(
         if at is None:
             selected = [each for each in later if (each.revision in revisions if revisions else each.by == by)]
             _take_back(true, name, versions, selected, is_in_use)
+            _weigh_lost_writes(true, name, later, promised, by=by, prefix=prefix)
         elif not is_in_use:
             _want(true, name, versions, at)
         elif key is not None:
@@ -100,6 +106,21 @@ def true_undo(
         elif _content_at(versions, at).value is not None:
             true.skipped.add(name)
     return true
+
+
+def _weigh_lost_writes(
+    true: TrueUndo, key: str, later: list[Version], promised: set[int], *, by: str | None, prefix: str
+) -> None:
+    """Note what an undo by author may say of a key that has these versions since its moment."""
+    if by is None or not later or not later[-1].keys:  # Without a count, the last author is unknown.
+        return
+    selected = [each for each in later if each.by == by]
+    if not selected:
+        true.of_others.add(key)
+    if key in true.uncertain and not any(each.revision in promised for each in selected):
+        may_be_lost_delete = later[-1].value is None and not prefix
+        if later[-1] not in selected or may_be_lost_delete:
+            true.may_be_unchecked.add(key)
 
 
 def _is_promised_whole(state: HistoryState, revision: int) -> bool:
@@ -164,7 +185,12 @@ def _take_back(
 
 
 def disagreement(
-    true: TrueUndo, edits: Mapping[str, bytes | None], left_out: Mapping[str, str], admits_unnamed: bool
+    true: TrueUndo,
+    edits: Mapping[str, bytes | None],
+    left_out: Mapping[str, str],
+    *,
+    admits_unnamed: bool,
+    has_remark: bool,
 ) -> str | None:
     """Return how an undo differs from the truth, or None if it is right.
 
@@ -173,6 +199,7 @@ def disagreement(
         edits: the new value of each key that the undo changes; None for a delete.
         left_out: the reason for each key that it leaves out.
         admits_unnamed: whether it says that it is incomplete, or that a revision is unknown.
+        has_remark: whether it says that the author may have made changes that are lost.
     """
     for key, value in edits.items():
         if key not in true.wanted or true.wanted[key].value != value:
@@ -182,11 +209,11 @@ def disagreement(
         # The retry of an undo of many keys searches again for those that stay. If the history has dropped the undo's own
         # change of a key by then, it cannot tell whether it has written that key.
         may_be_dropped = key in edits and reason == "unknown" and not true.is_of_one_key
-        if not is_true_conflict and not may_be_dropped and key not in true.uncertain:
+        if key in true.of_others or not (is_true_conflict or may_be_dropped or key in true.uncertain):
             return f"it leaves out {key} as {reason}, but {true} is right"
     done = true.back_already if true.selected_keys > commands.MAX_EDITS else ()
     for key in {*true.wanted, *true.conflicts} - {*edits, *left_out, *done}:
-        if not (admits_unnamed and key in true.uncertain):
+        if not (admits_unnamed and key in true.uncertain) and not (has_remark and key in true.may_be_unchecked):
             return f"it says nothing of {key}, but {true} is right"
     return None
 
@@ -221,12 +248,15 @@ def check_some_undo(store: Store, model: Model, key: str, prefix: str, earlier_i
 def _check_plan(plan: EditPlan, true: TrueUndo, asked: object) -> None:
     edits = {edit.key: edit.value for edit in plan.edits}
     left_out = {each.key: each.reason for each in plan.left_out}
-    problem = disagreement(true, edits, left_out, plan.incomplete or bool(plan.unknown_revisions))
+    admits_unnamed = plan.incomplete or bool(plan.unknown_revisions)
+    problem = disagreement(true, edits, left_out, admits_unnamed=admits_unnamed, has_remark=plan.has_unchecked)
     if problem is None and any(true.wanted[edit.key].flags != edit.flags for edit in plan.edits):
         problem = f"it writes {plan.edits}, but {true} is right"
     if problem is None and set(plan.skipped) - true.uncertain != true.skipped - true.uncertain:
         problem = f"it skips {plan.skipped}, but {true} is right"
-    if problem is None and plan.incomplete and not true.may_be_incomplete:
+    if problem is None and (plan.incomplete or plan.has_unchecked_deletes) and not true.may_be_incomplete:
         problem = "it calls itself incomplete"
+    if problem is None and not true.may_be_unchecked.issuperset(plan.unchecked):
+        problem = f"it has not checked {plan.unchecked}, but {true} is right"
     if problem is not None:
         raise Violation(TRUE_UNDO, f"the undo of {asked}: {problem}")

@@ -14,3 +14,7 @@ def undo(world, query, headers=(), node="leader"):
 def counts(response):
     assert response.code == 200, response
     return response.json["written"], response.json["deleted"]
+
+
+def reasons(listed):
+    return {each["key"]: each["reason"] for each in listed}

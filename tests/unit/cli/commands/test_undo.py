@@ -138,6 +138,83 @@ def test_an_undo_by_author_spares_the_colleagues(cloudctl, network, monkeypatch,
 
 
 @pytest.mark.thorough
+def test_an_undo_by_author_works_on_a_busy_cluster(cloudctl, network, monkeypatch, tmp_path):
+    world = simulated_cluster(network, monkeypatch, with_tokens=True)
+    cloudctl("put", "web/db", "good")
+    deploy = ("--token-file", token_file(cloudctl, tmp_path, "deploy"))
+    first = cloudctl("put", "web/db", "bad", *deploy).out.split()[-1].decode()
+    world.fill(f"shop/{number}" for number in range(1000))  # The script's change is not on the first page.
+    for _ in range(12):
+        cloudctl("add", "shop/orders")
+    undo = ("undo", "--since", "1h", "--yes", "--by")
+
+    for options, status in (((), 1), (("--partial",), 4)):
+        mistyped = cloudctl(*undo, "deplyo", *options)
+        assert mistyped.status == status and "not by 'deplyo', but by '(admin)', 'deploy'" in mistyped.err
+    done = cloudctl(*undo, "deploy", "-o", "json")
+    assert (done.status, world.value("web/db")) == (0, b"good")
+    assert done.err.splitlines() == [
+        "~ web/db: bad -> good",
+        f"The oldest change to take back is revision {first}.",
+        f"Note: {json.loads(done.out)['remark']}",
+    ]
+
+
+@pytest.mark.thorough
+def test_a_range_fails_only_if_the_history_may_have_lost_a_revision(cloudctl, world):
+    first = world.put("a")
+    brief = world.put("alive?ttl=1h")
+    undo = ("undo", "--revision", f"{first}-{world.put('b')}")
+    assert cloudctl(*undo, "--dry-run").status == 0
+    assert cloudctl("undo", "--revision", str(brief), "--partial", "--yes").status == 4
+    world.apply(*(Put("counter", b"%d" % number) for number in range(12)))
+    refused = cloudctl(*undo, "--yes")
+    assert refused.status == 1 and "add --partial" in refused.err
+    assert cloudctl(*undo, "--yes", "--partial").out.startswith(b"0 keys written, 2 deleted")
+
+
+@pytest.mark.thorough
+def test_the_command_after_a_delete_works_although_one_step_had_only_expiring_keys(cloudctl, world, monkeypatch):
+    monkeypatch.setattr("minicloud.kv.store.MAX_DELETED_KEYS", 2)
+    world.fill(["app/a", "app/b"])
+    world.put("app/lock?ttl=1h")
+    deleted = cloudctl("delete", "--prefix", "app/")
+    world.apply(*(Put("counter", b"%d" % number) for number in range(12)))
+    assert cloudctl(*named_command(deleted.err), "--yes").out.startswith(b"2 keys written")
+
+
+@pytest.mark.thorough
+def test_a_partial_undo_names_a_key_that_is_locked_during_the_question(cloudctl, world, monkeypatch):
+    def lock_and_confirm(question, err):
+        world.ask("POST", "/locks/app/a?ttl=1h")
+        return True
+
+    world.fill(["app/a", "app/b"])
+    at = str(world.revision())
+    cloudctl("delete", "--prefix", "app/")
+    monkeypatch.setattr(output, "is_interactive", lambda: True)
+    monkeypatch.setattr(click, "confirm", lock_and_confirm)
+    done = cloudctl("undo", "--prefix", "app/", "--at", at, "--partial")
+    assert (done.status, world.value("app/b")) == (0, b"v") and "! app/a is left alone" in done.err
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("arguments", "status"),
+    [("undo app/ --at {} --yes", 3), ("undo app --at {} --yes", 3), ("history app/", 3)],
+)
+def test_a_folder_instead_of_a_key_gets_a_command_that_works(cloudctl, world, arguments, status):
+    at = world.put("app/db", b"good")
+    world.put("app/db", b"bad")
+    done = cloudctl(*arguments.format(at).split())
+    assert (done.status, world.value("app/db")) == (status, b"bad")
+    (command,) = re.findall(r"^Hint: .* run 'cloudctl (.*)'\.$", done.err, re.MULTILINE)
+    flags = ["--dry-run"] if command.startswith(("undo", "delete")) else []
+    assert b"app/db" in cloudctl(*command.split(), *flags).out
+    assert "Hint" not in cloudctl(*arguments.replace("app", "ap").format(at).split()).err
+
+
+@pytest.mark.thorough
 def test_a_large_import_and_a_large_delete_name_the_command_that_takes_them_back(
     cloudctl, world, monkeypatch, tmp_path
 ):

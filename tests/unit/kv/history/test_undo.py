@@ -7,6 +7,7 @@ from minicloud.kv.history import plans, reads, undo
 from minicloud.kv.history.plans import LeftOut
 from minicloud.kv.history.versions import RevisionTime
 from minicloud.kv.outcomes import RewriteDone
+from minicloud.kv.store import Store
 from tests.support.stores import finish
 from tests.unit.kv.history.stores import DAY_MS, new_store, put, run
 
@@ -121,11 +122,40 @@ def test_just_the_named_revisions_are_taken_back(store):
     assert plan.left_out == [LeftOut("b", "changed", between, "bob"), LeftOut("c", "changed", later, "eve")]
 
 
+def test_a_revision_that_has_changed_no_permanent_key_is_no_obstacle(store):
+    count(store, "counter", 12)
+    first = put(store, "a", "bad")
+    empty = run(store, Put("brief", b"", ttl_ms=5)).revision
+    plan = undo_revisions(store, first, empty, put(store, "b", "bad"))
+    assert (edits(plan), plan.empty_revisions, plan.is_complete) == ({"a": None, "b": None}, [empty], True)
+
+
+@pytest.mark.parametrize(
+    "later",
+    [[Put("k", b"%d" % number) for number in range(11)], [Put("k", b"same")] * 11, [Delete("k"), SetRule("k", 0, 1)]],
+    ids=["pushed out", "a dropped repeat", "deleted without a trace"],
+)
+def test_a_revision_whose_versions_may_all_be_lost_stays_unknown(store, later):
+    lost = put(store, "k", "same", "same")
+    for command in later:
+        run(store, command)
+    plan = undo_revisions(store, lost, put(store, "a", "bad"))
+    assert (plan.unknown_revisions, plan.empty_revisions, plan.is_complete) == ([lost], [], False)
+
+
+def test_an_empty_part_of_an_import_or_a_delete_is_known_on_a_busy_cluster(store):
+    imported = run(store, PutMany((("brief/1", b"", 5), ("brief/2", b"", 5)))).revision
+    deleted = run(store, DeletePrefix("brief/")).revision
+    count(store, "counter", 12)
+    assert undo_revisions(store, imported, deleted).empty_revisions == [imported, deleted]
+
+
 @pytest.mark.parametrize("command", [Delete("k"), Put("k", b"bad")])
 def test_repeats_that_were_dropped_before_an_unknown_revision_are_not_in_the_way(store, command):
     run(store, SetRule("", 1, DAY_MS))
     put(store, "k", *["good"] * 5)
-    unknown = run(store, Put("brief", b"", ttl_ms=5)).revision
+    unknown = put(store, "counter", "0")
+    count(store, "counter")
     wrong = run(store, command).revision
     plan = undo_revisions(store, unknown, wrong)
     assert (edits(plan), reasons(plan)) == ({"k": b"good"}, {})
@@ -177,7 +207,55 @@ def test_only_the_changes_of_one_author_are_taken_back(store):
     count(store, "app/e", 12, by="bob")
     plan = undo_by(store, "cron", since, "app/")
     assert edits(plan) == {"app/a": b"x", "app/b": b"x", "app/new": None}
-    assert plan.left_out == [LeftOut("app/c", "changed", by_bob, "bob"), LeftOut("app/e", "unknown")]
+    assert (plan.left_out, plan.unchecked) == ([LeftOut("app/c", "changed", by_bob, "bob")], ["app/e"])
+
+
+def test_lost_versions_are_in_the_way_only_if_the_author_may_have_written_what_is_left(store):
+    run(store, SetRule("logs/", 0, DAY_MS))
+    since = put(store, "logs/old", "x", by="cron")
+    count(store, "of_others", 12, by="bob")
+    count(store, "of_the_author", 12, by="cron")
+    count(store, "of_both", 12, by="bob")
+    put(store, "of_both", "x", by="cron")
+    put(store, "of_both", "y", by="bob")
+    put(store, "logs/old", "y", by="bob")
+    plan = undo_by(store, "cron", since)
+    assert reasons(plan) == {"of_both": "unknown", "of_the_author": "unknown"}
+    assert plan.unchecked == ["logs/old", "of_others"]
+
+
+def test_a_key_whose_last_author_is_unknown_is_in_the_way():
+    store = Store(applied_index=1)
+    put(store, "k", "before the history", by="cron")
+    run(store, SetRule("", 10, DAY_MS))
+    assert reasons(undo_by(store, "cron", 0)) == {"k": "unknown"}
+
+
+@pytest.mark.parametrize(
+    ("written", "prefix", "blocks"),
+    [("app/k", "", False), ("app/k", "app/", None), ("app/k", "jobs/", True), ("jobs/2", "", True)],
+)
+def test_lost_deletes_are_in_the_way_only_under_the_prefix_or_beside_the_author_s_writes(
+    store, written, prefix, blocks
+):
+    since = run(store, SetRule("jobs/", 0, DAY_MS)).revision
+    put(store, "jobs/1", "x", by="bob")
+    run(store, Delete("jobs/1"), by="bob")
+    put(store, written, "x", by="cron")
+    plan = undo_by(store, "cron", since, prefix)
+    assert (plan.incomplete, plan.has_unchecked_deletes) == (blocks is True, blocks is False)
+
+
+def test_a_group_that_keeps_losing_keys_does_not_move_a_time_back(store):
+    run(store, SetRule("jobs/", 0, DAY_MS))
+    put(store, "app/secret", "x", time_ms=10)
+    run(store, Delete("app/secret"), time_ms=11)
+    run(store, CompactHistory(), limit_bytes=1, time_ms=12)
+    put(store, "app/k", "x", by="cron", limit_bytes=10**6, time_ms=30)
+    put(store, "jobs/1", "x", time_ms=40)
+    run(store, Delete("jobs/1"), time_ms=41)
+    plan = undo_by(store, "cron", finish(reads.revision_before(store, "", 20)))
+    assert (edits(plan), plan.is_complete) == ({"app/k": None}, True)
 
 
 @pytest.mark.parametrize(
@@ -187,7 +265,8 @@ def test_only_the_changes_of_one_author_are_taken_back(store):
         ("ccbccccc", "changed"),
         ("cbbbbbbb", "changed"),
         ("bbbbbbbb", "untouched"),
-        ("bbcbbbbb", "unknown"),
+        ("bbcbbbbb", "unchecked"),
+        ("bbcbbbbc", "unknown"),
         ("bcccccccc", "bad"),
     ],
 )
@@ -199,6 +278,7 @@ def test_dropped_repeats_hide_no_author(store, authors, expected):
     plan = undo_by(store, "c", since)
     assert edits(plan) == ({"k": b"good"} if expected == "good" else {})
     assert reasons(plan) == ({"k": expected} if expected in ("changed", "unknown") else {})
+    assert plan.unchecked == (["k"] if expected == "unchecked" else [])
 
 
 def test_repeats_before_the_moment_are_no_changes_after_it(store):

@@ -29,6 +29,31 @@ def test_the_history_is_filtered_by_author_and_by_revision(node):
     assert world.ask("GET", "/history?by=", BEARER).problem == "bad_parameter"
 
 
+def test_an_author_without_changes_gets_the_names_of_the_others():
+    world = RealWorld(new_cluster(), auth_token=TOKEN)
+    since = world.put("app/a", headers=new_token(world, "earlier"))
+    world.put("app/b", headers=new_token(world, "script"))
+    world.put("other", headers=BEARER)
+    query = f"/history?prefix=app/&since={since}"
+    assert world.ask("GET", f"{query}&by=scirpt", BEARER).json["authors"] == ["script"]
+    assert "authors" not in world.ask("GET", f"{query}&by=script", BEARER).json
+
+
+@pytest.mark.parametrize("path", ["/history?prefix=app/&", "/history/app/k?"])
+def test_an_age_names_one_moment_for_all_pages(world, node, path):
+    world.put("app/k", b"too old")
+    world.pass_time(3.0)
+    expected = [world.put("app/k", value) for value in (b"1", b"2", b"3")]
+    listed = []
+    cursor = ""
+    while cursor is not None:
+        page = world.ask("GET", f"{path}since=2s&limit=1&cursor={cursor}".removesuffix("&cursor="), node=node).json
+        listed += [each["revision"] for each in page["versions"]]
+        cursor = page["next_cursor"]
+        world.pass_time(3.0)
+    assert listed == expected[::-1]
+
+
 def test_each_version_can_have_the_value_that_it_replaced(world):
     world.put("k", b"\xff")
     world.put("k", b"two")

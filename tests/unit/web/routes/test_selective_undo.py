@@ -8,7 +8,7 @@ from minicloud.node.errors import NotLeader
 from minicloud.web.rewriting.rewriter import Rewriter
 from tests.support.world import RealWorld, new_cluster
 from tests.unit.web.credentials import BEARER, TOKEN, new_token
-from tests.unit.web.undoing import counts, state, undo
+from tests.unit.web.undoing import counts, reasons, state, undo
 
 pytestmark = pytest.mark.thorough
 
@@ -21,10 +21,6 @@ def world():
 @pytest.fixture
 def guarded():
     return RealWorld(new_cluster(), auth_token=TOKEN)
-
-
-def reasons(listed):
-    return {each["key"]: each["reason"] for each in listed}
 
 
 @pytest.fixture

@@ -1,0 +1,64 @@
+"""Puts into words what an undo cannot take back."""
+
+from __future__ import annotations
+
+from minicloud.kv.history.plans import EditPlan, LeftOut
+from minicloud.revision_lists import format_revisions
+from minicloud.web.limits import KEYS_IN_DETAIL
+from minicloud.web.problems import OBSTACLES
+
+
+def advice(plan: EditPlan) -> str:
+    """Return the last sentences of an error."""
+    if not plan.edits:
+        return "Nothing was changed."
+    keys = "key" if len(plan.edits) == 1 else f"{len(plan.edits)} keys"
+    return f"Nothing was changed. With partial, the undo takes back the other {keys}."
+
+
+def keys_in_the_way(left_out: list[LeftOut]) -> str:
+    """Return the beginning of a 409."""
+    reasons = {**OBSTACLES, "unknown": "has an unknown history"}
+    text = ", ".join(f"{each.key!r} {reasons[each.reason]}" for each in left_out[:KEYS_IN_DETAIL])
+    if len(left_out) == 1:
+        return f"The key {text}"
+    return f"{len(left_out)} keys cannot be taken back: {text}{_and_more(left_out)}"
+
+
+def what_is_unknown(plan: EditPlan, author: str) -> str:
+    """Return the beginning of a 410."""
+    if plan.left_out:
+        names = ", ".join(repr(each.key) for each in plan.left_out[:KEYS_IN_DETAIL])
+        keys = "key" if len(plan.left_out) == 1 else "keys"
+        return f"The earlier state of the {keys} {names}{_and_more(plan.left_out)} is not known"
+    if plan.unknown_revisions:
+        return f"The history may have lost changes of {_revisions_text(plan.unknown_revisions)}"
+    if author and not plan.edits:
+        return f"No change by {author!r} is known that could be taken back, but the history has lost changes"
+    return "It is not known which keys there were at that moment"
+
+
+def empty_revisions(plan: EditPlan) -> str:
+    """Return the sentence for an undo of revisions that have nothing to take back."""
+    return f"No permanent key was changed by {_revisions_text(plan.empty_revisions)}."
+
+
+def unchecked_changes(plan: EditPlan, author: str) -> str:
+    """Return the remark for an undo by author that cannot see all changes."""
+    lost = []
+    if count := len(plan.unchecked):
+        keys = "1 key" if count == 1 else f"{count} keys"
+        lost.append(f"earlier changes of {keys} that others have written since")
+    if plan.has_unchecked_deletes:
+        lost.append("some deleted keys")
+    return f"The history has lost {', and '.join(lost)}. If {author!r} has made any of those changes, they stay."
+
+
+def _revisions_text(revisions: list[int]) -> str:
+    noun = "revision" if len(revisions) == 1 else "revisions"
+    return f"the {noun} {format_revisions(revisions)}"
+
+
+def _and_more(left_out: list[LeftOut]) -> str:
+    more = len(left_out) - KEYS_IN_DETAIL
+    return f", and {more} more" if more > 0 else ""
