@@ -1,16 +1,18 @@
-"""Records how a release applies random entries of format 6, so that later releases can be held to it.
+"""Records how a release applies random entries of its format, so that later releases can be held to it.
 
-``kept/format-6/replay.json.gz`` has several logs, and for each entry a digest of its outcome, of what watchers see, and of the store's
+``kept/format-N/replay.json.gz`` has several logs, and for each entry a digest of its outcome, of what watchers see, and of the store's
 whole snapshot. A snapshot has everything that decides how later entries are applied, so two releases with the same digests can be members
 of one cluster.
 
-Release 0.4 wrote that file: ``PYTHONPATH=SOURCE_OF_0.4 python -P tests/releases/replaying.py``. So this module imports only what 0.4 has.
+The release itself wrote that file: ``PYTHONPATH=SOURCE_OF_0.4 python -P tests/releases/replaying.py``.
+So this module imports only what 0.4 has.
 """
 
 from __future__ import annotations
 
 import gzip
 import json
+from base64 import b64encode
 from collections.abc import Iterator
 from hashlib import blake2b
 from pathlib import Path
@@ -24,7 +26,8 @@ from minicloud.kv.store import Store
 from minicloud.node.snapshots import RestoredStore, payloads_of
 from minicloud.wire.entries import decode_entries
 
-RECORDING = Path(__file__).parent / "kept" / "format-6" / "replay.json.gz"
+FORMATS = {"0.4": 6, "0.5": 7}
+"""The newest format of each release that has a recording."""
 
 KEYS = ("a", "ab", "a/1", "a/2", "a/b/1", "a/b/2", "ab/1", "b/1", "c/1", "/d/1")
 PREFIXES = ("", "", "a", "a/", "a/b", "a/b/", "b/", "c/1", "/")
@@ -34,6 +37,10 @@ VALUES = ("MQ==", "MQ==", "MQ==", "Mg==", "MTIzNDU2Nzg5")
 ENTRIES = 400
 BULK_KEYS = 700
 """With four versions each, a purge of so many keys takes two entries, and shrinking their history takes several."""
+
+
+def recording_of(format: int) -> Path:
+    return Path(__file__).parent / "kept" / f"format-{format}" / "replay.json.gz"
 
 
 def digests(entries: list[str], reload_every: int = 0) -> Iterator[str]:
@@ -122,7 +129,30 @@ def _command(random: Random, store: Store) -> dict:
     )
 
 
-def _commands(random: Random, store: Store, has_bulk: bool) -> Iterator[dict]:
+def _command_of_format_7(random: Random, store: Store) -> dict:
+    """Return an import with an Idempotency-Key, or a change of tokens. Format 8 adds to those."""
+    name = f"token{random.randrange(5)}"
+    puts = {"type": "put_many", "puts": [[key, "MQ==", 0] for key in random.choices(KEYS, k=3)]}
+    token = {
+        "name": name,
+        "digest": b64encode(bytes([random.randrange(8)]) * 32).decode(),
+        "read_only": random.random() < 0.5,
+        "prefixes": random.sample(KEYS, random.randrange(3)),
+        "ttl_ms": random.choice((0, 5000)),
+        "heir_of": random.choice([0, *(each.owner_id for each in store.tokens)]),
+    }
+    return random.choice(
+        (
+            {"type": "keyed", "id": f"import{random.randrange(5)}", "fingerprint": "", "command": puts},
+            {"type": "create_token", **token},
+            {"type": "create_token", **token},
+            {"type": "revoke_token", "name": name},
+            {"type": "expire", "tokens": [[each.name, each.ttl_revision] for each in store.tokens if each.ttl_ms]},
+        )
+    )
+
+
+def _commands(random: Random, store: Store, format: int, has_bulk: bool) -> Iterator[dict]:
     """Yield commands that fit the store as it is by then."""
     yield {"type": "set_rule", "prefix": "", "versions": 3, "age_ms": 10**9}
     for _ in range(3 if has_bulk else 0):
@@ -137,14 +167,16 @@ def _commands(random: Random, store: Store, has_bulk: bool) -> Iterator[dict]:
         if number == ENTRIES * 3 // 4:
             yield {"type": "stage", "restore_id": "r", "begin": 0, "puts": [["a", "MQ==", 0], ["a/1", "Mg==", 0]]}
             yield {"type": "restore", "restore_id": "r", "count": 2, "min_revision": 1000}
+        if format >= 7 and number % 8 == 0:
+            yield _command_of_format_7(random, store)
         yield _command(random, store)
 
 
-def _log(seed: int, limit_bytes: int, has_bulk: bool) -> dict[str, list[str]]:
+def _log(seed: int, format: int, limit_bytes: int, has_bulk: bool) -> dict[str, list[str]]:
     random = Random(seed)
     store = Store()
     log: dict[str, list[str]] = {"entries": [], "digests": []}
-    for index, command in enumerate(_commands(random, store, has_bulk), start=1):
+    for index, command in enumerate(_commands(random, store, format, has_bulk), start=1):
         stamped = {
             "type": "stamped",
             "command": command,
@@ -154,6 +186,8 @@ def _log(seed: int, limit_bytes: int, has_bulk: bool) -> dict[str, list[str]]:
             "elapsed_ms": random.choice((0, 0, 1000)),
             "limit_bytes": limit_bytes,
         }
+        if format >= 7 and (has_bulk or index > ENTRIES // 8):  # The others begin as a cluster of 0.4.
+            stamped["format"] = format
         if has_bulk and command["type"] == "put":  # The limit falls so far that one write cannot make enough room.
             stamped |= {"limit_bytes": limit_bytes // 10, "note": ""}
         data = stamped if index == 1 or has_bulk or random.random() < 0.6 else command
@@ -164,14 +198,14 @@ def _log(seed: int, limit_bytes: int, has_bulk: bool) -> dict[str, list[str]]:
 
 
 def _record() -> None:
-    assert __version__.startswith("0.4."), "only the release itself may say what is right"
+    format = FORMATS[__version__.rpartition(".")[0]]  # Only the release itself may say what is right.
     logs = {
-        "ample": _log(1, 10**7, has_bulk=False),
-        "tight": _log(2, 9000, has_bulk=False),
-        "very tight": _log(3, 3000, has_bulk=False),
-        "many keys": _log(4, 1_200_000, has_bulk=True),
+        "ample": _log(1, format, 10**7, has_bulk=False),
+        "tight": _log(2, format, 9000, has_bulk=False),
+        "very tight": _log(3, format, 3000, has_bulk=False),
+        "many keys": _log(4, format, 1_200_000, has_bulk=True),
     }
-    RECORDING.write_bytes(gzip.compress(json.dumps(logs).encode(), mtime=0))
+    recording_of(format).write_bytes(gzip.compress(json.dumps(logs).encode(), mtime=0))
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ from tests.support.with_token import with_token
 # of another cluster's backup, and checkpoints of the TTLs. In ``kept/format-5``, each has leases, sessions, a queue, flags and a token.
 # In ``kept/format-6``, each has versions with notes, a rule, an undo, an apply, a Forget, owners and a replaced token.
 # In ``kept/format-7``, each has dropped repeats of two authors, a removed rule, a released key, and an import with an Idempotency-Key.
+# In ``kept/format-8``, each has a token with read prefixes, its heir, and a token for backups. Its backup was made with ``--all``.
 
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
@@ -46,7 +47,7 @@ def unpack(release, nodes):
 
 
 @pytest.mark.thorough(but_first=2)
-@pytest.mark.parametrize("release", [*reversed(RELEASES), "format-4", "format-5", "format-6", "format-7"])
+@pytest.mark.parametrize("release", [*reversed(RELEASES), *(f"format-{number}" for number in range(4, 9))])
 def test_a_data_folder_opens_whole_and_takes_writes(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
         unpack(release, nodes)
@@ -92,6 +93,39 @@ def test_history_rules_and_replaced_tokens_open_whole_and_a_forget_is_finished(r
             assert app.ask("GET", f"/kv/{part}/noted?at={written['revision']}").body == b"first"
             app.succeed("POST", f"/undo?key={part}/deleted")
             assert app.get(f"{part}/deleted") == b"1"
+        nodes.check_logs()
+
+
+def assert_has_tokens_of_format_8(node):
+    secrets = json.loads((KEPT / "format-8" / "tokens.json").read_text(encoding="ascii"))
+    assert list(secrets) == ["snapshot", "log"]
+    for part, by_name in secrets.items():
+        mixed, heir, backup = (with_token(node, by_name[name]) for name in ("mixed", "heir", "backup"))
+        lease = mixed.succeed("POST", "/leases?ttl=1h").json()["id"]
+        heir.succeed("PUT", f"/kv/{part}/run/new?lease={lease}")
+        for app in (mixed, heir):
+            assert app.get(f"{part}/text") == "Größe".encode()
+            assert [app.ask(method, f"/kv/{part}/text").status for method in ("PUT", "DELETE")] == [403, 403]
+            assert [app.ask("GET", path).status for path in (f"/kv/{part}/empty", "/raft/backup?all")] == [403, 403]
+        assert [backup.ask("GET", "/raft/backup?all").status, backup.ask("PUT", "/kv/a").status] == [200, 403]
+    rules = with_token(node, ADMIN_TOKEN).json("/history-rules")["rules"]
+    assert [(rule["prefix"], rule["versions"]) for rule in rules] == [("", 10), ("log/run/", 2), ("snapshot/run/", 2)]
+
+
+@pytest.mark.thorough
+def test_the_tokens_of_format_8_open_whole_and_come_back_from_its_backup(tmp_path):
+    with nodes_in(tmp_path) as nodes:
+        unpack("format-8", nodes)
+        opened, new = (
+            nodes.add(name, bootstrap=True, auth_token=ADMIN_TOKEN, auth_reads=True).start()
+            for name in ("node1", "new")
+        )
+        assert_has_tokens_of_format_8(opened.wait_ready())
+        admin = with_token(new.wait_ready(), ADMIN_TOKEN)
+        backup = (KEPT / "format-8" / "backup.ndjson").read_bytes()
+        assert admin.ask("POST", "/raft/restore?all", backup, Content_Type="application/x-ndjson").status == 200
+        assert_has_keys(admin, "format-8", "flags")
+        assert_has_tokens_of_format_8(new)
         nodes.check_logs()
 
 
@@ -168,7 +202,7 @@ def test_leases_queues_and_tokens_go_on_working(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", WITH_BACKUP)
+@pytest.mark.parametrize("release", [*WITH_BACKUP, "format-8"])
 def test_a_backup_begins_a_cluster_and_can_be_restored(release, tmp_path):
     backup = str(KEPT / release / "backup.ndjson")
     with nodes_in(tmp_path) as nodes:
