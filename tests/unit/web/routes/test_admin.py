@@ -27,6 +27,16 @@ def configuration(world, node="leader"):
     return {server["node_id"]: server for server in document["servers"]}, document["index"]
 
 
+def test_a_node_with_another_secret_cannot_take_the_id_of_a_member(make_world, node):
+    world = make_world(member_proof="ours")
+    member = world.member("other")
+    body = b'{"node_id":"%b","raft_addr":"10.9.9.9:9011","instance_id":"empty"}' % member.node_id.encode()
+    refused = post(world, "/raft/join", body, JSON | {"Minicloud-Join-Proofs": "theirs"}, node=node)
+    assert (refused.problem, refused.json["wrong_secret"]) == ("change_refused", True)
+    rotating = post(world, "/raft/join", body, JSON | {"Minicloud-Join-Proofs": "theirs,ours"}, node=node)
+    assert "already runs with another data folder" in rotating.json["detail"]
+
+
 def test_a_node_joins_through_any_member(world, node):
     response = post(world, "/raft/join", JOIN, node=node)
     assert (response.code, response.body) == (204, b"")
