@@ -132,7 +132,8 @@ class Fleet:
         async def prepare() -> None:
             await admin.put(f"{PREFIX}first", b"")
             for each in self.hosts:
-                token = await admin.create_token(each.node_id, prefixes=(PREFIX, holding.LOCKS))
+                own = (PREFIX, holding.LOCKS)
+                token = await admin.create_token(each.node_id, prefixes=own, read_prefixes=tokens.SHARED)
                 self.application_clients[each] = each.new_client(token.secret)
 
         host.start(prepare(), host.uses_asyncio)

@@ -7,6 +7,7 @@ from io import BytesIO
 
 from minicloud.client import Conflict, ErrorResponse, NotFound, NotKept, Unavailable
 from minicloud.kv import commands
+from tests.sim.programs import tokens
 from tests.sim.programs.log import permanent_values_of
 from tests.sim.programs.program import HAS_REASON, PREFIX, UPLOAD_S, Call, Program, expect
 from tests.sim.violation import Violation
@@ -85,14 +86,32 @@ async def set_rule(program: Program) -> None:
 
 
 async def restore(program: Program) -> None:
-    """Make a backup, and restore it a little later. A client may repeat a restore, so it can take effect more than once."""
-    saved = await program.download("backup", program.admin.backup())
-    if saved.has_failed:
+    """Make a backup, and restore it a little later. A client may repeat a restore, so it can take effect more than once.
+
+    Half of them include the tokens and the rules, and bring back a token that was revoked meanwhile.
+    """
+    if program.random.random() < 0.5:
+        await _back_up_and_restore(program)
         return
+    name = program.fleet.new_name("token")
+    created = await tokens.create_token(program, name)
+    if not created.has_failed and await _back_up_and_restore(program, revoked_token=name):
+        program.fleet.world.reached.add("restored tokens")
+        await tokens.check_rights(program, program.host.new_client(created.result.secret))
+
+
+async def _back_up_and_restore(program: Program, revoked_token: str = "") -> bool:
+    """Return whether all has succeeded."""
+    with_all = bool(revoked_token)
+    saved = await program.download("backup", program.admin.backup(all=with_all))
+    if saved.has_failed:
+        return False
     states = program.states_during(saved)
+    if with_all and (await program.call("revoke", program.admin.revoke_token(revoked_token))).has_failed:
+        return False
     await program.pause(program.ttl_s)
     program.fleet.possible_restores += 1
-    restoring = program.admin.restore(BytesIO(saved.result))
+    restoring = program.admin.restore(BytesIO(saved.result), all=with_all)
     call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S)  # Another may replace it.
     if isinstance(call.error, Unavailable | Conflict):
         program.fleet.possible_restores -= 1
@@ -101,3 +120,4 @@ async def restore(program: Program) -> None:
         restored = permanent_values_of(program.state_at(call, call.result.revision), PREFIX)
         is_true = any(permanent_values_of(state, PREFIX) == restored for state in states)
         expect(call, is_true, True, "a restore brings back the keys of its backup")
+    return not call.has_failed
