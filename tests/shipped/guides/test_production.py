@@ -108,7 +108,7 @@ def set_up(operator: Operator) -> str:
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
     operator.follow("token create backup")
     assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
-    back_up = command_in(operator.read("backup /var/backups/").block.text).replace("/var/backups/", "")
+    back_up = command_in(operator.read("backup --all /var/backups/").block.text).replace("/var/backups/", "")
 
     (job,) = yaml.safe_load(operator.read("scrape_configs").block.text)["scrape_configs"]
     ca_file = os.path.join("prod/client", job["tls_config"]["ca_file"])
@@ -172,13 +172,17 @@ def change(operator: Operator) -> list[str]:
 
 
 def rebuild(operator: Operator, back_up: str) -> None:
-    hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
-    operator.copy_as_told(operator.follow("init prod2 --node"))
+    machines = {"node1": "10.0.0.1", "node2": "10.0.0.8", "node3": "10.0.0.7"}
+    hosts = list(machines.values())
+    old_secret = operator.run("cat prod/node1/secret")
+    operator.follow("prod/node1/secret")
+    for name, host in machines.items():
+        operator.run(f"cp -r prod/{name} {host}")
+        assert operator.run(f"cat {host}/secret") != old_secret
     operator.start(*hosts)
-    operator.run("export MINICLOUD_CLIENT=prod2/client")
     operator.wait_for(hosts)
-    operator.follow("restore minicloud-Mon.ndjson")
-    operator.follow("token create backup")
+    restored = operator.run(operator.read("restore minicloud-Mon.ndjson --all").block.text.strip() + " --yes")
+    assert "These tokens work again: backup." in restored
     operator.run(back_up)
     operator.write_through_each(hosts, "rebuilt", ALIAS)
     keys = ["added", "aliased", "color", "moved", "rebuilt", "removed", "renewed", "replaced"]
@@ -203,7 +207,7 @@ def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys(tmp
         backup.rename(tmp_path / "minicloud-Mon.ndjson")
         for host in hosts:
             operator.stop(host, "KILL")
-        operator.run("rm -r 10.0.0.? prod")
+        operator.run("rm -r 10.0.0.?")
 
         rebuild(operator, back_up)
         assert operator.unread == []
