@@ -5,6 +5,7 @@ import { $ } from "./dom.js";
 import { startFeed } from "./feed.js";
 import { mayLeaveEditor, startKeys } from "./keys/view.js";
 import { startLocks } from "./lists/locks.js";
+import { checkForNews } from "./lists/news.js";
 import { startRecent } from "./lists/recent.js";
 import { startLive } from "./live.js";
 import { startRights } from "./rights.js";
@@ -25,6 +26,7 @@ startFeed({
   onCluster(state) {
     cluster.onCluster(state);
     keys.onCluster(state);
+    checkForNews(state);
   },
   onResponse: live.responded,
   onFailure: live.failed,

@@ -25,6 +25,7 @@ async function load() {
     found = await getJson("rights", AbortSignal.timeout(READ_TIMEOUT_MS));
   } catch (error) {
     if (!isRequestError(error)) throw error;
+    if (isUnauthorized(error)) found = { ...UNKNOWN, isRejected: true };
     if (!isUnauthorized(error) && error.code !== "unknown_path") retryTimer = setTimeout(load, RETRY_MS);
   }
   if (token.get() !== sent) return;
@@ -37,6 +38,12 @@ async function load() {
 /** Calls `listener()` whenever the rights were read. */
 export function onRights(listener) {
   listeners.push(listener);
+}
+
+/** Returns how the history names the token's author, "(rejected)", or null if that is not known. */
+export function tokenName() {
+  if (current.isRejected) return "(rejected)";
+  return { admin: "(admin)", application: current.name }[current.role] ?? null;
 }
 
 function isLimited() {

@@ -6,16 +6,25 @@ const MAX_INDENT_LEVELS = 40;
 /** Longer texts do not count as JSON, because parsing them would freeze the browser. */
 const MAX_JSON_LENGTH = 256 * 1024;
 
+const OBJECT_OR_LIST = /^\s*[[{]/;
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}:,]|[^\s[\]{}:,"]+/g;
 
 /** Whether a text is a JSON object or list. */
 export function isJson(text) {
-  if (text.length > MAX_JSON_LENGTH || !/^\s*[[{]/.test(text)) return false;
+  return text.length <= MAX_JSON_LENGTH && OBJECT_OR_LIST.test(text) && parseError(text) === "";
+}
+
+/** Returns why `after` is not JSON, if `before` was a JSON object or list. Otherwise, returns "". */
+export function breakage(before, after) {
+  return OBJECT_OR_LIST.test(before) && parseError(before) === "" ? parseError(after) : "";
+}
+
+function parseError(text) {
   try {
     JSON.parse(text);
-    return true;
-  } catch {
-    return false;
+    return "";
+  } catch (error) {
+    return error.message;
   }
 }
 

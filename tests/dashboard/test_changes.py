@@ -10,6 +10,8 @@ import pytest
 import pytest_twisted
 
 from tests.dashboard.browser import Browser, Page
+from tests.dashboard.held_responses import Requests
+from tests.dashboard.keys_page import KeysPage
 from tests.dashboard.real_node import (
     MARKUP,
     TOKEN,
@@ -157,6 +159,47 @@ async def test_a_change_deep_in_a_long_line_is_shown_and_stacked_on_a_narrow_scr
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_short_change_takes_one_line(browser: Browser, node: Node) -> None:
+    first = apply(node, "short/", {"a": "db1", "b": "one\ntwo"})
+    second = apply(node, "short/", {"a": "db2", "b": "one\nthree"})
+    page = await open_log(browser, node, "short/", second, first)
+    is_beside = """(change) => [change.querySelector('.key-link').textContent,
+        change.querySelector('.line').getBoundingClientRect().top < change.firstChild.getBoundingClientRect().bottom - 2]"""
+    beside = await page.evaluate(f"[...{ENTRIES}[0].querySelectorAll('.change')].map({is_beside})")
+    assert dict(beside) == {"short/a": True, "short/b": False}
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_button_appears_for_new_changes_that_the_log_would_list(browser: Browser, node: Node) -> None:
+    first = apply(node, "news/", {"a": "1"})
+    page = await open_log(browser, node, "news/", first)
+    requests = await Requests.intercept(KeysPage(page))
+    await requests.replace("void (requests.checked = JSON.parse(new TextDecoder().decode(body)).revision)")
+    send(node, "PUT", "/kv/elsewhere", b"1")
+    unlisted = send(node, "PUT", "/kv/news/session?ttl=1h", b"1")["revision"]
+    await page.until(f"requests.checked >= {unlisted}")
+    await requests.until_finished()
+    assert await page.evaluate("document.getElementById('recent-new').hidden")
+
+    second = apply(node, "news/", {"a": "2"})
+    await page.until("!document.getElementById('recent-new').hidden")
+    await until_revisions(page, first)
+    await page.click("recent-new")
+    await until_revisions(page, second, first)
+    assert await page.evaluate("document.getElementById('recent-new').hidden")
+
+
+@pytest_twisted.ensureDeferred
+async def test_the_header_names_the_token(browser: Browser, node: Node) -> None:
+    keys = await open_view(browser, node, "cluster", new_token(node, name="deploy"))
+    keys.page.expect_errors(UNAUTHORIZED)
+    await keys.page.until_text("token-state", "deploy")
+    for token, shown in (("wrong", "(rejected)"), (TOKEN, "(admin)")):
+        await keys.enter_token(token)
+        await keys.page.until_text("token-state", shown)
+
+
+@pytest_twisted.ensureDeferred
 async def test_forgetting_the_token_clears_the_page_but_asks_before_it_loses_an_edit(
     browser: Browser, node: Node
 ) -> None:
@@ -171,7 +214,7 @@ async def test_forgetting_the_token_clears_the_page_but_asks_before_it_loses_an_
     await page.click("token-forget")
     await keys.answer("no")
     assert await keys.editor_text() == "unsaved"
-    assert await page.text("token-state") == "set for this tab"
+    assert await page.text("token-state") == "(admin)"
 
     await page.fill("value", "first-secret")
     await keys.forget_token()

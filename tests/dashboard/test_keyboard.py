@@ -181,5 +181,5 @@ async def test_the_token_is_entered_with_the_keyboard(browser: Browser, nodes: F
     await page.type("a-token")
     await page.press("Enter")
     await page.until(f"!{is_open}")
-    assert await page.text("token-state") == "set for this tab"
+    await page.until_text("token-state", "(admin)")
     assert await visible_focus(page) == "summary"

@@ -148,6 +148,30 @@ async def test_editing_keeps_the_byte_order_mark_the_line_ends_and_compact_json(
     assert nodes.record("crlf").value == b"one\r\ntwo\r\nthree\r\n"
 
 
+@pytest_twisted.ensureDeferred
+async def test_broken_json_replaces_valid_json_only_after_a_question(browser: Browser, nodes: FakeNodes) -> None:
+    nodes.put("k", b'{"a":1}', 10)
+    keys = await KeysPage.open_key(browser, nodes, "k")
+    await keys.edit('{"a": 2}')
+    await keys.begin_edit('{"a": 3,}')
+    await keys.page.click("save")
+    await keys.page.until_text("question-title", "Save broken JSON?")
+    await keys.answer("no")
+    assert (nodes.record("k").value, await keys.editor_text()) == (b'{"a":2}', '{"a": 3,}')
+    await keys.page.click("save")
+    await keys.answer("yes")
+    await keys.message("Saved at revision")
+    assert nodes.record("k").value == b'{"a": 3,}'
+
+    await keys.begin_edit("still no JSON")
+    keys.page.expect_errors(CONFLICT)
+    nodes.put("k", b"[]")
+    await keys.click("save", "Not saved")
+    await keys.page.click("overwrite")
+    await keys.answer("no")
+    assert nodes.record("k").value == b"[]"
+
+
 @pytest.mark.parametrize("value", [b"\x00\xffAB", b"a\x07", b"a\r\nb\nc", b"x" * (256 * 1024 + 1)])
 @pytest_twisted.ensureDeferred
 async def test_a_value_that_a_text_field_would_alter_can_only_be_replaced(
