@@ -75,15 +75,18 @@ async def test_the_page_sends_the_cookie_of_a_login_and_keeps_an_edit_when_the_l
 
 
 @pytest_twisted.ensureDeferred
-async def test_a_key_that_the_proxy_changes_is_neither_shown_nor_reported_as_saved(
+async def test_a_key_that_the_proxy_changes_is_neither_shown_nor_written(
     browser: Browser, nodes: FakeNodes, make_proxy: Callable[[str], tuple[Proxy, str]]
 ) -> None:
     nodes.put_all("/host", "host")
     proxy, url = make_proxy("pass")
     proxy.change = lambda request: request.replace(b" /kv/%2F", b" /kv/", 1)
     keys = await KeysPage.open_at(browser, url, "/host")
-    await keys.message("A proxy has changed the key: the node has read “host” instead of “/host”.")
-    await keys.create("/port", "1", "A proxy has changed the key: the node has written “port” instead of “/port”.")
-    release = "import('/static/api.js').then((api) => api.releaseLock({key: '/host', fence: '/host:1'}))"
-    assert await keys.page.evaluate(f"{release}.catch((error) => error.code)") == "key_changed"
-    assert nodes.record("host") is not None
+    keys.page.expect_errors("status of 400")
+    await keys.page.until_text("value-message", "proxy")
+    assert not await keys.is_visible("value-view")
+    await keys.begin_new("/port", "1")
+    await keys.page.click("save")
+    await keys.page.until_text("value-message", "port")
+    assert "proxy" in await keys.page.text("value-message")
+    assert (nodes.record("port"), nodes.record("/port")) == (None, None)

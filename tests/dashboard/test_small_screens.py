@@ -47,7 +47,9 @@ async def test_a_key_stays_in_its_panel(browser: Browser, nodes: FakeNodes, widt
     await keys.begin_edit("mine\nand more")
     assert await overflowing(keys, "#key-panel") == []
     nodes.put("users/ada", b"theirs\n" * 40, 20000)
-    await keys.click("save", "Not saved")
+    await keys.page.click("save")
+    await keys.answer("yes")  # It is no longer JSON.
+    await keys.message("Not saved")
     assert await overflowing(keys, "#key-panel") == []
     await keys.click("use-theirs", "Your changes")
     assert await overflowing(keys, "#key-panel") == []
