@@ -66,3 +66,16 @@ def test_a_person_learns_which_values_no_undo_brings_back(cloudctl, world, termi
     (tmp_path / "settings.yaml").write_text("host: new\nsecrets:\n  password: new\n  added: new\n")
     done = cloudctl("apply", str(tmp_path / "settings.yaml"), "--prefix", "app/", "--yes", on=terminal)
     assert "Warning: the history keeps nothing for 'app/secrets/password', so undo cannot" in done.err
+
+
+@pytest.mark.thorough
+def test_a_backup_with_tokens_gives_only_its_keys(cloudctl, network, monkeypatch, tmp_path):
+    simulated_cluster(network, monkeypatch, with_tokens=True)
+    file = str(tmp_path / "backup.ndjson")
+    cloudctl("token", "create", "shop")
+    cloudctl("put", "app/db", "good")
+    assert cloudctl("backup", "--all", file).status == 0
+    cloudctl("token", "revoke", "shop")
+    assert cloudctl("apply", file, "--only", "app/", "--prefix", "copy/", "--yes").status == 0
+    assert stored(cloudctl, "copy/") == {"db": "good"}
+    assert b"shop" not in cloudctl("token", "list").out
