@@ -7,6 +7,7 @@
 ``log``             what really happened, according to the model of the store
 ``health``          whether the faults excuse a call that has failed
 ``keys``            programs that read and write keys
+``reading``         programs that read page by page, at a revision, or from a node's own copy
 ``transfers``       programs that import and export keys
 ``following``       programs with watches and mirrors
 ``holding``         programs with locks and leases

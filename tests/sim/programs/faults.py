@@ -77,7 +77,13 @@ def lagging_follower(run: Run, fault: Fault) -> Undo:
 
     world.network.script = only_heartbeats if fault.amount < 0.5 else later_and_later
     world.note("begins to lag", lagging, world.network.script.__name__)
-    return lambda: setattr(world.network, "script", None)
+    run.fleet.health.lagging = lagging
+
+    def catch_up() -> None:
+        world.network.script = None
+        run.fleet.health.lagging = ""
+
+    return catch_up
 
 
 PROGRAM_FAULTS: dict[str, Callable[[Run, Fault], Undo]] = {

@@ -8,13 +8,12 @@ from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
-from tests.sim.programs import consul, following, history, holding, keys, tokens, transfers, undoing
+from tests.sim.programs import consul, following, history, holding, keys, reading, tokens, transfers, undoing
 from tests.sim.programs.following import Follower
 from tests.sim.programs.health import Health
 from tests.sim.programs.hosts import Host
 from tests.sim.programs.log import Log
 from tests.sim.programs.program import NOTHING_CHANGED, PREFIX, Call, Program, Unverifiable, check_effects
-from tests.sim.programs.servers import ADMIN_TOKEN
 from tests.sim.violation import Violation
 
 if TYPE_CHECKING:
@@ -59,6 +58,10 @@ PROGRAMS = FOLLOWERS | _by_name(
     keys.add,
     keys.transact,
     keys.list_keys,
+    reading.list_pages,
+    reading.read_earlier,
+    reading.read_own_copy,
+    reading.read_together,
     transfers.import_keys,
     transfers.export_keys,
     holding.lock,
@@ -76,6 +79,8 @@ PROGRAMS = FOLLOWERS | _by_name(
 )
 """By the ``kind`` of their request."""
 
+NEED_TOKENS = [kind for kind, function in PROGRAMS.items() if function.__module__ == tokens.__name__]
+
 
 class Fleet:
     """All hosts and programs of a run."""
@@ -86,9 +91,15 @@ class Fleet:
         self.log = Log(world)
         self.health = Health(world)
         self.hosts = [
-            Host(self.servers.tcp, f"c{number}", Random(f"host {number} of {seed}")) for number in range(HOSTS)
+            Host(
+                self.servers.tcp,
+                f"c{number}",
+                Random(f"host {number} of {seed}"),
+                uses_balancer=world.settings.has_balancer and number == HOSTS - 1,
+            )
+            for number in range(HOSTS)
         ]
-        self.admin_clients = {host: host.new_client(ADMIN_TOKEN) for host in self.hosts}
+        self.admin_clients = {host: host.new_client(self.servers.admin_token) for host in self.hosts}
         self.application_clients = {}
         """For each host, the client with the token that has the host's name."""
         self.writes: list[Call] = []
@@ -131,6 +142,9 @@ class Fleet:
 
         async def prepare() -> None:
             await admin.put(f"{PREFIX}first", b"")
+            if not self.world.settings.has_tokens:
+                self.application_clients = {each: each.new_client("") for each in self.hosts}
+                return
             for each in self.hosts:
                 own = (PREFIX, holding.LOCKS)
                 token = await admin.create_token(each.node_id, prefixes=own, read_prefixes=tokens.SHARED)

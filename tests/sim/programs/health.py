@@ -10,6 +10,10 @@ since SETTLE_S before the call began   the call's time has run out, and was less
                                        for each server that is not healthy
 since a later moment                   it has been there for less than that time and RECOVERY_S
 =====================================  ==========================================================
+
+A request that is sent only once has no second chance. Its outcome may be unknown unless the majority
+was there before the oldest idle connection was opened. Behind a load balancer, only the first row
+counts: a client with one address cannot tell a node that has gone silent from a slow one.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from attrs import frozen
 
 from minicloud.client.calls import SHORTEST_RETRY_S, SILENCE_S
 from minicloud.client.routing import LONGEST_PAUSE_S
+from minicloud.limits import IDLE_CONNECTION_S
 from minicloud.node.conditions import Severity
 from tests.sim.network import HEALTHY
 
@@ -37,8 +42,8 @@ SETTLE_S = 0.5
 RESPONSE_S = SHORTEST_RETRY_S + 0.25
 """What a call needs once it has passed the silent servers. With less, a client does not send a write."""
 
-RECOVERY_S = SILENCE_S + LONGEST_PAUSE_S + SETTLE_S
-"""When the majority appears, a client may have just begun an attempt in vain. It pauses after that."""
+RECOVERY_S = 2 * SILENCE_S + LONGEST_PAUSE_S + SETTLE_S
+"""When the majority appears, a client may have just begun an attempt in vain. It leaves a slow one only after a ping, and then pauses."""
 
 
 @frozen
@@ -59,6 +64,8 @@ class Health:
         self._world = world
         self._majority: Majority | None = None
         self._since_s = 0.0
+        self.lagging = ""
+        """The follower whose entries are held back. While nothing is written, it looks healthy."""
         self._committed = 0
         """The leader's commit index at the last look. A healthy member has applied that by the next."""
         self._keep_looking()
@@ -67,10 +74,12 @@ class Health:
         """Take note that a fault begins or ends."""
         self._since_s = self._world.clock.rightNow
 
-    def why_no_excuse(self, host: Host, began_s: float, only_server: str | None = None) -> str:
+    def why_no_excuse(
+        self, host: Host, began_s: float, *, only_server: str | None = None, is_sent_once: bool = False
+    ) -> str:
         """Return why a call that fails now should have succeeded; empty if the faults excuse it.
 
-        ``began_s``: by the world's clock. ``only_server``: for a request that is sent only once.
+        ``began_s``: by the world's clock. ``only_server``: if no other is asked.
         """
         self._look()
         if self._majority is None or not self._is_in_touch(host):
@@ -80,12 +89,14 @@ class Health:
         if unhealthy == servers:
             return ""
         now_s = self._world.clock.rightNow
-        needed_s = len(unhealthy) * SILENCE_S + RESPONSE_S
+        if is_sent_once and began_s < self._since_s + IDLE_CONNECTION_S:
+            return ""
+        needed_s = (len(unhealthy) + self._count_unlisted_troubles(host)) * SILENCE_S + RESPONSE_S
         if self._since_s + SETTLE_S <= began_s:
             has_run_out = now_s - began_s > host.timeout_s - SHORTEST_RETRY_S - LONGEST_PAUSE_S
-            is_excused = bool(unhealthy) and has_run_out and host.timeout_s < needed_s
+            is_excused = has_run_out and needed_s > max(RESPONSE_S, host.timeout_s)
         else:
-            is_excused = only_server is not None or now_s - max(began_s, self._since_s) < needed_s + RECOVERY_S
+            is_excused = host.uses_balancer or now_s - max(began_s, self._since_s) < needed_s + RECOVERY_S
         if is_excused:
             return ""
         names = ", ".join(process.node_id for process in self._majority.members)
@@ -105,9 +116,17 @@ class Health:
         return not is_hindered and self._are_linked(host.node_id, self._majority.leader.node_id)
 
     def _serves(self, server: str, host: Host) -> bool:
-        return any(
-            server == f"http://{process.machine.http_addr}" and self._are_linked(host.node_id, process.node_id)
-            for process in self._majority.members
+        reached = [process for process in self._majority.members if self._are_linked(host.node_id, process.node_id)]
+        if host.uses_balancer:
+            return set(self._world.servers.tcp.balanced()) <= {process.node_id for process in reached}
+        return any(server == f"http://{process.machine.http_addr}" for process in reached)
+
+    def _count_unlisted_troubles(self, host: Host) -> int:
+        """Count the unhealthy nodes that a host does not list. Its client may still take one for the leader."""
+        healthy = {process.node_id for process in self._majority.members}
+        return sum(
+            machine.node_id not in healthy and f"http://{machine.http_addr}" not in host.servers
+            for machine in self._world.machines.values()
         )
 
     def _are_linked(self, one: str, other: str) -> bool:
@@ -152,6 +171,7 @@ class Health:
             and is_running
             and has_good_disk
             and follows
+            and process.node_id != self.lagging
             and not process.is_foreign
             and not process.node._driver.conditions.first_problem(Severity.SHOWN)
             and process.node.store.applied_index >= self._committed

@@ -90,7 +90,7 @@ async def restore(program: Program) -> None:
 
     Half of them include the tokens and the rules, and bring back a token that was revoked meanwhile.
     """
-    if program.random.random() < 0.5:
+    if program.random.random() < 0.5 or not program.fleet.world.settings.has_tokens:
         await _back_up_and_restore(program)
         return
     name = program.fleet.new_name("token")
@@ -112,7 +112,8 @@ async def _back_up_and_restore(program: Program, revoked_token: str = "") -> boo
     await program.pause(program.ttl_s)
     program.fleet.possible_restores += 1
     restoring = program.admin.restore(BytesIO(saved.result), all=with_all)
-    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S)  # Another may replace it.
+    # Another restore may replace it.
+    call = await program.call("restore", restoring, refusals=(Conflict,), extra_s=UPLOAD_S, is_sent_once=True)
     if isinstance(call.error, Unavailable | Conflict):
         program.fleet.possible_restores -= 1
     elif not call.has_failed:

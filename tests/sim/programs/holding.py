@@ -101,6 +101,9 @@ async def lease(program: Program) -> None:
             if call.has_failed:
                 return
             expect(call, program.entry_of(call).changes, {key: b"up"})
+            shown = await program.call(f"show {held.id}", program.kv.lease_info(held.id), refusals=(LeaseLost,))
+            if not shown.has_failed:
+                program.expect_sometime(shown, lambda state: (key in state) == (key in shown.result.keys))
             await _hold(program, began, held, lambda state: key in state, f"the lease {held.id} with {key}")
     except ClientError as error:
         _check_error(program, error, began_s)

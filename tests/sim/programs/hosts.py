@@ -18,7 +18,7 @@ from minicloud.client.runtime import Runtime
 from tests.sim.clock import ProcessClock
 from tests.sim.invariants.expected_store import FASTEST_CLOCK
 from tests.sim.programs.reactor import EventLoop, Reactor
-from tests.sim.programs.tcp import HTTP_PORT, Tcp
+from tests.sim.programs.tcp import BALANCER, HTTP_PORT, Tcp
 from tests.sim.violation import Violation
 
 TIMEOUTS_S = (1.0, 3.0, 10.0)
@@ -35,7 +35,7 @@ _dials: ContextVar[deque[float]] = ContextVar("dials")
 class Host:
     """Implements AnyProcess. Its clock is as fast as that of any node, so it gives up a lock before a node lets that expire."""
 
-    def __init__(self, tcp: Tcp, name: str, random: Random) -> None:
+    def __init__(self, tcp: Tcp, name: str, random: Random, *, uses_balancer: bool = False) -> None:
         self.world = tcp.world
         self.node_id = name
         self.is_up = True
@@ -45,7 +45,8 @@ class Host:
         self.timeout_s = random.choice(TIMEOUTS_S)
         self.uses_asyncio = random.random() < 0.5
         self.world.note("uses", name, "AsyncClient" if self.uses_asyncio else "TwistedClient")
-        names = sorted(self.world.machines)
+        self.uses_balancer = uses_balancer
+        names = [BALANCER] if uses_balancer else sorted(self.world.machines)
         self.servers = [f"http://{name}:{HTTP_PORT}" for name in random.sample(names, len(names))]
         self.reactor = Reactor(tcp, self, ProcessClock(self.world.clock, self, FASTEST_CLOCK, 0.0))
         self.reactor.on_dial = self._count_dial

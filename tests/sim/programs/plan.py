@@ -11,7 +11,7 @@ from minicloud.wire.handshake import FORMAT
 from tests.sim.faults import FAULTS
 from tests.sim.plan import LENGTH_S, Fault, Plan, Request, draw_fault, draw_plan
 from tests.sim.programs.faults import PROGRAM_FAULTS
-from tests.sim.programs.fleet import FOLLOWERS, PROGRAMS
+from tests.sim.programs.fleet import FOLLOWERS, NEED_TOKENS, PROGRAMS
 from tests.sim.settings import SimSettings
 
 STRETCHES = (1, 1, 1, 1, 4)
@@ -26,6 +26,11 @@ MINUTE_OF_LAG_SHARE = 0.08
 """Share of the runs in which a follower lags for LAG_S."""
 
 LAG_S = 60.0
+
+REDIRECTS_SHARE = 0.25
+"""Share of the runs without tokens, in which followers redirect writes."""
+
+BALANCER_SHARE = 0.3
 
 PROGRAMS_A_RUN = (25, 60)
 
@@ -43,7 +48,7 @@ SECOND_CLUSTERS_SHARE = 0.25
 FAVOURITE_FAULTS = ("answers_lost", "end_gracefully", "kill", "stop")
 """Faults of nodes that clients feel most. Each run has one of these kinds."""
 
-OFTEN = ("put", "put", "repeat", "add", "transact", "lock", "undo", "undo")
+OFTEN = ("put", "put", "repeat", "add", "transact", "import_keys", "lock", "undo", "undo")
 """Programs that run more often than the others."""
 
 RARE_SHARES = {"restore": 0.4, "set_rule": 0.4}
@@ -65,6 +70,7 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         small_watch_buffer=random.random() < 0.5,
         small_rewrites=seed % 2 == 1,
     )
+    settings = _with_way_to_nodes(settings, Random(f"way of {seed}"))
     stretch = random.choice(STRETCHES)
     has_minute_of_lag = bool(kinds) and random.random() < MINUTE_OF_LAG_SHARE
     settings = evolve(settings, **(SLOW_TIMERS if stretch > 1 or has_minute_of_lag else QUICK_TIMERS))
@@ -79,6 +85,13 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
     faults.sort(key=lambda fault: fault.at_s)
     requests.sort(key=lambda request: request.at_s)
     return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
+
+
+def _with_way_to_nodes(settings: SimSettings, random: Random) -> SimSettings:
+    """Draw whether writes are redirected, and whether there is a load balancer."""
+    if random.random() < REDIRECTS_SHARE:
+        settings = evolve(settings, has_tokens=False, auth_reads=False, forwards_writes=False)
+    return evolve(settings, has_balancer=random.random() < BALANCER_SHARE)
 
 
 def _faults(random: Random, kinds: Sequence[str], length_s: float, stretch: int) -> list[Fault]:
@@ -104,6 +117,7 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
         )
 
     others = [kind for kind in PROGRAMS if kind not in FOLLOWERS and random.random() < RARE_SHARES.get(kind, 1.0)]
+    others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]
     requests = [draw("mirror", random.uniform(0.0, 0.5))]
     for _ in range(random.randint(*FOLLOWERS_A_RUN) - 1):

@@ -63,6 +63,8 @@ class Call:
     """Whether its later steps must leave alone the keys that have changed since its first."""
     only_server: str | None = None
     """The one server that is asked. None for a client, which tries them all."""
+    is_sent_once: bool = False
+    """Whether the client stays with a node that goes silent after it got the request. It cannot repeat it, or it is an upload."""
     result: Any = None
     error: BaseException | None = None
     effects: list[int] | None = None
@@ -122,13 +124,14 @@ class Program:
         refusals: Refusals = (),
         extra_s: float = 0.0,
         only_server: str | None = None,
+        is_sent_once: bool = False,
     ) -> Call:
         """Wait for a call. Raises Violation or Unverifiable.
 
         ``refusals``: the errors that are right in some states; the caller checks them. ``extra_s``: what the call adds to the timeout.
-        ``only_server``: for a request that is sent once, without our client.
+        For the other arguments, see ``Call``.
         """
-        call = Call(self.host.node_id, what, self.log.newest, only_server=only_server)
+        call = Call(self.host.node_id, what, self.log.newest, only_server=only_server, is_sent_once=is_sent_once)
         await self._finish(call, work, refusals, extra_s)
         return call
 
@@ -184,18 +187,25 @@ class Program:
         if self.fleet.servers.has_other_cluster_answered:
             raise Unverifiable
         if call.has_failed and not _is_among(call.error, refusals):
-            self.check_outage(f"{call.who}: {call.what} {call.note}", call.error, began_in_world_s, call.only_server)
+            self.check_outage(
+                f"{call.who}: {call.what} {call.note}",
+                call.error,
+                began_in_world_s,
+                only_server=call.only_server,
+                is_sent_once=call.only_server is not None
+                or (call.is_sent_once and isinstance(call.error, OutcomeUnknown)),
+            )
 
     # Checks
 
-    def check_outage(self, what: str, error: BaseException, began_s: float, only_server: str | None = None) -> None:
+    def check_outage(self, what: str, error: BaseException, began_s: float, **how: Any) -> None:
         """Check that the faults explain an error that is no refusal. See ``Health`` for the arguments."""
         settings = self.fleet.world.settings
         if not is_outage(error):
             raise Violation(HAS_REASON, f"{what}: {error!r}")
         if isinstance(error, StoreFull) and (settings.store_limits or settings.disk_bytes):
             return
-        if why := self.fleet.health.why_no_excuse(self.host, began_s, only_server):
+        if why := self.fleet.health.why_no_excuse(self.host, began_s, **how):
             raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")
 
     def note_listing(self, key_count: int) -> None:
@@ -239,7 +249,7 @@ def is_outage(error: BaseException | None) -> bool:
     return isinstance(error, Unavailable | OutcomeUnknown | ForeignRedirect)
 
 
-def expect(call: Call, found: object, expected: object, promise: str = LINEARIZABLE) -> None:
+def expect(call: object, found: object, expected: object, promise: str = LINEARIZABLE) -> None:
     """Check a part of a call's result or effect."""
     if found != expected:
         raise Violation(promise, f"{found}, not {expected}: {call}")

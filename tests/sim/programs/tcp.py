@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 HTTP_PORT = 9001
 
+BALANCER = "balancer"
+"""The host that passes each connection on to any member whose port is open."""
+
 RETRY_S = 0.2
 """Pause before bytes are sent again that met a cut or a full buffer."""
 
@@ -64,7 +67,7 @@ class Tcp:
 
     def _accept(self, process: AnyProcess, host: str, port: int, connected: Callable[[End | None], object]) -> None:
         source = process.node_id
-        target = self.world.machine_at(host)  # Only now, because another machine may have got the address meanwhile.
+        target = self._machine_behind(host)  # Only now, because another machine may have got the address meanwhile.
         if not (process.is_up and target and self.reaches(source, target) and self.reaches(target, source)):
             return
         acceptor = self.world.machines[target].process
@@ -78,6 +81,15 @@ class Tcp:
         theirs.other = ours
         acceptor.run("accept", listener.accept, theirs)
         process.run("connect", connected, ours)
+
+    def balanced(self) -> list[str]:
+        """Return the machines among which BALANCER chooses."""
+        world = self.world
+        members = [process for process in world.up if world.configuration.get(process.node_id) is not None]
+        return [process.node_id for process in members if process in self.listeners] or sorted(world.machines)
+
+    def _machine_behind(self, host: str) -> str:
+        return self.random.choice(self.balanced()) if host == BALANCER else self.world.machine_at(host)
 
     def reaches(self, source: str, target: str) -> bool:
         """Return whether bytes can get from one machine to the other."""

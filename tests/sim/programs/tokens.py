@@ -25,7 +25,7 @@ LAST_EVENT_S = 0.5
 async def create_token(program: Program, name: str) -> Call:
     """Create a token that may write PREFIX, and read SHARED."""
     creating = program.admin.create_token(name, prefixes=PREFIX, read_prefixes=SHARED)
-    created = await program.call(f"create {name}", creating)
+    created = await program.call(f"create {name}", creating, is_sent_once=True)
     if isinstance(created.error, Unavailable):
         program.fleet.final_checks.append(
             lambda: expect(created, name in program.log.model.tokens, False, NOTHING_CHANGED)
@@ -50,7 +50,8 @@ async def rotate_token(program: Program) -> None:
     old = program.host.new_client(created.result.secret)
     await check_rights(program, old)
     granted = await program.call("create a lease", old.create_lease(LEASE_TTL_S))
-    replaced = await program.call(f"replace {name}", program.admin.create_token(f"{name}-next", replaces=name))
+    replacing = program.admin.create_token(f"{name}-next", replaces=name)
+    replaced = await program.call(f"replace {name}", replacing, is_sent_once=True)
     if granted.has_failed or replaced.has_failed:
         return
     new = program.host.new_client(replaced.result.secret)
