@@ -1,0 +1,134 @@
+"""When ``run --restart`` restarts its program, and what it says. The cluster and the time are simulated."""
+
+import sys
+from collections.abc import Callable
+
+import pytest
+from attrs import define, field
+from twisted.internet.defer import Deferred
+
+from minicloud.cli.processes.supervision import JobEnd
+from minicloud.cli.reactor_thread import now, sleep, until
+from minicloud.cli.settings import restarting
+from minicloud.client import TwistedClient
+from tests.support.scripted_servers import Network, problem
+from tests.unit.cli.in_process import SERVER, Cloudctl, Result
+from tests.unit.cli.real_routes import simulated_cluster
+
+pytestmark = pytest.mark.thorough
+
+PROXY = "127.0.0.1:8000"
+OWN_STATUS = 7
+GOES_ON = "cloudctl: Warning: the program goes on with its old settings, because "
+
+
+@define
+class Scene:
+    """A cluster with the setting ``shop/host``, and a program that is only imagined."""
+
+    network: Network
+    cloudctl: Cloudctl
+    kv: TwistedClient
+    hosts: list[str | None] = field(factory=list)
+    """The setting that each copy has got."""
+    stop_takes_s: float = 0.0
+    has_survivors: bool = False
+    _ends_at: float = 0.0
+
+    def at(self, seconds: float, call: Callable, *arguments: object) -> list:
+        """Call a method of the client later. The list then gets its result."""
+        results: list = []
+        self.network.clock.callLater(seconds, lambda: Deferred.fromCoroutine(call(*arguments)).addBoth(results.append))
+        return results
+
+    def run(self, seconds: float, *options: str) -> Result:
+        """Let the program end by itself after this time."""
+        self._ends_at = self.network.clock.seconds() + seconds
+        return self.cloudctl("run", "shop/", "--restart", "--name-prefix", "APP_", *options, "--", sys.executable)
+
+    def run_job(self, _program, environment, *, must_end, **_options) -> JobEnd:
+        self.hosts.append(environment.get("APP_HOST"))
+        until(must_end, self._ends_at - now())
+        if not must_end():
+            return JobEnd(status=OWN_STATUS, is_asked_to_stop=False, has_ended_by_itself=True, has_survivors=False)
+        sleep(self.stop_takes_s)
+        return JobEnd(status=143, is_asked_to_stop=False, has_ended_by_itself=False, has_survivors=self.has_survivors)
+
+
+@pytest.fixture
+def scene(network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch) -> Scene:
+    simulated_cluster(network, monkeypatch)
+    scene = Scene(network, cloudctl, network.client(SERVER))
+    network.result(scene.kv.put("shop/host", "db0"))
+    monkeypatch.setattr(restarting, "run_job", scene.run_job)
+    return scene
+
+
+def test_a_burst_is_one_restart_which_names_the_revision_of_its_last_change(scene: Scene) -> None:
+    for number in range(1, 6):
+        scene.at(0.5 * number, scene.kv.put, "shop/host", f"db{number}")
+    scene.at(2.6, scene.kv.put, "shop/gone", "soon")
+    deleted = scene.at(3.0, scene.kv.delete, "shop/gone")
+    scene.at(3.5, scene.kv.put, "other", "later")
+    done = scene.run(5)
+    assert (done.status, scene.hosts) == (OWN_STATUS, ["db0", "db5"])
+    assert done.err == f"cloudctl: Restarting for revision {deleted[0].revision}. Changed: APP_HOST.\n"
+
+
+def test_a_change_that_leaves_the_variables_as_they_are_is_no_restart(scene: Scene) -> None:
+    scene.at(0.5, scene.kv.put, "shop/host", "mistake")
+    scene.at(0.8, scene.kv.apply, "shop/", {"HOST": "db0", "folder/": ""})
+    assert (scene.run(3).err, scene.hosts) == ("", ["db0"])
+
+
+def test_the_new_copy_gets_what_has_changed_while_the_old_one_ended(scene: Scene) -> None:
+    scene.stop_takes_s = 2
+    scene.at(0.5, scene.kv.put, "shop/host", "db1")
+    scene.at(2.0, scene.kv.put, "shop/host", "db2")
+    scene.run(5)
+    assert scene.hosts == ["db0", "db2"]
+
+
+def test_no_copy_starts_beside_one_that_cannot_be_ended(scene: Scene) -> None:
+    scene.has_survivors = True
+    scene.at(0.5, scene.kv.put, "shop/host", "db1")
+    done = scene.run(3)
+    assert (done.status, scene.hosts) == (1, ["db0"])
+    assert "no second copy is started" in done.err
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [({}, "there are no settings under 'shop/'"), ({"host": "db1", "HOST": "db2"}, "both give APP_HOST")],
+)
+def test_a_change_that_would_be_refused_is_a_warning(scene: Scene, values: dict, reason: str) -> None:
+    scene.at(0.5, lambda: scene.kv.apply("shop/", values, allow_empty=True))
+    scene.at(2.0, scene.kv.apply, "shop/", {"host": "db0"})
+    done = scene.run(4)
+    assert (done.status, scene.hosts) == (OWN_STATUS, ["db0"])
+    assert done.err.startswith(f"{GOES_ON}at revision ")
+    assert reason in done.err
+    assert done.err.endswith("the settings are good again.\n")
+
+
+def test_an_outage_is_one_warning_and_its_changes_are_not_missed(scene: Scene) -> None:
+    network = scene.network
+    server = network.servers[PROXY] = network.servers[SERVER]
+    network.clock.callLater(0.5, lambda: (network.servers.pop(PROXY), network.cut(PROXY)))
+    scene.at(1.0, scene.kv.put, "shop/host", "db1")
+    network.clock.callLater(5.0, network.servers.update, {PROXY: server})
+    warning, *others = scene.run(8, "-s", PROXY).err.splitlines()
+    assert scene.hosts == ["db0", "db1"]
+    assert warning.startswith(f"{GOES_ON}the settings cannot be read: http://{PROXY}")
+    assert [line.split()[1] for line in others] == ["The", "Restarting"]
+
+
+def test_a_refused_token_is_a_warning(scene: Scene) -> None:
+    def refuse() -> None:
+        scene.network.serve(SERVER, always=problem(401, "unauthorized", "The token is revoked."))
+        scene.network.cut(SERVER)
+
+    scene.network.clock.callLater(0.5, refuse)
+    done = scene.run(5)
+    assert (done.status, scene.hosts) == (OWN_STATUS, ["db0"])
+    assert done.err == f"{GOES_ON}the settings cannot be read: The token is revoked.\n"

@@ -1,0 +1,95 @@
+"""Which settings become variables, and which keep a program from starting."""
+
+import os
+import sys
+
+import pytest
+
+from minicloud.cli.settings.names import UnfitSettings
+from minicloud.cli.settings.variables import MAX_VARIABLE_BYTES, MAX_WINDOWS_CHARACTERS, NoSettings, VariableRules
+
+MAX_LENGTH = MAX_WINDOWS_CHARACTERS if sys.platform == "win32" else MAX_VARIABLE_BYTES
+
+
+def variables(values: dict[str, dict[str, bytes]], **rules: object) -> dict[str, str]:
+    usual = {"name_prefix": "", "allowed": frozenset(), "allows_empty": False, "program": ["x"], "environment": {}}
+    return VariableRules(**usual | rules).variables(values)
+
+
+def refusal(values: dict[str, bytes], **rules: object) -> str:
+    with pytest.raises(UnfitSettings) as caught:
+        variables({"shop/": values}, **rules)
+    assert "secret" not in caught.value.message
+    return caught.value.message
+
+
+def test_a_later_prefix_overrides_an_earlier_one() -> None:
+    shared = {"shared/db/host": b"shared", "shared/region": b"eu"}
+    shop = {"shop/db-host": b"own"}
+    assert variables({"shared/": shared, "shop/": shop}) == {"DB_HOST": "own", "REGION": "eu"}
+    assert variables({"shop/": shop, "shared/": shared}) == {"DB_HOST": "shared", "REGION": "eu"}
+
+
+def test_a_value_that_is_overridden_does_no_harm() -> None:
+    assert variables({"a/": {"a/x": b"\0"}, "b/": {"b/x": b""}}) == {"X": ""}
+
+
+@pytest.mark.parametrize("keys", [{}, {"shop/": b"", "shop/db/": b""}], ids=["no keys", "only folders"])
+def test_each_prefix_needs_a_setting(keys: dict[str, bytes]) -> None:
+    values = {"shared/": {"shared/a": b"1"}, "shop/": keys}
+    with pytest.raises(NoSettings, match="'shop/'"):
+        variables(values)
+    assert variables(values, allows_empty=True) == {"A": "1"}
+
+
+@pytest.mark.parametrize(
+    ("key", "name"),
+    [
+        ("path", "PATH"),
+        ("ld/preload", "LD_PRELOAD"),
+        ("dyld-insert-libraries", "DYLD_INSERT_LIBRARIES"),
+        ("node/options", "NODE_OPTIONS"),
+        ("pythonpath", "PYTHONPATH"),
+        ("bash.env", "BASH_ENV"),
+        ("ComSpec", "COMSPEC"),
+        ("minicloud/server", "MINICLOUD_SERVER"),
+        ("auth/token", "AUTH_TOKEN"),
+        ("cloudctl/fence", "CLOUDCTL_FENCE"),
+        ("https_proxy", "HTTPS_PROXY"),
+    ],
+)
+def test_a_name_that_decides_on_code_or_cluster_must_be_allowed(key: str, name: str) -> None:
+    values = {f"shop/{key}": b"secret"}
+    message = refusal(values, allowed=frozenset({"EDITOR"}))
+    assert f"'shop/{key}': {name} decides which" in message
+    assert f"--allow {name}" in message
+    assert variables({"shop/": values}, allowed=frozenset({name})) == {name: "secret"}
+    assert variables({"shop/": values}, name_prefix="APP_") == {f"APP_{name}": "secret"}
+
+
+def test_the_name_prefix_cannot_complete_such_a_name() -> None:
+    assert "node_OPTIONS decides" in refusal({"shop/options": b"secret"}, name_prefix="node_")
+
+
+@pytest.mark.parametrize("key", ["env", "node/env", "db/path", "ldap/url", "home/page", "port", "python/version"])
+def test_similar_names_are_ordinary(key: str) -> None:
+    assert variables({"shop/": {f"shop/{key}": b"1"}})
+
+
+def test_all_unfit_values_are_named_at_once() -> None:
+    message = refusal({"shop/a": b"secret\0", "shop/b": b"secret".ljust(MAX_LENGTH - 1), "shop/c": b"fine"})
+    assert "'shop/a': the value has a NUL byte" in message
+    assert "'shop/b': the value is too large" in message
+    assert "shop/c" not in message
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no limit on the whole environment")
+def test_values_that_are_too_large_together_are_refused() -> None:
+    count = os.sysconf("SC_ARG_MAX") // 100_000
+    values = {f"shop/k{number}": b"secret".ljust(100_000) for number in range(count)}
+    assert "'shop/top': the environment would be" in refusal(values | {"shop/top": b"secret".ljust(100_001)})
+
+
+@pytest.mark.skipif(sys.platform != "win32", reason="elsewhere, a variable holds bytes")
+def test_windows_takes_only_text() -> None:
+    assert "'shop/a': the value is not text" in refusal({"shop/a": b"secret\xff"})
