@@ -7,7 +7,7 @@ current state of the node at each scrape.
 from __future__ import annotations
 
 from minicloud.metrics.counted import Metrics
-from minicloud.metrics.gauges import CredentialGauges, NodeGauges
+from minicloud.metrics.gauges import CredentialGauges, NodeGauges, TroubleGauges
 from minicloud.metrics.requests import ConnectionCounters
 
-__all__ = ["ConnectionCounters", "CredentialGauges", "Metrics", "NodeGauges"]
+__all__ = ["ConnectionCounters", "CredentialGauges", "Metrics", "NodeGauges", "TroubleGauges"]

@@ -30,6 +30,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x60'}
+      - {series: 'up{job="minicloud", instance="node2:9001"}', values: '1x60'}
       - {series: 'up{job="minicloud", instance="node3:9001"}', values: '1x5 0x12 1x20'}
       - {series: 'raft_has_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
       - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
@@ -54,6 +55,7 @@ tests:
   - name: a cluster of one
     interval: 5s
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
       - {series: 'raft_failure_tolerance{job="minicloud", instance="node1:9001"}', values: '0x60'}
     promql_expr_test:
@@ -78,6 +80,7 @@ tests:
   - name: a node is cut off, and another one claims to lead, too
     interval: 5s
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x60'}
       - {series: 'raft_is_leader{job="minicloud", instance="node2:9001"}', values: '1x60'}
       - {series: 'raft_is_leader{job="minicloud", instance="node3:9001"}', values: '0x60'}
@@ -93,6 +96,7 @@ tests:
   - name: a slow disk, a busy machine and what follows from it
     interval: 15s
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="0.125"}', values: '0+10x60'}
       - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="0.25"}', values: '0+100x60'}
       - {series: 'wal_fsync_duration_seconds_bucket{job="minicloud", instance="node1:9001", le="+Inf"}', values: '0+100x60'}
@@ -118,6 +122,7 @@ tests:
   - name: no snapshots, a late replica, errors, restarts, refused connections
     interval: 15s
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'raft_log_entries{job="minicloud", instance="node1:9001"}', values: '200000+1000x80'}
       - {series: 'kv_keys{job="minicloud", instance="node1:9001"}', values: '1000x80'}
       - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x80'}
@@ -142,6 +147,7 @@ tests:
   - name: the store fills up, and keys are deleted
     interval: 1m
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'kv_store_bytes{job="minicloud", instance="node1:9001"}', values: '790x4 800x4 500x4'}
       - {series: 'kv_store_bytes{job="minicloud", instance="node2:9001"}', values: '790x4 800x4 500x4'}
       - {series: 'kv_store_bytes{job="minicloud", instance="node3:9001"}', values: '790x4 800x4 500x4'}   # node3 knows no limit
@@ -158,6 +164,7 @@ tests:
   - name: the history is cut short once
     interval: 1m
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'kv_history_cuts_total{job="minicloud", instance="node1:9001"}', values: '0x4 1x70'}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
@@ -170,6 +177,7 @@ tests:
   - name: an application leaks leases, and they are revoked
     interval: 1m
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'kv_places_used_ratio{job="minicloud", instance="node1:9001", kind="leases"}', values: '0.79x4 stale _x3 0x4'}
       - {series: 'kv_places_used_ratio{job="minicloud", instance="node1:9001", kind="leases", owner="leaky"}', values: '_x5 0.8x3 stale'}
     promql_expr_test:
@@ -183,6 +191,7 @@ tests:
   - name: with large values, the log is judged by its size
     interval: 15s
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       # Healthy: many small writes since the last snapshot of 200 large values.
       - {series: 'raft_log_entries{job="minicloud", instance="node1:9001"}', values: '380000x80'}
       - {series: 'raft_log_bytes{job="minicloud", instance="node1:9001"}', values: '50000000x80'}
@@ -202,6 +211,7 @@ tests:
   - name: a certificate expires within 30 days, and its renewal cannot be loaded at first
     interval: 1m
     input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x300'}
       - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '2592090-60x9 7776000x5'}
       - {series: 'tls_certificate_expires_in_seconds{job="minicloud", instance="node1:9001", setting="tls.ca"}', values: '99000000-60x15'}
       - {series: 'tls_certificate_renew_in_seconds{job="minicloud", instance="node1:9001", setting="tls.cert"}', values: '90-60x9 5184000x5'}
@@ -217,3 +227,54 @@ tests:
           - {labels: 'ALERTS{alertname="MinicloudCertificateExpiring", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", setting="tls.cert"}', value: 1}
           - {labels: 'ALERTS{alertname="MinicloudReloadFailed", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", setting="tls.cert"}', value: 1}
       - {expr: 'ALERTS', eval_time: 12m, exp_samples: []}
+
+  - name: the job has no targets
+    interval: 1m
+    input_series:
+      - {series: 'up{job="another", instance="web:80"}', values: '1x5'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudNoTargets", alertstate="firing", severity="critical", job="minicloud"}', value: 1}
+
+  - name: troubles that nodes see themselves, a broken link, and a member that is no target
+    interval: 1m
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x40'}
+      - {series: 'up{job="minicloud", instance="node2:9001"}', values: '1x40'}
+      - {series: 'raft_is_leader{job="minicloud", instance="node1:9001"}', values: '1x40'}
+      - {series: 'raft_has_leader{job="minicloud", instance="node2:9001"}', values: '1x40'}
+      - {series: 'raft_peer_up{job="minicloud", instance="node1:9001", peer="node2"}', values: '1x40'}
+      - {series: 'raft_peer_up{job="minicloud", instance="node1:9001", peer="node3"}', values: '1x40'}
+      - {series: 'raft_peer_linked{job="minicloud", instance="node2:9001", peer="node1"}', values: '1x40'}
+      - {series: 'raft_peer_linked{job="minicloud", instance="node2:9001", peer="node3"}', values: '0x5 1x35'}
+      - {series: 'minicloud_trouble{job="minicloud", instance="node1:9001", code="disk_full"}', values: '1x5 0x35'}
+      - {series: 'minicloud_trouble{job="minicloud", instance="node2:9001", code="disk_full"}', values: '0x40'}
+      - {series: 'minicloud_trouble{job="minicloud", instance="node2:9001", code="cannot_forward"}', values: '1x5'}
+      - {series: 'raft_commit_index{job="minicloud", instance="node2:9001"}', values: '9000x40'}
+      - {series: 'raft_applied_index{job="minicloud", instance="node2:9001"}', values: '1000x5 9000x35'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudDiskNearlyFull", alertstate="firing", severity="warning", job="minicloud", instance="node1:9001", code="disk_full"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudNodeTrouble", alertstate="firing", severity="warning", job="minicloud", instance="node2:9001", code="cannot_forward"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudBrokenLink", alertstate="firing", severity="warning", job="minicloud", instance="node2:9001", peer="node3"}', value: 1}
+          - {labels: 'ALERTS{alertname="MinicloudApplyLagging", alertstate="firing", severity="warning", job="minicloud", instance="node2:9001"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudTargetMissing", alertstate="firing", severity="warning", job="minicloud"}', value: 1}
+
+  - name: an upgrade is not finished
+    interval: 1m
+    input_series:
+      - {series: 'up{job="minicloud", instance="node1:9001"}', values: '1x70'}
+      - {series: 'minicloud_build_info{job="minicloud", instance="node1:9001", version="0.5.0"}', values: '1x70'}
+      - {series: 'minicloud_build_info{job="minicloud", instance="node2:9001", version="0.6.0"}', values: '1x70'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 61m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MinicloudMixedVersions", alertstate="firing", severity="warning", job="minicloud"}', value: 1}

@@ -12,7 +12,9 @@ MONITORING = TOP / "configs" / "monitoring"
 DASHBOARD = MONITORING / "grafana" / "dashboards" / "minicloud.json"
 
 SERIES_OF_PROMETHEUS = {"up", "ALERTS"}
-VARIABLES = {"$__rate_interval": "1m", "$__interval": "1m", "$job": "minicloud", "$instance": ".*"}
+SCRAPE_INTERVAL = "500ms"
+VARIABLES = {"$__rate_interval": "1m", "$__interval": SCRAPE_INTERVAL, "$job": "minicloud", "$instance": ".*"}
+"""As Grafana sets them for its shortest step. A range of ``$__interval`` then has only one sample."""
 
 _NOT_NAMES = (
     r'"[^"]*"',

@@ -10,26 +10,26 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.shipped.monitoring.expressions import queries, rules
+from tests.shipped.monitoring.expressions import SCRAPE_INTERVAL, queries, rules
 from tests.shipped.monitoring.prometheus import MONITORING, send_requests, tool
-from tests.support.cluster import Node, wait_for
+from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.plain_http import ask_once
 from tests.support.ports import free_ports
+from tests.support.processes import CLOUDCTL, run
 
 pytestmark = pytest.mark.thorough
-
-MAY_BE_EMPTY = {"annotation Leader changes"}
 
 
 class Prometheus:
     """A Prometheus server."""
 
-    def __init__(self, folder: Path, nodes: list[Node]) -> None:
+    def __init__(self, folder: Path, nodes: list[Node], **job: object) -> None:
         (self.port,) = free_ports(1)
         config = yaml.safe_load((MONITORING / "prometheus.yml").read_text())
-        config["global"] = {"scrape_interval": "500ms", "evaluation_interval": "500ms"}
+        config["global"] = {"scrape_interval": SCRAPE_INTERVAL, "evaluation_interval": SCRAPE_INTERVAL}
         config["rule_files"] = [str(MONITORING / "alerts.yml")]
         config["scrape_configs"][0]["static_configs"][0]["targets"] = [f"127.0.0.1:{node.http_port}" for node in nodes]
+        config["scrape_configs"][0] |= job
         (folder / "prometheus.yml").write_text(json.dumps(config))
         command = [
             tool("prometheus"),
@@ -73,6 +73,10 @@ def prometheus(nodes: list[Node], tmp_path_factory: pytest.TempPathFactory) -> I
     try:
         server.wait_for('sum(up{job="minicloud"}) == 3')
         send_requests(nodes)
+        done = run(tmp_path_factory.getbasetemp(), CLOUDCTL, "-s", f"127.0.0.1:{nodes[0].http_port}", "transfer")
+        assert done.returncode == 0, done.stderr
+        server.wait_for('min(changes(raft_term{job="minicloud"}[1m])) > 0')
+        server.wait_for("sum(raft_is_leader) == 1 and sum(raft_failure_tolerance and raft_is_leader == 1) == 1")
         server.wait_for('sum(rate(kv_put_operations_total{job="minicloud"}[1m])) > 0')
         server.wait_for('min(count_over_time(raft_term{job="minicloud"}[1m])) > 4')
         yield server
@@ -82,7 +86,7 @@ def prometheus(nodes: list[Node], tmp_path_factory: pytest.TempPathFactory) -> I
 
 @pytest.mark.parametrize("place", list(queries()))
 def test_each_panel_has_data(place: str, prometheus: Prometheus) -> None:
-    assert prometheus.query(queries()[place]) or place in MAY_BE_EMPTY
+    assert prometheus.query(queries()[place])
 
 
 def test_each_rule_is_evaluated_and_none_fires_on_a_healthy_cluster(prometheus: Prometheus) -> None:
@@ -99,3 +103,17 @@ def test_the_dashboard_shows_the_state_of_the_cluster(prometheus: Prometheus, no
     assert leader["metric"]["instance"] == f"127.0.0.1:{leading_node.http_port}"
     expected = {"Nodes up: A": 3, "May still fail: A": 1, "Alerts: A": 0, "Keys: A": 29}
     assert {place: float(values[place][0]["value"][1]) for place in expected} == expected
+
+
+def test_an_alert_begins_if_prometheus_cannot_read_the_ca(nodes: list[Node], tmp_path: Path) -> None:
+    with contextlib.closing(Prometheus(tmp_path, nodes, scheme="https", tls_config={"ca_file": "gone.pem"})) as server:
+        server.wait_for('ALERTS{alertname="MinicloudNoTargets"}')
+        assert server.query("up") == []
+
+
+def test_an_alert_begins_if_a_node_has_a_trouble(tmp_path: Path) -> None:
+    with nodes_in(tmp_path) as cluster:
+        alone = cluster.add("node1", bootstrap_expect=3, join_url=f"http://127.0.0.1:{free_ports(1)[0]}").start()
+        (tmp_path / "prometheus").mkdir()
+        with contextlib.closing(Prometheus(tmp_path / "prometheus", [alone])) as server:
+            server.wait_for('ALERTS{alertname="MinicloudNodeTrouble", code="suspended"}')

@@ -5,6 +5,7 @@ import gc
 import prometheus_client
 import pytest
 from attrs import asdict
+from msgspec.structs import replace
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse_openmetrics
 from prometheus_client.parser import text_string_to_metric_families as parse_text
@@ -13,7 +14,7 @@ from minicloud import __version__
 from minicloud.kv.commands import Put
 from minicloud.kv.store import Store
 from minicloud.metrics.counted import OPENMETRICS_TYPE, PROMETHEUS_TYPE, Metrics, prefers_openmetrics
-from minicloud.metrics.gauges import NodeGauges
+from minicloud.metrics.gauges import NodeGauges, TroubleGauges
 from minicloud.metrics.lockless import Counter, Histogram
 from minicloud.node.instruments import NodeInstruments
 from minicloud.node.status import MemberStatus, NodeStatus
@@ -265,3 +266,27 @@ def test_plain_text_is_the_default_and_prometheus_gets_openmetrics(metrics: Metr
 )
 def test_the_accept_header_selects_the_format(accept: str, openmetrics: bool) -> None:
     assert prefers_openmetrics(accept) is openmetrics
+
+
+@pytest.mark.parametrize(
+    ("fields", "troubles"),
+    [
+        ({}, {"disk_full": 0}),
+        ({"disk_free_bytes": 2**20, "disk_total_bytes": 2**30}, {"disk_full": 1}),
+        ({"problem_code": "disk_full", "problem": "It is full."}, {"disk_full": 2}),
+        ({"problem_code": "data_lost", "problem": "It is gone."}, {"disk_full": 0, "data_lost": 2}),
+        ({"other_token_ids": ["node2"]}, {"disk_full": 0, "other_token": 1}),
+        ({"failed_links": {"node3": "wrong_instance"}}, {"disk_full": 0, "wrong_data_folder": 2}),
+        ({"failed_links": {"node2": "wrong_instance"}}, {"disk_full": 0}),
+    ],
+)
+def test_a_trouble_in_the_status_is_a_metric(fields: dict, troubles: dict[str, int]) -> None:
+    metrics = Metrics()
+    status = replace(Node().status().document(), unlinked_ids=["node3"], **fields)
+    metrics.register(TroubleGauges(Node(), lambda: status))
+    found = samples(metrics)
+    assert {name: value for name, value in found.items() if name.startswith("minicloud_trouble")} == {
+        f"minicloud_trouble{{code={code}}}": level for code, level in troubles.items()
+    }
+    assert (found["raft_peer_linked{peer=node2}"], found["raft_peer_linked{peer=node3}"]) == (1, 0)
+    assert found.get("disk_free_bytes") == fields.get("disk_free_bytes")
