@@ -39,6 +39,10 @@ _NEW = "new"
 _CHANGED = "changed"
 _PLAN = "plan.json"
 
+_CERTIFICATE = b"-----BEGIN CERTIFICATE-----"
+_PRIVATE_KEY = b"PRIVATE KEY-----"
+_READABLE_BY_ALL = 0o644
+
 _NOT_FINISHED = "The change is not finished: remove the cause, and run the same command again."
 
 
@@ -169,5 +173,8 @@ def _rename(old: Path, new: Path) -> Path:
 
 
 def _write(path: Path, content: bytes) -> None:
+    """Write a file that only its owner can read, unless it is a certificate. Those are public."""
     with open_output(str(path)) as file:
         file.write(content)
+    if content.startswith(_CERTIFICATE) and _PRIVATE_KEY not in content:
+        path.chmod(_READABLE_BY_ALL)  # ``cp`` keeps the mode, and Prometheus runs as a user of its own.

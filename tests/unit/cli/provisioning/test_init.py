@@ -54,7 +54,8 @@ def test_each_secret_is_only_where_it_is_needed(prod: Path) -> None:
     assert holders("node1/peer-key.pem") == holders("node1/https-key.pem") == {"node1"}
     assert holders("node1/secret") == {"node1", "node2", "node3"}
     if sys.platform != "win32":
-        assert [each for each in (prod, *prod.rglob("*")) if each.stat().st_mode & 0o077] == []
+        modes = {each: each.stat().st_mode & 0o077 for each in (prod, *prod.rglob("*"))}
+        assert modes == {each: 0o044 if each.name in ("ca.pem", "https.pem", "peer.pem") else 0 for each in modes}
 
 
 @pytest.mark.thorough(but_first=3)

@@ -308,3 +308,35 @@ def test_of_two_runs_at_once_the_earlier_one_fails(
     monkeypatch.setattr(folder_changes, "_stage", let_another_run_first)
     assert cloudctl("init", "prod", "--add", "node4=10.0.0.4").status == 1
     check_cluster(**{f"node{n}": f"10.0.0.{n}:9001" for n in (1, 2, 3, 5)})
+
+
+def test_an_added_node_gets_the_settings_that_all_others_share(init: Init) -> None:
+    for node in ("node1", "node2", "node3"):
+        edit(node, "auth_reads: true\n", "max_value_bytes: 4MiB\nelection_timeout_ms: [2000, 3000]\n")
+        edit(node, "follower_writes: forward", "follower_writes: redirect")
+    edit("node2", "data_dir: data", "data_dir: elsewhere")
+    lines = init("--add", "node4=10.0.0.4")
+    settings = started(PROD / "node4")
+    assert (settings.max_value_bytes, settings.election_timeout_ms) == (4 * 2**20, (2000, 3000))
+    assert (settings.follower_writes, settings.auth_reads) == ("redirect", False)
+    assert (settings.node_id, settings.data_dir.name) == ("node4", "data")
+    assert lines[1:3] == [
+        "prod/node4/node.yaml: has follower_writes, max_value_bytes, election_timeout_ms and auth_reads as on the other nodes.",
+        "Warning: prod/node4/node.yaml differs from another node in data_dir. Check that first.",
+    ]
+
+
+def test_a_renewal_that_renews_nothing_says_so(init: Init, cloudctl: Cloudctl) -> None:
+    assert cloudctl("init", "other", *THREE).status == 0
+    shutil.copytree("other/ca", PROD / "ca", dirs_exist_ok=True)
+    before = files(PROD)
+    lines = init("--renew")
+    assert changed(before, PROD) == set()
+    assert lines[-1].startswith("Warning: no certificate was renewed")
+    assert not any("reload" in line for line in lines)
+
+
+@pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
+def test_a_renewed_certificate_is_readable_and_a_changed_config_is_not(init: Init) -> None:
+    init("--renew", "--alias", "new.example.com")
+    assert [(PROD / "node1" / name).stat().st_mode & 0o777 for name in ("https.pem", "node.yaml")] == [0o644, 0o600]
