@@ -35,6 +35,7 @@ def saved(name: str, **fields: object) -> dict:
     return token | rights | fields
 
 
+@pytest.mark.thorough
 def test_a_backup_token_saves_all_and_a_revoked_token_comes_back(
     world: RealWorld, cloudctl: Cloudctl, tmp_path: Path
 ) -> None:
@@ -82,6 +83,7 @@ def test_the_question_lists_the_tokens_that_come_back(
     ]
 
 
+@pytest.mark.thorough
 def test_other_commands_take_only_the_keys(world: RealWorld, cloudctl: Cloudctl, tmp_path: Path) -> None:
     file = backup_with(tmp_path, tokens=[saved("shop")], history_rules=[])
     for words in (

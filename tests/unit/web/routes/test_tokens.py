@@ -59,6 +59,7 @@ MIXED = {"prefixes": ["a/run/"], "read_prefixes": ["a/"]}
 NO_LIMITS = {"read_only": False, "prefixes": [], "read_prefixes": [], "backup": False}
 
 
+@pytest.mark.thorough(but_first=2)
 @pytest.mark.parametrize(
     ("old", "asked", "stored"),
     [
