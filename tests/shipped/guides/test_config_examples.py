@@ -11,9 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from minicloud.cli.reactor_thread import CLEAN_UP_S
+from minicloud.durations import parse_seconds
 from tests.shipped.guides.nginx import CONFIGS, HOST, Proxy, nginx_for, program
 from tests.support.cluster import Cluster, cluster_in
-from tests.support.document import examples
+from tests.support.document import blocks, examples
 from tests.support.processes import START_LIMIT_S
 from tests.support.terminal import run_as_root
 
@@ -89,13 +91,24 @@ def test_the_steps_of_the_guide_load_the_example_into_nginx(tmp_path: Path) -> N
     run_as_root(NGINX + steps + NGINX_SERVES, tmp_path, PATH=os.pathsep.join([folder, os.environ["PATH"]]))
 
 
-def test_systemd_accepts_the_service(tmp_path: Path) -> None:
+NODE_UNIT = (CONFIGS / "minicloud.service").read_text(encoding="utf-8")
+JOB_UNIT = next(block.text for block in blocks("docs/locks.md") if block.language == "ini")
+
+
+@pytest.mark.parametrize("text", [NODE_UNIT, JOB_UNIT], ids=["a node", "a job under a lock"])
+def test_systemd_accepts_the_service(tmp_path: Path, text: str) -> None:
     analyze = program("systemd-analyze")
-    text = (CONFIGS / "minicloud.service").read_text(encoding="utf-8")
     unit = tmp_path / "minicloud.service"
     unit.write_text(re.sub(r"^ExecStart=\S+", f"ExecStart={shutil.which('true')}", text, flags=re.MULTILINE))
     checked = run(analyze, "verify", str(unit))
     assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")
+
+
+def test_the_unit_of_a_job_signals_only_cloudctl_and_outwaits_the_grace() -> None:
+    settings = dict(line.split("=", 1) for line in JOB_UNIT.splitlines() if "=" in line)
+    grace_s = parse_seconds(re.search(r"--grace (\S+)", settings["ExecStart"])[1])
+    assert settings["KillMode"] == "mixed"
+    assert float(settings["TimeoutStopSec"]) > grace_s + 2 * CLEAN_UP_S, "the kill and the release follow the grace"
 
 
 def test_logrotate_accepts_its_config() -> None:
