@@ -43,6 +43,8 @@ QUICK = (
     "mirror_shows_half_a_revision",
     "mirror_stuck_after_forget",
     "mirror_trusts_a_lagging_node",
+    "batch_swaps_responses",
+    "batch_shares_a_token",
 )
 """Bugs that are caught quickly. ``python -m tests.sim.planted`` hunts all bugs of the table."""
 

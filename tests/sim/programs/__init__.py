@@ -15,6 +15,7 @@
 ``undoing``         a program that undoes changes
 ``tokens``          programs whose tokens are replaced and revoked
 ``consul``          programs that speak Consul's API
+``together``        a program whose writes a follower forwards in a batch
 ``faults``          the faults that only these runs have
 ``hosts``           the machines of the programs
 ``servers``         the HTTP ports of the nodes

@@ -35,6 +35,7 @@ def cut_program(run: Run, fault: Fault) -> Undo:
 
 def reset_program(run: Run, fault: Fault) -> Undo:
     """Break all connections of a host."""
+    run.fleet.health.disturb()  # A call may fail at once, before the run has taken note of the fault.
     run.fleet.servers.tcp.reset(run.fleet.host_for(fault.pick).node_id)
     return None
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
-from tests.sim.programs import consul, following, history, holding, keys, reading, tokens, transfers, undoing
+from tests.sim.programs import consul, following, history, holding, keys, reading, together, tokens, transfers, undoing
 from tests.sim.programs.following import Follower
 from tests.sim.programs.health import Health
 from tests.sim.programs.hosts import Host
@@ -76,6 +76,7 @@ PROGRAMS = FOLLOWERS | _by_name(
     tokens.rotate_token,
     consul.consul_cas,
     consul.consul_lock,
+    together.put_together,
 )
 """By the ``kind`` of their request."""
 
@@ -102,6 +103,8 @@ class Fleet:
         self.admin_clients = {host: host.new_client(self.servers.admin_token) for host in self.hosts}
         self.application_clients = {}
         """For each host, the client with the token that has the host's name."""
+        self.secrets: dict[str, str] = {}
+        """Those tokens, by their names."""
         self.writes: list[Call] = []
         self.final_checks: list[Callable[[], None]] = []
         """Checks that something has never happened. They must wait for the end of the run."""
@@ -148,6 +151,7 @@ class Fleet:
             for each in self.hosts:
                 own = (PREFIX, holding.LOCKS)
                 token = await admin.create_token(each.node_id, prefixes=own, read_prefixes=tokens.SHARED)
+                self.secrets[each.node_id] = token.secret
                 self.application_clients[each] = each.new_client(token.secret)
 
         host.start(prepare(), host.uses_asyncio)
@@ -157,7 +161,8 @@ class Fleet:
         """Start the program that a plan asks for."""
         host = self.host_for(request.pick)
         function = PROGRAMS[request.kind]
-        on_asyncio = host.uses_asyncio and function.__module__ != consul.__name__  # Consul's programs send with treq.
+        sends_with_treq = function.__module__ in (consul.__name__, together.__name__)
+        on_asyncio = host.uses_asyncio and not sends_with_treq
         self._running.append(request)
 
         async def run() -> None:

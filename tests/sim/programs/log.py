@@ -108,6 +108,10 @@ class Log:
                 self._by_note[self._note].append(self._noted_index)
         return self._by_note[note]
 
+    def author_of(self, index: int) -> str:
+        """Return the author of a write that has a note of its own, and so a stamp."""
+        return self._entries[index].data.by
+
     def effects_of(self, note: str) -> list[Applied]:
         """Return the entries in which the writes with a note have changed keys."""
         return [self.applied(index) for index in self.writes_with(note) if self.model.changes[index]]

@@ -54,6 +54,12 @@ OFTEN = ("put", "put", "repeat", "add", "transact", "import_keys", "lock", "undo
 RARE_SHARES = {"restore": 0.4, "set_rule": 0.4}
 """Programs that leave little to check for the others, and the share of the runs that may have them."""
 
+TOGETHER = "put_together"
+"""The program whose writes a follower forwards in a batch. Two of three runs have it."""
+
+NEAR_FAULT_S = 0.02
+"""How long before or after a fault such a program begins, so that the fault often meets its batch."""
+
 TTLS_MS = (400, 1000, 2000)
 
 
@@ -82,6 +88,8 @@ def draw_programs_plan(seed: int, nodes: Sequence[int] = (3, 5), kinds: Sequence
         )
         length_s += LAG_S
     requests = _requests(random, settings, length_s, stretch)
+    if seed % 3 != 2:
+        requests += _batches(Random(f"batches of {seed}"), faults, length_s)
     faults.sort(key=lambda fault: fault.at_s)
     requests.sort(key=lambda request: request.at_s)
     return Plan(seed, settings, tuple(faults), tuple(requests), length_s)
@@ -104,6 +112,14 @@ def _faults(random: Random, kinds: Sequence[str], length_s: float, stretch: int)
     return [evolve(fault, for_s=fault.for_s * stretch) for fault in faults]
 
 
+def _batches(random: Random, faults: Sequence[Fault], length_s: float) -> list[Request]:
+    """Return one program at any time, and a few that begin near a fault."""
+    times_s = [random.uniform(0.1, length_s)]
+    for fault in random.sample(faults, min(len(faults), 2)):
+        times_s.append(max(0.0, fault.at_s + random.uniform(-NEAR_FAULT_S, NEAR_FAULT_S)))
+    return [Request(at_s, TOGETHER, "k0", random.random(), amount=random.random()) for at_s in times_s]
+
+
 def _requests(random: Random, settings: SimSettings, length_s: float, stretch: int) -> list[Request]:
     def draw(kind: str, at_s: float) -> Request:
         return Request(
@@ -116,7 +132,8 @@ def _requests(random: Random, settings: SimSettings, length_s: float, stretch: i
             amount=random.random(),
         )
 
-    others = [kind for kind in PROGRAMS if kind not in FOLLOWERS and random.random() < RARE_SHARES.get(kind, 1.0)]
+    usual = [kind for kind in PROGRAMS if kind not in (*FOLLOWERS, TOGETHER)]
+    others = [kind for kind in usual if random.random() < RARE_SHARES.get(kind, 1.0)]
     others = [kind for kind in others if settings.has_tokens or kind not in NEED_TOKENS]
     kinds = [*OFTEN, *random.sample(others, random.randint(4, 12))]
     requests = [draw("mirror", random.uniform(0.0, 0.5))]

@@ -152,10 +152,12 @@ class Program:
         extra_s: float = 0.0,
         has_steps: bool = False,
         spares_later_writes: bool = False,
+        only_server: str | None = None,
     ) -> Call:
         """Call ``send`` with a new note, as in ``call``. At the end of the run, the write must have taken effect as often as it said."""
         call = Call(self.host.node_id, what, self.log.newest, self.fleet.new_name("write"), has_steps)
         call.spares_later_writes = spares_later_writes
+        call.only_server = only_server
         self.fleet.writes.append(call)
         await self._finish(call, send(call.note), refusals, extra_s)
         if not call.has_failed:

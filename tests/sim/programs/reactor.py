@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 LATE_S = 1e-9
 """Timers are this late. Otherwise, rounding could wake a loop just before its deadline, again and again."""
 
+DELAYS_A_TURN = 2
+"""The length of a turn, in times that bytes travel."""
+
 
 class Reactor:
     """The part of a reactor that clients and routes use: time, names and outgoing connections."""
@@ -37,6 +40,10 @@ class Reactor:
 
     def callLater(self, delay: float, function: Callable[..., Any], *args: Any, **named: Any) -> ProcessCall:
         return self._clock.callLater(delay + LATE_S, function, *args, **named)
+
+    def callSoon(self, function: Callable[[], object]) -> ProcessCall:
+        """Call at the end of this turn. It takes a while, as on a busy node, so requests can meet in it."""
+        return self.callLater(DELAYS_A_TURN * self._tcp.delay(), function)
 
     def resolveHostName(self, receiver: Any, hostName: str, portNumber: int = 0, **options: object) -> None:
         receiver.resolutionBegan(None)

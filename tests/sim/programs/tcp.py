@@ -15,6 +15,8 @@ from twisted.internet.address import IPv4Address
 from twisted.internet.error import ConnectionAborted, ConnectionDone, ConnectionLost
 from twisted.python.failure import Failure
 
+from minicloud.web.forwarding.batches import BATCH_TYPE
+
 if TYPE_CHECKING:
     from tests.sim.process import AnyProcess
     from tests.sim.world import World
@@ -201,7 +203,11 @@ class End:
 
     def _loses_response(self) -> bool:
         share = self._world.clients.response_loss
-        return bool(share) and self.other.host not in self._world.machines and self._tcp.random.random() < share
+        if not share:
+            return False
+        is_for_program = self.other.host not in self._world.machines
+        is_for_batch = self._unsent.startswith(b"HTTP/") and BATCH_TYPE in self._unsent
+        return (is_for_program or is_for_batch) and self._tcp.random.random() < share
 
     def _deliver(self) -> None:
         world = self._world
