@@ -9,7 +9,7 @@ A plain conditional Put ignores the queue. Clients that lock that way still excl
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Collection, Iterable
 from itertools import chain
 
@@ -36,7 +36,8 @@ class Queues:
     """The waiters of each lock that has any."""
 
     def __init__(self) -> None:
-        self._by_key: dict[str, dict[str, Waiter]] = {}
+        self._by_key: dict[str, OrderedDict[str, Waiter]] = {}
+        """A plain dict would search through the slots of all who have left to find the first waiter."""
         self._count = 0
         self.counts: Counter[int] = Counter()
         """The number of waiters of each owner that has any."""
@@ -54,11 +55,11 @@ class Queues:
 
     def tickets(self, key: str) -> Iterable[str]:
         """Return the queue of a key, in order."""
-        return self._by_key.get(key, {}).keys()
+        return self._by_key.get(key, OrderedDict()).keys()
 
     def waiters(self, key: str) -> Collection[Waiter]:
         """Like :meth:`tickets`, with their owners."""
-        return self._by_key.get(key, {}).values()
+        return self._by_key.get(key, OrderedDict()).values()
 
     def note_holder(self, key: str, extras: RecordExtras) -> None:
         """Keep ``held`` up to date with the new extras of a key."""
@@ -80,7 +81,7 @@ class Queues:
         if not self.has(waiter.key, waiter.ticket):
             if self._count >= MAX_WAITERS:
                 return TooMany("waiters", MAX_WAITERS)
-            self._by_key.setdefault(waiter.key, {})[waiter.ticket] = waiter
+            self._by_key.setdefault(waiter.key, OrderedDict())[waiter.ticket] = waiter
             self._count += 1
             self.counts[waiter.owner] += 1
         return None
@@ -98,4 +99,4 @@ class Queues:
 
     def freeze(self) -> list[Waiter]:
         """Return all waiters. Those of each key are in order."""
-        return list(chain.from_iterable(map(dict.values, self._by_key.values())))
+        return list(chain.from_iterable(map(OrderedDict.values, self._by_key.values())))
