@@ -1,0 +1,83 @@
+"""What a restart would have to replay, and whether a quiet node should spare it that.
+
+The cost of a replay is counted in bytes of log. An entry that changes many keys, such as a part of
+an import or the deletion of a prefix, costs more than its size: each key counts like an entry.
+
+A busy node lets that cost grow to a good share of its store, because snapshots take time from its
+writes. When the writes end, that log could stay for months, and be replayed at each start. So a
+node takes a snapshot once a *burst* of writes is over. A trickle is no burst, however long it lasts.
+
+An example, with a store of 320 MiB:
+
+=====================================  ==================================================
+the log grows by                       the next snapshot comes
+=====================================  ==================================================
+10 MiB a second, without an end        after 80 MiB, see ``snapshots.LOG_SHARE``
+10 MiB a second, for three seconds     five seconds later
+1 KiB a second                         after 80 MiB, which takes a day
+=====================================  ==================================================
+"""
+
+from __future__ import annotations
+
+from minicloud.raft.log import ENTRY_OVERHEAD_BYTES, RaftLog
+
+SAMPLE_S = 1.0
+"""How often the growth of the cost is looked at."""
+
+BURST_BYTES_PER_S = 64 * 1024
+"""A faster growth is a burst. That is about 250 small writes a second."""
+
+QUIET_S = 5.0
+"""A burst is over after this time without one. The parts of a long import follow each other sooner."""
+
+
+class ReplayCost:
+    """Follows the entries that a node applies, also those that it replays at its start."""
+
+    def __init__(self, log: RaftLog, applied_index: int, now: float) -> None:
+        self._log = log
+        self._extra_bytes = 0
+        """What all entries so far cost beyond their size."""
+        self._covered_extra_bytes = 0
+        """The part of ``_extra_bytes`` that a snapshot covers."""
+        self._sampled_at = now
+        self._sampled_index = applied_index
+        self._sampled_extra_bytes = 0
+        self._busy_at = now
+        self.burst_bytes = 0
+        """The cost of the bursts that no snapshot covers."""
+
+    @property
+    def extra_bytes(self) -> int:
+        """What the entries that no snapshot covers cost beyond their size."""
+        return self._extra_bytes - self._covered_extra_bytes
+
+    def add_keys(self, count: int) -> None:
+        """Record that some entries have changed so many keys more than one each."""
+        self._extra_bytes += count * ENTRY_OVERHEAD_BYTES
+
+    def cover(self, applied_index: int) -> None:
+        """Record that a snapshot of all that is applied begins, or has come from the leader."""
+        self._covered_extra_bytes = self._extra_bytes
+        self._sampled_extra_bytes = self._extra_bytes
+        self._sampled_index = applied_index
+        self.burst_bytes = 0
+
+    def sample(self, applied_index: int, now: float) -> None:
+        """Look whether the node is in a burst, unless that was just done."""
+        elapsed_s = now - self._sampled_at
+        if elapsed_s < SAMPLE_S:
+            return
+        entry_bytes = self._log.bytes_after(self._sampled_index) - self._log.bytes_after(applied_index)
+        growth_bytes = entry_bytes + self._extra_bytes - self._sampled_extra_bytes
+        if growth_bytes > BURST_BYTES_PER_S * elapsed_s:
+            self.burst_bytes += growth_bytes
+            self._busy_at = now
+        self._sampled_at = now
+        self._sampled_index = applied_index
+        self._sampled_extra_bytes = self._extra_bytes
+
+    def is_quiet(self, now: float) -> bool:
+        """Return whether the last burst is over."""
+        return now >= self._busy_at + QUIET_S
