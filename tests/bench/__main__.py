@@ -49,6 +49,7 @@ PARTS = {
     "store": growth.measure_store,
     "history": growth.measure_history,
     "full-history": growth.measure_full_history,
+    "ageing": growth.measure_ageing,
     "recovery": growth.measure_recovery,
     "routes": routes.measure_routes,
 }

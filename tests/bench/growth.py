@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import compileall
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from operator import methodcaller
 from statistics import median_low
 
 from tests.bench import timed_node
 from tests.bench.load import PREFIX, VALUE, Load, wrk
-from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
+from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
 from tests.support.cluster import Cluster, Node, wait_for
 from tests.support.processes import TOP
 
@@ -30,6 +32,12 @@ DEFAULT_VERSIONS = 10
 """How many earlier versions of a key a new cluster keeps. A few keys have a full history with these, far below its limit in bytes."""
 
 NEARLY_FULL = 0.95
+
+QUIET_S = 30
+"""How long nothing is written before the restarts of ``full-history``."""
+
+AGEING_PERCENTS = (1, 2, 5, 10, 15, 20, 25)
+"""The numbers of writes after which ``ageing`` reports, in percent of ``--keys``."""
 
 RESTARTS = 3
 """The most restarts for one figure. Each takes many seconds, and they hardly differ."""
@@ -74,28 +82,58 @@ def measure_history(run: Run) -> None:
 
 
 def measure_full_history(run: Run) -> None:
-    """memory and the time of a restart, without a history and with a full one"""
-    _compile()
+    """memory and the processor time of a restart, without a history and with a full one"""
+    _compile(run)
     names = _names(min(run.keys, FULL_HISTORY_KEYS))
-    with run.minicloud() as system:
+    with run.versions(run.lone_node) as systems, ThreadPoolExecutor() as pool:
 
         def report(what: str) -> None:
             """Memory is taken after the restarts, so that it holds nothing that the imports have left."""
-            restart_s = median_low(_restart_s(system.cluster) for _ in range(min(run.rounds, RESTARTS)))
-            follower = _follower(system.cluster)
-            history_mib = follower.status()["history_bytes"] / _MIB
-            memory_mib = follower.metrics()[MEMORY] / _MIB
-            print_row(what, f"{history_mib:.0f} MiB", f"{memory_mib:.0f} MiB", f"{restart_s:.1f} s")
+            restarts_s = run.alternate({system.name: partial(_restart_cost_s, system) for system in systems})
+            nodes = [system.leading_node for system in systems]
+            history_mib = nodes[0].status()["history_bytes"] / _MIB
+            memory = " and ".join(f"{node.metrics()[MEMORY] / _MIB:.0f} MiB" for node in nodes)
+            print_row(what, f"{history_mib:.0f} MiB", memory, *cost_cells(list(restarts_s.values()), "{:.1f} s"))
 
-        print_head(f"{len(names):,} keys", "size of the history", "memory of a follower", "its restart")
-        system.import_keys(names)
+        columns = rate_columns([f"restart of {system.name}" for system in systems])
+        print_head(f"{len(names):,} keys", "size of the history", "memory", *columns)
+        list(pool.map(methodcaller("import_keys", names), systems))
+        time.sleep(QUIET_S)
         report("each written once")
-        for number in range(DEFAULT_VERSIONS):
-            system.import_keys(names, b"%d" % number * len(VALUE))  # The same value would add no version.
-            status = system.leading_node.status()
-            if status["history_bytes"] > NEARLY_FULL * status["max_history_bytes"]:
-                break
+        list(pool.map(partial(_fill_history, names=names), systems))
+        time.sleep(QUIET_S)
         report("overwritten until the history is full")
+
+
+def _fill_history(system: Minicloud, names: list[str]) -> None:
+    for number in range(DEFAULT_VERSIONS):
+        system.import_keys(names, b"%d" % number * len(VALUE))  # The same value would add no version.
+        status = system.leading_node.status()
+        if status["history_bytes"] > NEARLY_FULL * status["max_history_bytes"]:
+            return
+
+
+def _restart_cost_s(system: Minicloud) -> float:
+    """Kill and start a lone node. Return its processor time until it is ready."""
+    (node,) = system.cluster.members.values()
+    _restart_s(node)
+    return node.metrics()["process_cpu_seconds_total"]
+
+
+def measure_ageing(run: Run) -> None:
+    """the memory of a node that gets one write at a time, until its buffers are full"""
+    with run.lone_node() as system:
+        node = system.leading_node
+        print_head(f"writes of {EMPTY_KEYS:,} keys, one at a time", "least memory since the last row", "most")
+        written = 0
+        for goal in (run.keys * percent // 100 for percent in AGEING_PERCENTS):
+            memory_mib = []
+            while written < goal or not memory_mib:
+                turn = wrk("PUT", [node.http_port], 1, 1, keys=EMPTY_KEYS)
+                assert turn.succeeded and not turn.failed, turn
+                written += turn.succeeded
+                memory_mib.append(node.metrics()[MEMORY] / _MIB)
+            print_row(f"{written:,}", f"{min(memory_mib):.0f} MiB", f"{max(memory_mib):.0f} MiB")
 
 
 def _names(count: int) -> list[str]:
@@ -103,9 +141,10 @@ def _names(count: int) -> list[str]:
     return [f"{PREFIX}{number:09}" for number in range(count)]
 
 
-def _compile() -> None:
+def _compile(run: Run) -> None:
     """Do as pip does. Otherwise each restart may compile the sources."""
-    compileall.compile_dir(TOP / "minicloud", quiet=1)
+    for top in filter(None, (TOP, run.checkout)):
+        compileall.compile_dir(top / "minicloud", quiet=1)
 
 
 def _follower(cluster: Cluster) -> Node:
@@ -137,11 +176,11 @@ def _fill(system: Minicloud, keys: int) -> float:
 
 def measure_recovery(run: Run) -> None:
     """how soon a follower of a full cluster is back after a restart, and through a snapshot"""
-    _compile()
+    _compile(run)
     with run.minicloud(command=timed_node.COMMAND) as system:
         system.import_keys(_names(run.keys))
         print_head(f"with {run.keys:,} keys", system.name)
-        restart_s = median_low(_restart_s(system.cluster) for _ in range(min(run.rounds, RESTARTS)))
+        restart_s = median_low(_restart_s(_follower(system.cluster)) for _ in range(min(run.rounds, RESTARTS)))
         print_row("restart of a follower", f"{restart_s:.1f} s")
         seconds, ratio = _catch_up(system, run.keys)
         print_row("a follower that needs a snapshot catches up in", f"{seconds} s")
@@ -151,13 +190,12 @@ def measure_recovery(run: Run) -> None:
         print_row("processor time of the longest event loop iteration", f"{longest} ms")
 
 
-def _restart_s(cluster: Cluster) -> float:
-    """Kill and start a follower. Return how long it takes until it is ready."""
-    follower = _follower(cluster)
-    follower.kill()
-    follower.start()
+def _restart_s(node: Node) -> float:
+    """Kill and start a node. Return how long it takes until it is ready."""
+    node.kill()
+    node.start()
     began = time.monotonic()
-    wait_for(lambda: follower.ask("GET", "/readyz").status == 200, "a restart", READY_TIMEOUT_S, interval_s=0.01)
+    wait_for(lambda: node.ask("GET", "/readyz").status == 200, "a restart", READY_TIMEOUT_S, interval_s=0.05)
     return time.monotonic() - began
 
 

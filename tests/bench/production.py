@@ -6,23 +6,20 @@ import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import methodcaller
-from statistics import median_low
 
 from tests.bench.load import KEY, LISTED_KEYS, Load, https_load
 from tests.bench.peers import Consul, Etcd, consul_in, etcd_in
 from tests.bench.rates import CLIENTS, LOADS
-from tests.bench.run import Minicloud, Run, print_head, print_row, rate_columns
+from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
 
 System = Minicloud | Etcd | Consul
 
 FORWARDED = "PUT through a follower"
 LISTING = f"listing of {len(LISTED_KEYS):,} keys"
 
-FORWARDING_CLIENTS = 16
-"""For the processor time. They are few, because their handshakes are counted, too."""
-
-FORWARDS_PER_SECOND = 1000
-"""Roughly, on two cores. It turns ``--seconds`` into a number of requests."""
+FORWARDS_PER_SECOND = {1: 400, 16: 1600}
+"""Roughly, on two cores, by the number of clients. It turns ``--seconds`` into a number of requests.
+The clients are few, because the processor time of their handshakes is counted, too."""
 
 
 def _prepare(systems: Sequence[System]) -> None:
@@ -34,7 +31,7 @@ def _prepare(systems: Sequence[System]) -> None:
 def measure_production(run: Run) -> None:
     """PUT, GET, a forwarded PUT and a listing, with TLS and tokens as cloudctl init sets them up"""
     with contextlib.ExitStack() as stack:
-        systems: list[System] = [*stack.enter_context(run.versions(as_in_production=True))]
+        systems: list[System] = [*stack.enter_context(run.versions(run.as_in_production))]
         if run.peers:
             etcd = stack.enter_context(etcd_in(run.new_folder(), as_in_production=True))
             consul = stack.enter_context(consul_in(run.new_folder(), as_in_production=True))
@@ -56,28 +53,23 @@ def measure_production(run: Run) -> None:
 def measure_costs(run: Run) -> None:
     """the processor time of all nodes for each request, to compare with --checkout"""
 
-    def row(what: str, systems: Sequence[Minicloud], load: Callable[[Minicloud], Load]) -> None:
+    def row(what: str, clients: int, systems: Sequence[Minicloud], load: Callable[[Minicloud], Load]) -> None:
         measures = {system.name: partial(system.cost_us, partial(load, system)) for system in systems}
-        costs_us = list(run.alternate(measures).values())
-        cells = [f"{median_low(own):,.0f} µs" for own in costs_us]
-        if run.checkout is not None:
-            ratios = [ours / other for ours, other in zip(*costs_us, strict=True)]
-            cells += [f"{median_low(ratios):.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"]
-        print_row(what, *cells)
+        print_row(what, clients, *cost_cells(list(run.alternate(measures).values()), "{:,.0f} µs"))
 
-    def forward(system: Minicloud) -> Load:
+    def forward(system: Minicloud, clients: int) -> Load:
         """Count the requests, not the time: a load that is timed has a warm-up, whose requests are not counted."""
-        count = FORWARDS_PER_SECOND * run.seconds
-        return https_load(
-            "PUT", system.follower(), f"/kv/{KEY}", system.token, FORWARDING_CLIENTS, run.seconds, requests=count
-        )
+        count = FORWARDS_PER_SECOND[clients] * run.seconds
+        return https_load("PUT", system.follower(), f"/kv/{KEY}", system.token, clients, run.seconds, requests=count)
 
     with run.versions() as systems:
         _prepare(systems)
-        print_head("processor time of all nodes", *rate_columns([system.name for system in systems]))
+        print_head("processor time of all nodes", "clients", *rate_columns([system.name for system in systems]))
         for method, what in LOADS.items():
-            row(f"{what}, {CLIENTS} clients", systems, methodcaller("load", method, CLIENTS, run.seconds))
-    with run.versions(as_in_production=True) as systems:
+            for clients in (1, CLIENTS):
+                row(what, clients, systems, methodcaller("load", method, clients, run.seconds))
+    with run.versions(run.as_in_production) as systems:
         _prepare(systems)
-        row(f"{FORWARDED} with TLS, {FORWARDING_CLIENTS} clients", systems, forward)
-        row(f"{LISTING} with TLS", systems, methodcaller("load_with_listings", run.seconds))
+        for clients in FORWARDS_PER_SECOND:
+            row(f"{FORWARDED}, with TLS", clients, systems, partial(forward, clients=clients))
+        row(f"{LISTING}, with TLS", 1, systems, methodcaller("load_with_listings", run.seconds))

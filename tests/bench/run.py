@@ -30,7 +30,7 @@ IMPORTED_AT_ONCE = 25_000
 
 @frozen
 class Minicloud:
-    """Three nodes of this checkout, or of another one."""
+    """The nodes of this checkout, or of another one."""
 
     name: str
     cluster: Cluster
@@ -87,6 +87,9 @@ class Minicloud:
         return sum(node.metrics()["process_cpu_seconds_total"] for node in self.cluster.up)
 
 
+StartCluster = Callable[..., contextlib.AbstractContextManager[Minicloud]]
+
+
 @define
 class Run:
     """One run of the benchmark. ``__main__`` explains the options."""
@@ -117,6 +120,13 @@ class Run:
             yield Minicloud(name, cluster)
 
     @contextlib.contextmanager
+    def lone_node(self, name: str = "minicloud", command: tuple[str, ...] = TWISTD) -> Iterator[Minicloud]:
+        """Run a new cluster of one node, for what does not depend on the others."""
+        with contextlib.closing(Cluster(self.new_folder(), command)) as cluster:
+            cluster.add("node1", bootstrap=True).start().wait_ready()
+            yield Minicloud(name, cluster)
+
+    @contextlib.contextmanager
     def as_in_production(self, name: str = "minicloud", command: tuple[str, ...] = TWISTD) -> Iterator[Minicloud]:
         """Run a new cluster as ``cloudctl init`` sets it up. Its loads use TLS, and the token of an application."""
         folder = self.new_folder() / "cluster"
@@ -141,9 +151,12 @@ class Run:
             yield Minicloud(name, cluster, token)
 
     @contextlib.contextmanager
-    def versions(self, *, as_in_production: bool = False) -> Iterator[list[Minicloud]]:
-        """Run a new cluster of this checkout, and one of the other checkout if there is one."""
-        start = self.as_in_production if as_in_production else self.minicloud
+    def versions(self, start: StartCluster | None = None) -> Iterator[list[Minicloud]]:
+        """Run a new cluster of this checkout, and one of the other checkout if there is one.
+
+        ``start`` is one of the methods above, by default ``minicloud``.
+        """
+        start = start or self.minicloud
         with contextlib.ExitStack() as stack:
             found = [stack.enter_context(start())]
             if self.checkout is not None:
@@ -187,6 +200,15 @@ def rate_columns(names: Sequence[str]) -> list[str]:
     """Return the headings for the cells of ``Run.compare``."""
     ratio = "ratio to the best" if len(names) > 2 else "ratio"
     return [*names, ratio, "in single rounds"] if len(names) > 1 else [*names]
+
+
+def cost_cells(costs: Sequence[Sequence[float]], shown: str) -> list[str]:
+    """Return the cells for costs that have alternated, under ``rate_columns``. ``shown`` formats a median."""
+    cells = [shown.format(median_low(own)) for own in costs]
+    if len(costs) == 1:
+        return cells
+    ratios = [ours / other for ours, other in zip(*costs, strict=True)]
+    return [*cells, f"{median_low(ratios):.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"]
 
 
 def print_head(*headings: str) -> None:
