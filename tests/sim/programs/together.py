@@ -88,8 +88,6 @@ async def _send(program: Program, server: str, key: str, value: bytes, headers: 
         raise Unavailable((), timed_out=False) from None
     except NoResponse as error:
         raise OutcomeUnknown(server, str(error)) from None
-    if not response.header("Minicloud-Node"):
-        raise OutcomeUnknown(server, f"a {response.status} of the load balancer")
     document = json.loads(response.body)
     if response.status != HTTPStatus.OK:
         raise _error(response, document)
