@@ -28,6 +28,12 @@ from minicloud.inputs.text import GARBLED, BadInput, TextFile, garbling_code_pag
 NDJSON_TYPE = "application/x-ndjson"
 """Content type of a backup."""
 
+EXPORT_END_HEADER = "Minicloud-Export-End"
+"""With the value ``line``, a request asks for EXPORT_END_LINE, and a response promises it."""
+
+EXPORT_END_LINE = b'{"end":true}\n'
+"""Shows that an export is whole. A proxy may end a response properly although the node has died."""
+
 FORMAT = "minicloud-backup"
 VERSION = 1
 

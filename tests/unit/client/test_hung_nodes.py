@@ -4,8 +4,10 @@ from io import BytesIO
 
 import pytest
 
-from minicloud.client import OutcomeUnknown, Unavailable
+from minicloud.client import NotModified, OutcomeUnknown, Unavailable
 from minicloud.client.calls import SILENCE_S
+from minicloud.client.long_polls import POLL_S
+from minicloud.durations import parse_seconds
 from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence
 
 A, B, C = "a:9001", "b:9002", "c:9003"
@@ -151,3 +153,41 @@ def test_a_server_that_refuses_a_write_keeps_the_reads_but_not_the_writes(networ
     assert network.result(client.get("k", stale=True)).value == b"near"
     network.result(client.put("k", b"v"))
     assert [seen.server for seen in network.seen] == [A, B, A, B]
+
+
+# Waiting for a change
+
+
+def unchanged(network: Network, **headers: str):
+    """Respond with a 304 when the request's wait is over."""
+
+    def respond(request):
+        wait_s = parse_seconds(request.args[b"wait"][0].decode())
+        network.clock.callLater(wait_s, lambda: (raw(304, **headers)(request), request.finish()))
+        return silence(request)
+
+    return respond
+
+
+def test_a_wait_passes_a_hung_node(network: Network) -> None:
+    network.serve(A, always=silence)
+    network.serve(B, found(b"new", 9))
+    changed = network.client(A, B).get("k", unless_revision=7, wait_s=300)
+    assert network.result(changed, within_s=SILENCE_S + 0.5).value == b"new"
+
+
+@pytest.mark.parametrize("headers", [{"etag": '"7"', "minicloud_revision": "8"}, {"minicloud_revision": "7"}])
+def test_a_wait_leaves_a_node_that_hangs_later_and_misses_no_change(network: Network, headers) -> None:
+    network.serve(A, unchanged(network, **headers), silence)
+    network.serve(B, found(b"new", 9))
+    changed = network.client(A, B).get("k", wait_s=300)
+    assert network.result(changed, within_s=POLL_S + SILENCE_S + 0.5).value == b"new"
+    assert "after=7&" in network.seen[-1].uri
+
+
+def test_a_wait_outlasts_the_404s_of_a_proxy_and_ends_on_time(network: Network) -> None:
+    quiet = unchanged(network, etag='"7"')
+    network.serve(A, quiet, *[raw(404)] * 8, always=quiet)
+    with pytest.raises(NotModified):
+        network.result(network.client(A, timeout_s=1).get("k", wait_s=13))
+    assert network.clock.seconds() == pytest.approx(13, abs=0.1)

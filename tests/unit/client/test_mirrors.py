@@ -5,6 +5,7 @@ import logging
 from itertools import count
 
 import pytest
+from twisted.internet.defer import Deferred
 
 from minicloud.client import InvalidResponse, Unauthorized, Unavailable
 from minicloud.client.mirror_feed import QUIET_S
@@ -321,3 +322,29 @@ def test_a_read_after_the_end_of_its_client_logs_one_warning(network, node, capl
     assert caplog.messages == []
     assert (settings["host"], settings["host"], settings.is_stale) == (b"1", b"1", True)
     assert caplog.messages == ["The mirror of 'app/' is stale for good: its client is closed."]
+
+
+def test_each_start_waits_for_the_keys(network, node):
+    mirror = network.client(A).mirror("app/")
+    starts = [network.start(mirror.start()) for _ in range(2)]
+    node.send(put("host", 1))
+    assert not any(each.called for each in starts)
+    node.send(synced(1))
+    assert [dict(network.result(each)) for each in starts] == [{"host": b"1"}] * 2
+    assert len(network.seen) == 1
+
+
+def test_a_start_that_is_cancelled_leaves_the_mirror_to_the_other(network, node):
+    mirror = network.client(A).mirror("app/")
+    first, second = (network.start(mirror.start()) for _ in range(2))
+    first.addErrback(lambda _: None).cancel()
+    node.send(put("host", 1), synced(1), put("host", 2, "2", ends_revision=True))
+    assert network.result(second) == {"host": b"2"}
+
+
+def test_each_start_gets_the_refusal(network):
+    network.serve(A, problem(401, "unauthorized"))
+    mirror = network.client(A).mirror("app/")
+    for start in [Deferred.fromCoroutine(mirror.start()) for _ in range(2)]:
+        with pytest.raises(Unauthorized):
+            network.result(start)

@@ -1,0 +1,56 @@
+"""Waits for the change of a key in several short requests.
+
+A node that hangs is as silent as one that waits. So a single long request would stay with it to the end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from attrs import evolve
+
+from minicloud.client.requests import ClientRequest, query
+from minicloud.client.transports.interface import NodeResponse
+from minicloud.durations import format_ttl
+
+FIRST_POLL_S = 0.1
+"""How long the first request waits, in seconds. It finds a live node, and the key's revision. From
+then on, no change is missed between two requests."""
+
+POLL_S = 5.0
+"""How long each further request waits, in seconds."""
+
+_SHORTEST_S = 0.001
+"""Nodes count in milliseconds."""
+
+
+async def wait_for_change(
+    send: Callable[[ClientRequest, float], Awaitable[NodeResponse]],
+    now: Callable[[], float],
+    read: ClientRequest,
+    *,
+    wait_s: float,
+    after: int | None,
+) -> NodeResponse:
+    """Return the response to ``read`` once its key has changed after that revision, or a 304.
+
+    ``send`` takes a request, and the seconds that it may take beyond the usual timeout.
+    """
+    until = now() + wait_s
+    left_s = wait_s
+    poll_s = min(FIRST_POLL_S, left_s)
+    while True:
+        parameters = {"wait": format_ttl(poll_s), "after": None if after is None else str(after)}
+        request = evolve(read.with_query(query(parameters)[1:]), delay_s=poll_s)
+        response = await send(request, left_s)
+        left_s = min(left_s - poll_s, until - now())
+        if response.status != 304 or left_s < _SHORTEST_S:
+            return response
+        after = _unchanged_at(response, after)
+        poll_s = min(POLL_S, left_s)
+
+
+def _unchanged_at(response: NodeResponse, otherwise: int | None) -> int | None:
+    """Return the key's revision in a 304, or that of the store if the key does not exist."""
+    text = response.header("ETag").removeprefix("W/").strip('"') or response.header("Minicloud-Revision")
+    return int(text) if text.isascii() and text.isdigit() else otherwise
