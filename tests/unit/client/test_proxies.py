@@ -113,6 +113,13 @@ def test_a_later_404_is_waited_out(network: Network) -> None:
     assert network.result(client.put("k", b"v")).revision == 12
 
 
+def test_a_plain_404_of_a_node_is_final(network: Network) -> None:
+    network.serve(PROXY, DONE, raw(404, minicloud_node="node1"))
+    client = network.client(PROXY)
+    network.result(client.put("k", b"v"))
+    assert network.result(client._send(ClientRequest("GET", "/v1/kv/k"))).status == 404
+
+
 def test_a_404_may_hide_that_a_write_was_applied(network: Network) -> None:
     network.serve(PROXY, DONE, always=GONE)
     client = network.client(PROXY, timeout_s=1)
