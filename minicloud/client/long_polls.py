@@ -18,7 +18,7 @@ FIRST_POLL_S = 0.1
 then on, no change is missed between two requests."""
 
 POLL_S = 5.0
-"""How long each further request waits, in seconds."""
+"""How long each further request waits, in seconds. The wait for a lock has the same limit."""
 
 _SHORTEST_S = 0.001
 """Nodes count in milliseconds."""

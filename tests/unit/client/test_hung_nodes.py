@@ -185,6 +185,15 @@ def test_a_wait_leaves_a_node_that_hangs_later_and_misses_no_change(network: Net
     assert "after=7&" in network.seen[-1].uri
 
 
+def test_the_wait_for_a_lock_with_a_long_ttl_leaves_a_node_that_hangs_later(network: Network) -> None:
+    network.serve(A, problem(409, "lock_taken", queued=True), silence)
+    network.serve(B, always=document({"create_revision": 7, "revision": 7}))
+    lock = network.client(A, B).lock("job", ttl=3600)
+    network.result(lock.__aenter__(), within_s=POLL_S + SILENCE_S + 0.5)
+    assert lock.fence == "job:7"
+    network.result(lock.__aexit__(None, None, None))
+
+
 def test_a_wait_outlasts_the_404s_of_a_proxy_and_ends_on_time(network: Network) -> None:
     quiet = unchanged(network, etag='"7"')
     network.serve(A, quiet, *[raw(404)] * 8, always=quiet)

@@ -332,6 +332,7 @@ def test_each_start_waits_for_the_keys(network, node):
     node.send(synced(1))
     assert [dict(network.result(each)) for each in starts] == [{"host": b"1"}] * 2
     assert len(network.seen) == 1
+    network.result(mirror.close())
 
 
 def test_a_start_that_is_cancelled_leaves_the_mirror_to_the_other(network, node):
@@ -340,6 +341,7 @@ def test_a_start_that_is_cancelled_leaves_the_mirror_to_the_other(network, node)
     first.addErrback(lambda _: None).cancel()
     node.send(put("host", 1), synced(1), put("host", 2, "2", ends_revision=True))
     assert network.result(second) == {"host": b"2"}
+    network.result(mirror.close())
 
 
 def test_each_start_gets_the_refusal(network):

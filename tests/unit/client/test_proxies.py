@@ -136,6 +136,7 @@ def test_a_running_watch_outlasts_any_number_of_404s(network: Network) -> None:
     network.serve(PROXY, event(7), *[GONE] * 12, event(8))
     events = network.client(PROXY, timeout_s=1).watch("k")
     assert [network.result(anext(events)).revision for _ in range(2)] == [7, 8]
+    network.result(events.aclose())
 
 
 def test_a_refused_encoded_slash_is_named_at_once(network: Network) -> None:
