@@ -226,7 +226,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "forwarding_drops_the_key": (0, "a write counts once"),
     "read_prefixes_are_written": (1, "a token works while it exists, and only within its prefixes"),
     "batch_swaps_responses": (0, "calls are linearizable"),
-    "batch_shares_a_token": (1, "a write is checked with its own token"),
+    "batch_shares_a_token": (4, "a write is checked with its own token"),
     "lost_batch_is_sent_again": (72, "a write counts once"),
     "revoked_token_keeps_its_watch": (1, "a token works while it exists, and only within its prefixes"),
 }
