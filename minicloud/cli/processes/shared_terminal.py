@@ -27,7 +27,7 @@ import sys
 from contextlib import suppress
 
 from minicloud.cli.display import output
-from minicloud.cli.processes.keeper import signal_group
+from minicloud.cli.processes import keeper
 
 assert sys.platform != "win32"
 
@@ -129,7 +129,7 @@ class SharedTerminal:
         self._has_given_it = True
         self._job_waits = False
         self._set_foreground(self._job_group)
-        signal_group(self._job_group, signal.SIGCONT)
+        keeper.signal_group(self._job_group, signal.SIGCONT)
         return True
 
     def _take_back(self) -> None:
@@ -140,7 +140,7 @@ class SharedTerminal:
             self._set_foreground(os.getpgrp())
         if self._own_group_waits and self._foreground() == os.getpgrp():
             self._own_group_waits = False
-            signal_group(os.getpgrp(), signal.SIGCONT)
+            keeper.signal_group(os.getpgrp(), signal.SIGCONT)
 
     def _foreground(self) -> int | None:
         try:
