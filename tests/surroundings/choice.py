@@ -38,6 +38,7 @@ EXEMPT = (
     Exempt('ca_file="ca.pem"', "It is about a server, a CA and a token of its own."),
     Exempt("cloudctl remove node4", "It ends the steps that add a node, which use twistd."),
     Exempt("kill -9 $(lsof", "It kills a node, and so makes its own surroundings."),
+    Exempt("sh update-nginx.sh", "It needs a machine with nginx. The example before it has the same watch."),
     Exempt("cloudctl recover", "It works on the folder of a stopped node."),
     Exempt("cloudctl status --check", "It rightly exits with 5 while a member hangs.", only_in="hung_server"),
 )

@@ -6,12 +6,12 @@ All guides share one session, and so one cluster. The mark after the language of
 ``stop=node1``     first stop node1 with Ctrl+C (``all``: the three nodes)
 ``start=node1``    first start node1 again
 ``leader=node1``   first make node1 the leader
-``dev``            ``cloudctl dev`` runs during this example, instead of the three nodes
+``dev``            ``cloudctl dev`` runs instead of the three nodes. Such examples in a row share it
 ``token``          the three nodes have the token ``my-secret-token`` during this example
 ``admin``          the same, and the reader has that token in ``AUTH_TOKEN``
 ``endless``        runs until Ctrl+C; the output is what it prints first
 ``meanwhile``      run this in a second terminal; the output is what the endless command prints next
-``yaml NAME``      save the block as this file; the same for ``json NAME``
+``NAME.yaml``      save the block as this file, as for any mark with a dot
 ``install`` …      another file tests the block: see ``ELSEWHERE``
 =================  ==========================================================================
 """
@@ -42,6 +42,7 @@ ELSEWHERE = {
     "kubernetes-update": "tests/shipped/test_kubernetes.py",
     "production": "tests/shipped/guides/test_production.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
+    "nginx-reload": "tests/shipped/guides/test_nginx_reloads.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
     "web-service": "tests/shipped/guides/test_python_programs.py",
     "gunicorn": "tests/shipped/guides/test_python_programs.py",
@@ -97,9 +98,11 @@ class Session:
         """Output of the endless command that no example has shown yet. None if no such command runs."""
         self._needs_restart = False
         """Whether nodes have a token, or may be about to stop."""
+        self._runs_dev = False
 
     def prepare(self) -> None:
         """Start the cluster that the guides assume: three nodes without a token, of which node1 leads."""
+        self._stop_dev()
         if self._needs_restart:
             self._stop_or_start("stop=all")
             self._needs_restart = False
@@ -118,13 +121,15 @@ class Session:
             assert self._terminal.status == 0, (self._terminal.folder / "meanwhile.log").read_text(encoding="utf-8")
             return self._wait_for(example, printed)
         self.stop_endless_command()
-        if block.language in ("yaml", "json"):
+        if "." in block.mark:
             (self._terminal.folder / block.mark).write_text(block.text, encoding="utf-8")
             return ""
+        if block.mark == "dev":
+            self._start_dev()
+            return self._run(example)
+        self._stop_dev()
         if block.mark == "endless":
             return self._start_endless_command(example)
-        if block.mark == "dev":
-            return self._run_with_dev(example)
         if block.mark in ("token", "admin"):
             return self._run_with_token(example)
         if block.mark == "leader=node1":
@@ -164,13 +169,18 @@ class Session:
         self.prepare()
         return output
 
-    def _run_with_dev(self, example: Example) -> str:
+    def _start_dev(self) -> None:
+        if self._runs_dev:
+            return
+        self._runs_dev = True
         self._stop_or_start("stop=all")
         self._terminal.paste(": > dev.log; (cloudctl dev >> dev.log 2>&1 & echo $! > dev.pid)")
         self._terminal.paste("while kill -0 $(cat dev.pid) && ! grep -q 'is ready' dev.log; do sleep 0.1; done")
-        output = self._run(example)
-        self._terminal.paste("kill $(cat dev.pid); while kill -0 $(cat dev.pid) 2> /dev/null; do sleep 0.05; done")
-        return output
+
+    def _stop_dev(self) -> None:
+        if self._runs_dev:
+            self._runs_dev = False
+            self._terminal.paste("kill $(cat dev.pid); while kill -0 $(cat dev.pid) 2> /dev/null; do sleep 0.05; done")
 
     def _start_endless_command(self, example: Example) -> str:
         self._unread = ""
