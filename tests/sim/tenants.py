@@ -171,7 +171,7 @@ class TokenClient(_Tenant):
     async def _run(self) -> None:
         name = self._request.key
         digest = sha256(b"%a" % self._request.amount).digest()
-        rights = _RIGHTS[self._request.amount % len(_RIGHTS)]
+        rights = _RIGHTS[int(self._request.amount * len(_RIGHTS))]
         await self._insist(CreateToken(name, digest, ttl_ms=self._random.choice((0, self._request.ttl_ms)), **rights))
         await self._pause(self._random.expovariate(2.0))
         if not self._dies:
