@@ -1,6 +1,10 @@
 """Finding the dashboard and the configs that are installed with the code."""
 
+import ast
+import re
+import sys
 from configparser import ConfigParser
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
@@ -58,3 +62,23 @@ def test_an_installation_without_the_dashboard_raises(tmp_path: Path, monkeypatc
     folder = tmp_path / "prefix" / "share" / "minicloud" / "static"
     folder.mkdir(parents=True)
     assert shipped.static_folder() == folder
+
+
+@pytest.mark.thorough
+def test_every_package_that_the_source_imports_is_declared() -> None:
+    setup = ConfigParser()
+    setup.read(TOP / "setup.cfg", encoding="utf-8")
+    declared = set(re.findall(r"^[\w-]+", setup["options"]["install_requires"], re.MULTILINE))
+    parts_of_twisted = {"zope", "OpenSSL"}
+    imported = set()
+    for file in (TOP / "minicloud").rglob("*.py"):
+        for statement in ast.walk(ast.parse(file.read_bytes())):
+            if isinstance(statement, ast.Import):
+                imported |= {each.name.partition(".")[0] for each in statement.names}
+            elif isinstance(statement, ast.ImportFrom):
+                imported.add(statement.module.partition(".")[0])
+    packages_of = packages_distributions()
+    others = imported - sys.stdlib_module_names - parts_of_twisted - {"minicloud", "pytest", "_typeshed"}
+    assert "hyperlink" in others
+    for module in others:
+        assert declared & {name.lower().replace("_", "-") for name in packages_of[module]}, module
