@@ -184,6 +184,21 @@ def test_the_command_after_a_delete_works_although_one_step_had_only_expiring_ke
 
 
 @pytest.mark.thorough
+def test_a_partial_undo_names_a_revision_that_is_lost_during_the_question(cloudctl, world, monkeypatch):
+    def count_and_confirm(question, err):
+        world.apply(*(Put("a", b"%d" % number) for number in range(12)))
+        return True
+
+    first = world.put("a")
+    revisions = f"{first}-{world.put('b')}"
+    monkeypatch.setattr(output, "is_interactive", lambda: True)
+    monkeypatch.setattr(click, "confirm", count_and_confirm)
+    done = cloudctl("undo", "--revision", revisions, "--partial")
+    assert (done.status, world.value("b")) == (0, None)
+    assert f"! The history lacks changes of revision {first}\n" in done.err
+
+
+@pytest.mark.thorough
 def test_a_partial_undo_names_a_key_that_is_locked_during_the_question(cloudctl, world, monkeypatch):
     def lock_and_confirm(question, err):
         world.ask("POST", "/locks/app/a?ttl=1h")
