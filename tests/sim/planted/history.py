@@ -10,11 +10,14 @@ from minicloud.kv import rewrites
 from minicloud.kv.builder import StoreBuilder
 from minicloud.kv.history import key_histories, repeats, undo
 from minicloud.kv.history.age_clock import AgeClock
+from minicloud.kv.history.plans import LeftOut
 from minicloud.kv.history.reads import KnownKey
 from minicloud.kv.history.recording import StoreHistory
 from minicloud.kv.history.versions import DroppedRepeats, SavedKeyHistories
 from minicloud.kv.store import Store
 from minicloud.node.stamps import Stamps
+from minicloud.web.routes.history import HistoryOptions
+from minicloud.web.routes.undo import _Undo
 from tests.sim.planted import patcher as patchers
 from tests.sim.planted.patcher import Patcher
 
@@ -109,3 +112,24 @@ def partial_undo_hides_keys(patcher: Patcher) -> None:
         return plan
 
     patcher.set(undo._SelectiveUndo, "finish", finish)
+
+
+@bug_for_programs("A key of which others have pushed out versions is in the way of any undo by author.")
+def busy_key_blocks_undo_by(patcher: Patcher) -> None:
+    original = undo._SelectiveUndo.finish
+
+    def finish(selective):
+        selective.plan.left_out += [LeftOut(key, "unknown") for key in selective.plan.unchecked]
+        return original(selective)
+
+    patcher.set(undo._SelectiveUndo, "finish", finish)
+
+
+@bug_for_programs("The plan of a partial undo is accepted for any other undo.")
+def plan_fits_any_undo(patcher: Patcher) -> None:
+    patcher.set(_Undo, "_check_shown_selection", lambda rewriter: None)
+
+
+@bug_for_programs("An age means a later time on each page of a history.")
+def age_slides_between_pages(patcher: Patcher) -> None:
+    patcher.set(HistoryOptions, "has_age", property(lambda options: False))

@@ -217,6 +217,7 @@ CAUGHT: dict[str, tuple[int, str]] = {
     "dropped_repeats_hide_authors": (4, "an undo restores the keys"),
     "undo_by_ignores_others": (1, "an undo restores the keys"),
     "partial_undo_hides_keys": (1, "an undo restores the keys"),
+    "busy_key_blocks_undo_by": (3, "an undo restores the keys"),
     "retry_has_a_new_key": (0, "a write counts once"),
     "unknown_outcome_called_unavailable": (35, "a write that has failed changes nothing"),
     "attempts_ignore_the_deadline": (0, "no call outlives its timeout"),
@@ -246,5 +247,7 @@ RARE: dict[str, Callable[[], None]] = {
     "watch_reconnects_at_once": calling.mirror_while_all_ports_are_closed,
     "holder_outstays_its_ttl": calling.hold_leases_while_cut_off,
     "consul_reads_are_stale": calling.read_from_a_lagging_follower_with_consul,
+    "plan_fits_any_undo": calling.pass_plans_to_other_undos,
+    "age_slides_between_pages": calling.read_pages_slowly,
 }
 """Bugs that need a rare order of events, with the scenario that catches each."""

@@ -13,6 +13,9 @@
 ``holding``         programs with locks and leases
 ``history``         programs that read the history, apply, forget and restore
 ``undoing``         a program that undoes changes
+``reviewing``       programs that undo and apply what a dry run has shown
+``paging``          programs that read the past in pages
+``ages``            which moments an age may mean
 ``tokens``          programs whose tokens are replaced and revoked
 ``consul``          programs that speak Consul's API
 ``together``        a program whose writes a follower forwards in a batch

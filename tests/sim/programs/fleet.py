@@ -8,7 +8,20 @@ from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
-from tests.sim.programs import consul, following, history, holding, keys, reading, together, tokens, transfers, undoing
+from tests.sim.programs import (
+    consul,
+    following,
+    history,
+    holding,
+    keys,
+    paging,
+    reading,
+    reviewing,
+    together,
+    tokens,
+    transfers,
+    undoing,
+)
 from tests.sim.programs.following import Follower
 from tests.sim.programs.health import Health
 from tests.sim.programs.hosts import Host
@@ -70,6 +83,10 @@ PROGRAMS = FOLLOWERS | _by_name(
     history.read_history,
     undoing.undo,
     history.apply,
+    reviewing.review_undo,
+    reviewing.review_apply,
+    paging.read_history_pages,
+    paging.read_at_age,
     history.forget,
     history.set_rule,
     history.restore,

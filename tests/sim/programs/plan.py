@@ -48,7 +48,7 @@ SECOND_CLUSTERS_SHARE = 0.25
 FAVOURITE_FAULTS = ("answers_lost", "end_gracefully", "kill", "stop")
 """Faults of nodes that clients feel most. Each run has one of these kinds."""
 
-OFTEN = ("put", "put", "repeat", "add", "transact", "import_keys", "lock", "undo", "undo")
+OFTEN = ("put", "put", "repeat", "add", "transact", "import_keys", "lock", "undo", "undo", "review_undo")
 """Programs that run more often than the others."""
 
 RARE_SHARES = {"restore": 0.4, "set_rule": 0.4}

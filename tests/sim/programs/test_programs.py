@@ -107,6 +107,8 @@ def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
         calling.hold_leases_while_cut_off,
         calling.read_from_a_lagging_follower_with_consul,
         calling.mirror_while_all_ports_are_closed,
+        calling.read_pages_slowly,
+        calling.pass_plans_to_other_undos,
     ],
 )
 def test_the_promises_hold_in_a_rare_order_of_events(scenario):

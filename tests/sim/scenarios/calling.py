@@ -43,3 +43,17 @@ def mirror_while_all_ports_are_closed() -> None:
         [Request(0.1, "mirror", "k0", pick) for pick in HOST_PICKS],
         2.5,
     )
+
+
+def read_pages_slowly() -> None:
+    """Programs list a burst of changes by their age. The changes are older than that by the second page."""
+    puts = [Request(0.1, "put", f"k{number % 3}", 0.0, ttl_ms=400, amount=number) for number in range(6)]
+    reads = [Request(0.2, "read_history_pages", "k0", 0.0, ttl_ms=1000, amount=number) for number in range(12)]
+    _run([], puts + reads, 1.5)
+
+
+def pass_plans_to_other_undos() -> None:
+    """Some of many programs pass their plan to an undo of all keys, which has more to take back."""
+    puts = [Request(0.1 + number / 20, "put", f"k{number % 3}", 0.0, ttl_ms=400, amount=number) for number in range(20)]
+    undos = [Request(0.3 + number / 40, "review_undo", "k0", 0.0, ttl_ms=100, amount=number) for number in range(30)]
+    _run([], sorted(puts + undos, key=lambda request: request.at_s), 1.3)
