@@ -245,6 +245,7 @@ RARE: dict[str, Callable[[], None]] = {
     "follower_reads_before_the_first_commit": reading.read_before_the_no_op,
     "read_joins_an_earlier_request": reading.read_behind_a_request_under_way,
     "watch_reconnects_at_once": calling.mirror_while_all_ports_are_closed,
+    "client_stays_with_a_silent_server": calling.read_while_a_node_hangs,
     "holder_outstays_its_ttl": calling.hold_leases_while_cut_off,
     "consul_reads_are_stale": calling.read_from_a_lagging_follower_with_consul,
     "plan_fits_any_undo": calling.pass_plans_to_other_undos,

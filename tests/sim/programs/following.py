@@ -201,6 +201,7 @@ class MirrorReader(Follower):
                 await self._read(mirror)
             return
         try:
+            self.program.start(self._start_too(mirror, self._index))
             await self._read(await mirror.start())
         finally:
             await mirror.close()

@@ -7,6 +7,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
 from tests.sim.campaign import NODES, Campaign
 from tests.sim.faults import FAULTS
@@ -56,6 +57,22 @@ def test_every_program_succeeds_without_faults_and_both_clients_take_part():
     assert {"TwistedClient", "AsyncClient"} <= {line.split()[-1] for line in result.timeline if " uses " in line}
 
 
+@pytest.mark.thorough
+def test_a_few_keys_take_the_paths_of_a_large_store():
+    """The exports and the undos come after imports of up to five keys."""
+    kinds = ["mirror", "mirror", "mirror", *["import_keys", "export_keys", "list_pages", "undo"] * 6]
+    plan = plan_of([], [request(kind, 0.1 * number) for number, kind in enumerate(kinds)], 0.1 * len(kinds))
+    result = run_plan(evolve(plan, settings=evolve(plan.settings, small_rewrites=True)))
+    assert (result.violation, result.detail) == ("", "")
+    assert result.reached >= {
+        "imports of several batches",
+        "large listings",
+        "listings of several pages",
+        "mirrors that start twice",
+        "undos of several steps",
+    }
+
+
 def test_seeds_draw_every_program_and_every_fault():
     plans = [CAMPAIGN.plan(seed) for seed in range(50)]
     assert {each.kind for plan in plans for each in plan.requests} == set(PROGRAMS)
@@ -63,6 +80,7 @@ def test_seeds_draw_every_program_and_every_fault():
     assert {fault.kind for fault in faults} >= {*PROGRAM_FAULTS, "end_gracefully", "tight_disks"}
     assert any(fault.kind == "lagging_follower" and fault.for_s == LAG_S for fault in faults)
     assert any(plan.settings.store_limits for plan in plans)
+    assert any(plan.settings.has_balancer and not plan.settings.has_tokens for plan in plans)
     assert {plan.settings.voters for plan in plans} == {2, 3, 4, 5}
 
 
@@ -105,6 +123,7 @@ def test_a_graceful_stop_of_the_leader_leaves_no_outcome_unknown():
     "scenario",
     [
         calling.hold_leases_while_cut_off,
+        calling.read_while_a_node_hangs,
         calling.read_from_a_lagging_follower_with_consul,
         calling.mirror_while_all_ports_are_closed,
         calling.read_pages_slowly,

@@ -30,6 +30,13 @@ def hold_leases_while_cut_off() -> None:
     _run(cuts, leases, 2.2)
 
 
+def read_while_a_node_hangs() -> None:
+    """The two other nodes are healthy, so a program with enough time must get its key, whichever it asks first."""
+    reads = [Request(2.0, "get", "k0", pick) for pick in HOST_PICKS]
+    for node_pick in (0.5005, 0.5015, 0.5025):
+        _run([Fault(at_s=0.1, kind="stop", pick=node_pick, for_s=12.5, amount=0.5)], reads, 12.6)
+
+
 def read_from_a_lagging_follower_with_consul() -> None:
     """Programs ask all nodes for a key that keeps changing, while one node gets no entries."""
     reads = [Request(0.2 + number / 20, "consul_cas", "k0", 0.0, amount=number) for number in range(12)]
