@@ -25,6 +25,7 @@ from tests.bench import (
     rates,
     retries,
     routes,
+    settings,
     streams,
 )
 from tests.bench.load import Missing
@@ -41,6 +42,7 @@ PARTS = {
     "sustained": retries.measure_sustained,
     "clients": clients.measure_clients,
     "locks": locks.measure_locks,
+    "run": settings.measure_run,
     "distance": distance.measure_distance,
     "watches": streams.measure_watches,
     "transfers": streams.measure_transfers,

@@ -1,0 +1,73 @@
+"""How long ``cloudctl run`` takes to start a program, compared with ``cloudctl get``."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from functools import partial
+from statistics import median
+
+from attrs import frozen
+
+from tests.bench.run import Run, print_head, print_row
+from tests.support.processes import PYTHON_M_CLOUDCTL, environment
+
+SETTINGS = 100
+
+STARTS_PER_ROUND = 4
+"""A start takes a fraction of a second, so a round has several."""
+
+COMMANDS = {
+    "`cloudctl get`": ("get", "shop/setting0"),
+    f"`cloudctl run` with {SETTINGS} settings": ("run", "shop/", "--", "true"),
+    "the same in two prefixes": ("run", "first/", "second/", "--", "true"),
+}
+
+
+@frozen
+class Start:
+    """The time of one command."""
+
+    elapsed_ms: float
+    processor_ms: float
+
+
+def measure_run(run: Run) -> None:
+    """the time of cloudctl run with 100 settings, and of cloudctl get"""
+    with run.minicloud() as system:
+        for prefix, count in (("shop/", SETTINGS), ("first/", SETTINGS // 2), ("second/", SETTINGS // 2)):
+            system.import_keys([f"{prefix}setting{number}" for number in range(count)])
+        measures = {name: partial(start, system.leader(), arguments) for name, arguments in COMMANDS.items()}
+        start(system.leader(), ("run", "shop/", "--", "true"))  # The first start compiles modules.
+        rounds = [run.alternate(measures) for _ in range(STARTS_PER_ROUND)]
+    print_head("command", "time", "ratio", "processor time", "ratio")
+    medians = {name: _median([each for starts in rounds for each in starts[name]]) for name in COMMANDS}
+    get = medians["`cloudctl get`"]
+    for name, own in medians.items():
+        print_row(
+            name,
+            f"{own.elapsed_ms:.0f} ms",
+            f"{own.elapsed_ms / get.elapsed_ms:.2f}",
+            f"{own.processor_ms:.0f} ms",
+            f"{own.processor_ms / get.processor_ms:.2f}",
+        )
+
+
+def start(port: int, arguments: tuple[str, ...]) -> Start:
+    """Run cloudctl to its end. The time includes that of its program."""
+    variables = environment(MINICLOUD_SERVER=f"127.0.0.1:{port}")
+    began = time.perf_counter()
+    process = subprocess.Popen([*PYTHON_M_CLOUDCTL, *arguments], env=variables, stdout=subprocess.DEVNULL)
+    _, status, usage = os.wait4(process.pid, 0)
+    elapsed_s = time.perf_counter() - began
+    process.returncode = os.waitstatus_to_exitcode(status)
+    assert process.returncode == 0, arguments
+    return Start(elapsed_ms=elapsed_s * 1000, processor_ms=(usage.ru_utime + usage.ru_stime) * 1000)
+
+
+def _median(starts: list[Start]) -> Start:
+    return Start(
+        elapsed_ms=median(each.elapsed_ms for each in starts),
+        processor_ms=median(each.processor_ms for each in starts),
+    )
