@@ -36,7 +36,7 @@ NEARLY_FULL = 0.95
 QUIET_S = 30
 """How long nothing is written before the restarts of ``full-history``."""
 
-AGEING_PERCENTS = (1, 2, 5, 10, 15, 20, 25)
+AGEING_PERCENTS = (1, 5, 10, 15, 20, 25, 30)
 """The numbers of writes after which ``ageing`` reports, in percent of ``--keys``."""
 
 RESTARTS = 3
