@@ -127,6 +127,19 @@ async def test_an_undo_leaves_out_a_key_that_has_changed_since_and_says_so_first
 
 
 @pytest_twisted.ensureDeferred
+async def test_an_undo_names_a_key_that_changes_during_the_question(browser: Browser, node: Node) -> None:
+    wrong = apply(node, "race/", {"a": "1", "b": "1"})
+    later = apply(node, "race/", {"a": "1", "b": "2"})
+    page = await open_log(browser, node, "race/", later, wrong)
+    page.expect_errors("status of 409")
+    await page.click_on(labelled(f"Undo: revision {wrong}"))
+    await page.until_text("question-warning", "Left out: race/b (changed since).")
+    send(node, "PUT", "/kv/race/a?ttl=1h", b"brief")
+    await page.click("answer-yes")
+    await page.until_text("recent-message", "Nothing was taken back. Left out: race/a (expires), race/b")
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_large_revision_hides_neither_its_keys_nor_older_revisions(browser: Browser, node: Node) -> None:
     oldest = apply(node, "many/", {"first": "1"})
     large = apply(node, "many/large/", {f"{number:02}": "v" for number in range(70)})
