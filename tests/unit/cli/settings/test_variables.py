@@ -90,6 +90,6 @@ def test_values_that_are_too_large_together_are_refused() -> None:
     assert "'shop/top': the environment would be" in refusal(values | {"shop/top": b"secret".ljust(100_001)})
 
 
-@pytest.mark.skipif(sys.platform != "win32", reason="elsewhere, a variable holds bytes")
+@pytest.mark.skipif(sys.platform != "win32", reason="needs Windows: elsewhere, a variable holds bytes")
 def test_windows_takes_only_text() -> None:
     assert "'shop/a': the value is not text" in refusal({"shop/a": b"secret\xff"})
