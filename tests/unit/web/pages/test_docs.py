@@ -72,6 +72,10 @@ def test_an_installation_without_docs_says_so(world, monkeypatch, tmp_path):
     ("markdown", "html"),
     [
         ("## `a.b`, [c](#d) & e_f", '<h2 id="ab-c--e_f">'),
+        ("`get --dry-run <a>`", '<code>get <span class="word">--dry-run</span> &lt;a&gt;</code>'),
+        ("- [A](#a)\n## A", '<ul class="contents">'),
+        ("- see [A](#a)\n## A", "<ul>\n<li>see"),
+        ("## A\n- [A](#a)", "<ul>\n<li><a"),
         ("10<sup>14</sup>", "<p>10¹⁴</p>"),
         ("## A\n## A", '<h2 id="a-1">'),
         ("<script>alert(1)</script>", "<p>&lt;script&gt;alert(1)&lt;/script&gt;</p>"),
