@@ -103,7 +103,7 @@ def set_up(operator: Operator) -> str:
     hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
     operator.copy_as_told(operator.follow("init prod --node"))
     operator.start(*hosts)
-    operator.run("export MINICLOUD_CLIENT=prod/client")
+    operator.run('export MINICLOUD_CLIENT="$PWD/prod/client"')
     operator.wait_for(hosts)
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
     operator.follow("token create backup")
