@@ -50,7 +50,7 @@ class HttpsToken(str):
 
 
 @frozen(kw_only=True)
-class Connection:
+class ChosenCluster:
     """How to reach a cluster."""
 
     servers: tuple[str, ...]
@@ -86,7 +86,7 @@ def choose(
     servers: str | Iterable[str] | None = None,
     token: str | None = None,
     folder_name: str | None = None,
-) -> Connection:
+) -> ChosenCluster:
     """Return the connection for an environment and the options that are given. Raises ValueError."""
     variables = variables_that_count(environ, folder_name)
     path = folder_name or variables.get(CLIENT_VARIABLE)
@@ -114,7 +114,7 @@ def choose(
     # The value decides, because a script may have copied the folder's token into AUTH_TOKEN.
     if token and ((uses_https and token == folder.token) or _marks_in(environ).get("https_token") == _checksum(token)):
         token = HttpsToken(token)
-    return Connection(
+    return ChosenCluster(
         servers=addresses,
         token=token,
         folder=folder,
@@ -133,7 +133,7 @@ def variables_that_count(environ: Mapping[str, str], folder_name: str | None = N
     return {name: text for name, text in variables.items() if marks.get(name) != _checksum(text)}
 
 
-def with_connection(environ: Mapping[str, str], connection: Connection) -> dict[str, str]:
+def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> dict[str, str]:
     """Return a copy of the environment, in which a program finds this connection and no other."""
     ours = {
         SERVER_VARIABLE: ",".join(connection.servers),

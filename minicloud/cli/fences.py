@@ -12,20 +12,20 @@ from collections.abc import Callable
 
 from minicloud.cli.display import output
 from minicloud.cli.options import FENCE_VARIABLE, share_a_server
-from minicloud.connection import Connection
+from minicloud.connection import ChosenCluster
 from minicloud.text import printable
 
 ORIGIN_VARIABLE = "CLOUDCTL_FENCE_ORIGIN"
 """A JSON object with the ``fence``, and the ``servers`` and the ``cluster_id`` of its lock."""
 
 
-def fence_variables(fence: str, connection: Connection, cluster_id: str) -> dict[str, str]:
+def fence_variables(fence: str, connection: ChosenCluster, cluster_id: str) -> dict[str, str]:
     """Return the variables for a job. ``cluster_id`` is empty if it is unknown."""
     origin = {"fence": fence, "servers": ",".join(connection.servers), "cluster_id": cluster_id}
     return {FENCE_VARIABLE: fence, ORIGIN_VARIABLE: json.dumps(origin)}
 
 
-def is_for_another_cluster(fence: str, ours: Connection, ask_cluster_id: Callable[[], str]) -> bool:
+def is_for_another_cluster(fence: str, ours: ChosenCluster, ask_cluster_id: Callable[[], str]) -> bool:
     """Return whether an inherited fence is known to belong to another cluster. If so, warn."""
     try:
         origin = json.loads(os.environ.get(ORIGIN_VARIABLE, ""))

@@ -15,7 +15,7 @@ from minicloud.http.limits import LIGHT_BYTES, SMALL_BODY_BYTES
 from minicloud.kv.outcomes import PutDone
 from minicloud.node.admission import too_old
 from minicloud.node.errors import NotLeader
-from minicloud.web.forwarding.batches import BATCH_PATH, BATCH_TYPE, Batch, BatchedWrite, decode_responses, encode
+from minicloud.web.forwarding.batches import BATCH_PATH, BATCH_TYPE, BatchBody, BatchedWrite, decode_responses, encode
 from minicloud.web.limits import BATCH_MARGIN_S, FORWARD_MARGIN_S, MAX_BATCH_WRITES, WITHOUT_BATCHES_S
 from minicloud.web.request import KvRequest
 from tests.sim.stage import settle
@@ -367,7 +367,7 @@ def inner(method, target, headers=(), body=b"x"):
 
 
 def post(world, writes, headers=AS_MEMBER):
-    body = writes if isinstance(writes, bytes) else encode(Batch(1.0, writes))
+    body = writes if isinstance(writes, bytes) else encode(BatchBody(1.0, writes))
     return world.ask("POST", BATCH_PATH, {"Content-Type": BATCH_TYPE.decode()} | headers, body)
 
 
@@ -415,11 +415,11 @@ FINE = inner("PUT", "/kv/a")
 
 MALFORMED = {
     "not MessagePack": b"\xc1",
-    "cut short": encode(Batch(1.0, [FINE]))[:-1],
+    "cut short": encode(BatchBody(1.0, [FINE]))[:-1],
     "deeply nested": b"\x81\xa1x" + b"\x91" * 100_000,
     "no write": [],
     "too many writes": [FINE] * (MAX_BATCH_WRITES + 1),
-    "no timeout": encode(Batch(float("nan"), [FINE])),
+    "no timeout": encode(BatchBody(float("nan"), [FINE])),
     "a line break in a header": [FINE, inner("PUT", "/kv/b", {"Idempotency-Key": "a\nb"})],
     "a line break in a target": [FINE, inner("PUT", "/kv/b\n")],
     "an empty target": [FINE, inner("PUT", "")],
