@@ -169,6 +169,7 @@ def each_case(test: Callable) -> Callable:
     return pytest.mark.parametrize("case", CASES, ids=names)(test)
 
 
+@pytest.mark.thorough(but_first=4)
 @each_case
 def test_cloudctl_its_job_and_python_reach_the_cluster_that_is_named(shell: Surroundings, case: Case) -> None:
     shell.export(case.variables)
