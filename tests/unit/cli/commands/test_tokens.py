@@ -86,6 +86,18 @@ def test_rights_that_would_not_be_as_meant_are_refused_or_named(cluster: StandIn
     assert "'heir' is read-only like 'viewer'" in heir.err
 
 
+def test_a_replacement_that_loses_one_list_of_prefixes_gives_a_warning(
+    cluster: StandInCluster, cloudctl: Cloudctl
+) -> None:
+    def remarks(name: str, *words: str) -> str:
+        return cloudctl("token", "create", name, "--replaces", "shop", *words).err
+
+    cloudctl("token", "create", "shop", "--prefix", "run/", "--read-prefix", "a/")
+    assert "'reader' writes nothing, unlike 'shop'" in remarks("reader", "--read-prefix", "b/", "--ttl", "1h")
+    assert "'writer' has no read prefixes, unlike 'shop'" in remarks("writer", "--prefix", "jobs/")
+    assert "Warning" not in remarks("both", "--prefix", "jobs/", "--read-prefix", "b/") + remarks("same")
+
+
 @pytest.mark.parametrize("option", ["--prefix", "--read-prefix"])
 @pytest.mark.parametrize("prefix", ["shop/*", "a/,b/"])
 def test_a_prefix_like_a_pattern_or_a_list_gives_a_warning(
