@@ -107,6 +107,21 @@ async def test_a_mixed_token_browses_its_read_prefixes_and_is_offered_no_change_
 
 
 @pytest_twisted.ensureDeferred
+async def test_a_new_key_of_a_mixed_token_begins_with_a_prefix_that_it_may_write(
+    browser: Browser, cluster: Cluster
+) -> None:
+    keys = await open_with(browser, cluster, name="nested", prefixes=["bank/run/"], read_prefixes=["bank/"])
+    page = keys.page
+    page.expect_errors("status of 403")
+    await page.until_text("keys-scope-text", "may read and write keys")
+    await page.evaluate("location.hash = '#keys/bank/apple'")
+    await until_rows(keys, "apple")
+    await page.click("new-key")
+    await page.until_text("editor-title", "New key")
+    await page.until("document.getElementById('key').value === 'bank/run/'")
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_read_only_token_cannot_create_keys_and_is_told_that_it_was_revoked(
     browser: Browser, cluster: Cluster
 ) -> None:
