@@ -68,6 +68,14 @@ def test_values_arrive_exactly_and_the_status_is_the_programs(kv: Client, server
     assert values.items() <= json.loads(done.stdout).items()
 
 
+@pytest.mark.skipif(sys.platform != "win32", reason="needs Windows: elsewhere, a status has 8 bits")
+def test_the_status_of_a_crash_on_windows_is_passed_on(kv: Client, server: str, tmp_path: Path) -> None:
+    access_violation = 0xC0000005
+    program = python(f"os._exit({access_violation - 2**32})")
+    done = run(tmp_path, PYTHON_M_CLOUDCTL, "-s", server, "run", "shop/", "--", *program)
+    assert done.returncode == access_violation
+
+
 def test_it_runs_under_a_lock_and_in_the_shell(kv: Client, server: str, tmp_path: Path) -> None:
     program = python("print(os.environ['HOST'], 'CLOUDCTL_FENCE' in os.environ); sys.exit(7)")
     job = (*PYTHON_M_CLOUDCTL, "run", "shop/", "--", *program)
