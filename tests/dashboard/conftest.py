@@ -1,5 +1,4 @@
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 import pytest_twisted
@@ -7,29 +6,17 @@ from twisted.internet import reactor
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.interfaces import IListeningPort
 
-from tests.dashboard.browser import Browser, BrowserEnded, find_browser
+from tests.dashboard.browser import Browser
+from tests.dashboard.browser_fixture import running_browser  # noqa: F401 - a fixture
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.proxy import Proxy
 
 
-@pytest.fixture(scope="session")
-def running_browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    program = find_browser()
-    if program is None:
-        pytest.skip("Chromium is not installed")
-    profile: Path = tmp_path_factory.mktemp("profile")
-    browser = Browser.start(program, profile)
-    try:
-        pytest_twisted.blockon(ensureDeferred(browser.command("Browser.getVersion")))
-    except BrowserEnded as error:
-        pytest.skip(f"{program} does not start: {error}")
-    yield browser
-    pytest_twisted.blockon(ensureDeferred(browser.stop()))
-
-
 @pytest.fixture
 def browser(
-    running_browser: Browser, make_nodes: Callable[..., FakeNodes], proxy_ports: list[IListeningPort]
+    running_browser: Browser,  # noqa: F811
+    make_nodes: Callable[..., FakeNodes],
+    proxy_ports: list[IListeningPort],
 ) -> Iterator[Browser]:
     """One browser for all tests. Each test has its own tabs, and fails on errors that it does not expect (``Page.expect_errors``).
 
