@@ -5,7 +5,8 @@ an import or the deletion of a prefix, costs more than its size: each key counts
 
 A busy node lets that cost grow to a good share of its store, because snapshots take time from its
 writes. When the writes end, that log could stay for months, and be replayed at each start. So a
-node takes a snapshot once a *burst* of writes is over. A trickle is no burst, however long it lasts.
+node takes a snapshot once a *burst* of writes is over. Each burst counts by itself. So a trickle
+causes no such snapshot, however long it lasts, and even if each of its values is large.
 
 An example, with a store of 320 MiB:
 
@@ -15,6 +16,7 @@ the log grows by                       the next snapshot comes
 10 MiB a second, without an end        after 80 MiB, see ``snapshots.LOG_SHARE``
 10 MiB a second, for three seconds     five seconds later
 1 KiB a second                         after 80 MiB, which takes a day
+1 MiB at once, each minute             after 80 MiB
 =====================================  ==================================================
 """
 
@@ -45,8 +47,8 @@ class ReplayCost:
         self._sampled_index = applied_index
         self._sampled_extra_bytes = 0
         self._busy_at = now
-        self.burst_bytes = 0
-        """The cost of the bursts that no snapshot covers."""
+        self._burst_bytes = 0
+        """The cost of the current burst, as far as no snapshot covers it."""
 
     @property
     def extra_bytes(self) -> int:
@@ -62,7 +64,7 @@ class ReplayCost:
         self._covered_extra_bytes = self._extra_bytes
         self._sampled_extra_bytes = self._extra_bytes
         self._sampled_index = applied_index
-        self.burst_bytes = 0
+        self._burst_bytes = 0
 
     def sample(self, applied_index: int, now: float) -> None:
         """Look whether the node is in a burst, unless that was just done."""
@@ -72,7 +74,7 @@ class ReplayCost:
         entry_bytes = self._log.bytes_after(self._sampled_index) - self._log.bytes_after(applied_index)
         growth_bytes = entry_bytes + self._extra_bytes - self._sampled_extra_bytes
         if growth_bytes > BURST_BYTES_PER_S * elapsed_s:
-            self.burst_bytes += growth_bytes
+            self._burst_bytes += growth_bytes
             self._busy_at = now
         self._sampled_at = now
         self._sampled_index = applied_index
@@ -81,3 +83,9 @@ class ReplayCost:
     def is_quiet(self, now: float) -> bool:
         """Return whether the last burst is over."""
         return now >= self._busy_at + QUIET_S
+
+    def end_burst(self) -> int:
+        """Return the cost of the burst that is over, and count the next one from zero."""
+        burst_bytes = self._burst_bytes
+        self._burst_bytes = 0
+        return burst_bytes
