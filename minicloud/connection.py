@@ -149,7 +149,8 @@ def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> di
         is_users_own = environ.get(name) == text and earlier_marks.get(name) != _checksum(text)
         if not is_users_own:
             marks[name] = _checksum(text)
-    others = {name: text for name, text in environ.items() if name not in VARIABLES}
+    # An empty variable names nothing, and a script under ``set -u`` fails without it.
+    others = {name: text for name, text in environ.items() if name not in VARIABLES or not text}
     return others | ours | {MARKS_VARIABLE: json.dumps(marks)}
 
 

@@ -226,6 +226,13 @@ def test_a_job_has_the_three_variables(shell: Surroundings) -> None:
     assert found == ["https://prod", "prod-token", str(Path("prod").absolute()), "k:7"]
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no empty variables")
+def test_a_job_keeps_the_variables_that_are_set_but_empty(shell: Surroundings) -> None:
+    shell.export("MINICLOUD_SERVER= AUTH_TOKEN= MINICLOUD_CLIENT=")
+    shell.enter("lock", "-s x")
+    assert [os.environ.get(name) for name in ("MINICLOUD_SERVER", "AUTH_TOKEN", "MINICLOUD_CLIENT")] == ["x", "", ""]
+
+
 def test_a_lock_inside_a_job_passes_on_its_own_folder(shell: Surroundings) -> None:
     shell.enter("lock", "--client prod")
     assert shell.enter("lock", "--client open") == ""
