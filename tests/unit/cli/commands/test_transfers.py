@@ -3,6 +3,7 @@
 import io
 import os
 import stat
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -143,6 +144,33 @@ def test_a_pipe_or_a_link_is_written_and_not_replaced(network: Network, cloudctl
         assert pipe.is_fifo()
         assert reader.read(len(LINES)) == LINES
     assert cloudctl("export", "--to", str(tmp_path)).status == 2
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform == "win32", reason="needs /dev/stdout")
+def test_a_file_that_stdout_is_appended_to_keeps_its_lines(tmp_path: Path) -> None:
+    file = tmp_path / "all.ndjson"
+    file.write_bytes(b"old\n")
+    program = (
+        "from minicloud.cli.formats.files import open_output\n"
+        "with open_output('/dev/stdout') as stream: stream.write(b'new')"
+    )
+    with file.open("ab") as appended:
+        subprocess.run([sys.executable, "-c", program], stdout=appended, check=True)
+    assert file.read_bytes() == b"old\nnew"
+
+
+@pytest.mark.parametrize("name", ["", "missing/", "keys.ndjson/"])
+@pytest.mark.parametrize("command", [("export", "--to"), ("backup",)])
+def test_a_path_without_the_name_of_a_file_is_refused(
+    cloudctl: Cloudctl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: tuple[str, ...], name: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("keys.ndjson").write_bytes(b"old")
+    done = cloudctl(*command, name)
+    assert done.status == 2
+    assert "expected the name of a file" in done.err
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"old"]
 
 
 @pytest.fixture
