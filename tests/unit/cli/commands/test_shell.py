@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.cli.commands.shell import _read_words, split
+from minicloud.cli.commands.shell import _read_words, only_reads, split
 from tests.support.person import CTRL_C, CTRL_D, CTRL_U, TAB, UP, Person
 from tests.support.ports import free_ports
 from tests.support.processes import PYTHON_M_CLOUDCTL, START_LIMIT_S, environment
@@ -109,3 +109,15 @@ def test_a_file_of_commands_exits_as_unavailable_only_if_it_has_written_nothing(
         check=False,
     )
     assert done.returncode == status
+
+
+@pytest.mark.parametrize(
+    "line", ["get k", "-o json get k", "-ojson --timeout=1s list", "lease show 7", "token list", "history-rule list"]
+)
+def test_a_line_that_only_reads_is_recognised(line: str) -> None:
+    assert only_reads(split(line))
+
+
+@pytest.mark.parametrize("line", ["put get list", "--client backup put k v", "lease revoke 7", "token create list"])
+def test_any_other_line_may_have_written(line: str) -> None:
+    assert not only_reads(split(line))
