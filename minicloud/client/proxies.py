@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import posixpath
+from collections.abc import Iterable
+from urllib.parse import unquote
+
 from attrs import evolve
 
-from minicloud.client.errors import ErrorResponse, InvalidResponse
+from minicloud.client.errors import ErrorResponse, InvalidResponse, ProblemDetails
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import is_problem, problem
 from minicloud.client.servers import path_of
 from minicloud.client.transports.interface import NodeResponse
+
+
+def check_stays_under_path(request: ClientRequest, servers: Iterable[str]) -> None:
+    """Raise ErrorResponse if a proxy would give the request, with the token, to another application."""
+    for server in servers:
+        path = path_of(server)
+        if path and _leads_out_of(path, path + request.target):
+            detail = f"The dots in this key would lead out of {path} at a proxy, so nothing was sent."
+            raise _key_changed(server, detail)
 
 
 def check_refusal(request: ClientRequest, response: NodeResponse) -> None:
@@ -17,6 +30,9 @@ def check_refusal(request: ClientRequest, response: NodeResponse) -> None:
     if is_problem(response):
         found = problem(response)
         path = path_of(server)
+        route = "/" + request.target.partition("?")[0].split("/")[1]
+        if found.code in ("unknown_path", "method_not_allowed") and _leads_out_of(route, request.target):
+            raise _key_changed(server, "A proxy has resolved the dots in this key, so nothing was done.")
         if found.code == "unknown_path" and path and request.needs in (None, "0.2"):
             detail = (
                 f"The node at {server} does not know the path that it got. Check the address: "
@@ -32,3 +48,15 @@ def check_refusal(request: ClientRequest, response: NodeResponse) -> None:
             f"the response has status {response.status}, and is not from a node. This key needs %2F in its path, "
             "which a proxy may refuse (Apache: set AllowEncodedSlashes NoDecode)",
         )
+
+
+def _leads_out_of(folder: str, target: str) -> bool:
+    """Return whether a target is outside the folder once it is decoded and its dots are resolved, as by nginx."""
+    resolved = posixpath.normpath(unquote(target.partition("?")[0]))
+    return not f"{resolved}/".startswith(f"{unquote(folder)}/")
+
+
+def _key_changed(server: str, detail: str) -> ErrorResponse:
+    """Return the error that a node gives if it notices the change itself."""
+    title = "A proxy has changed the key"
+    return ErrorResponse(server, ProblemDetails(400, "key_changed", title, detail, retryable=False, leader=""))

@@ -5,7 +5,7 @@ import pytest
 from minicloud.client import ErrorResponse, InvalidResponse, OutcomeUnknown
 from minicloud.client.requests import ClientRequest, key_path
 from minicloud.client.transports.http1 import encode_request
-from tests.support.scripted_servers import PUT_DONE, Network, document, found, raw
+from tests.support.scripted_servers import PUT_DONE, Network, document, found, problem, raw
 
 PROXY = "proxy:80"
 UNDER_PATH = "http://proxy/minicloud/"
@@ -83,6 +83,32 @@ def test_a_node_refuses_a_key_that_has_changed(network: Network, cluster, key: s
         network.result(call(client, key))
     assert caught.value.problem.code == "key_changed"
     assert network.result(client.head("app/host")) == revision
+
+
+@pytest.mark.parametrize("key", ["../../wiki/page", "a/../../../minicloud2", "../../../.."])
+def test_the_token_is_not_sent_with_a_key_that_would_lead_out_of_the_path(network: Network, key: str) -> None:
+    network.serve(PROXY, always=DONE)
+    with pytest.raises(ErrorResponse, match="lead out of /minicloud") as caught:
+        network.result(network.client(UNDER_PATH).put(key, b"v"))
+    assert caught.value.problem.code == "key_changed"
+    assert network.seen == []
+
+
+@pytest.mark.parametrize(("server", "key"), [(UNDER_PATH, "a/../b"), (UNDER_PATH, "../b"), (PROXY, "../../b")])
+def test_other_keys_with_dots_are_sent(network: Network, server: str, key: str) -> None:
+    network.serve(PROXY, DONE)
+    assert network.result(network.client(server).put(key, b"v")).revision == 12
+
+
+@pytest.mark.parametrize("server", [PROXY, UNDER_PATH])
+@pytest.mark.parametrize(
+    ("key", "refusal"), [("..", problem(405, "method_not_allowed")), ("../a", problem(404, "unknown_path"))]
+)
+def test_a_key_that_has_led_to_another_route_is_blamed_on_the_proxy(network, server: str, key: str, refusal) -> None:
+    network.serve(PROXY, refusal)
+    with pytest.raises(ErrorResponse, match="A proxy has resolved the dots") as caught:
+        network.result(network.client(server).put(key, b"v"))
+    assert caught.value.problem.code == "key_changed"
 
 
 def test_a_key_may_arrive_in_another_encoding(network: Network, cluster) -> None:
