@@ -13,8 +13,8 @@ gives the node time for many keys   wait all that time   before it, and while it
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeAlias
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias
 
 from minicloud.client.calls import SILENCE_S
 from minicloud.client.errors import FailedAttempt
@@ -50,16 +50,22 @@ def leader_in(ping: _Outcome) -> str:
 
 async def supervised(
     transport: Transport,
-    sending: Coroutine[Any, Any, _Outcome],
+    send_and_follow: Callable[[Callable[[], bool]], Awaitable[_Outcome]],
     reason_to_leave: Callable[[], Awaitable[FailedAttempt | None]],
 ) -> _Outcome:
-    """Return the outcome of ``sending``, or the reason to leave it, which is asked for every SILENCE_S."""
+    """Return the outcome of a request, or the reason to leave it, which is asked for every SILENCE_S.
+
+    A thread cannot be cancelled. So ``send_and_follow`` gets a function that tells whether it was
+    left, and must then send nothing more. If it followed a late redirect, the nodes might have
+    forgotten the Idempotency-Key, and would apply the write again.
+    """
+    was_left = False
     ended = Signal()
     outcomes: list[_Outcome | Exception] = []
 
     async def send() -> None:
         try:
-            outcomes.append(await sending)
+            outcomes.append(await send_and_follow(lambda: was_left))
         except Exception as error:
             outcomes.append(error)
         ended.notify()
@@ -70,6 +76,7 @@ async def supervised(
             if (failed := await reason_to_leave()) and not outcomes:
                 return failed
     finally:
+        was_left = True
         cancel()
     if isinstance(outcomes[0], Exception):
         raise outcomes[0]

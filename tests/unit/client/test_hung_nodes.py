@@ -95,6 +95,31 @@ def test_an_undo_leaves_a_node_that_hangs_after_it_got_the_request(network: Netw
     assert first.headers["idempotency-key"] == second.headers["idempotency-key"]
 
 
+def test_a_request_that_was_left_in_its_thread_follows_no_redirect(network: Network, monkeypatch) -> None:
+    """By then, the nodes may have forgotten its Idempotency-Key, and it would delete newer keys."""
+
+    def redirect_late(request):
+        redirect(f"http://{B}")(request)
+        network.clock.callLater(20, request.finish)
+        return silence(request)
+
+    def start_like_a_thread(work):
+        network.start(work)
+        return lambda: None
+
+    network.serve(A, redirect_late)
+    network.serve(B, always=DONE)
+    client = network.client(A, B, timeout_s=300)
+    monkeypatch.setattr(client._transport, "start", start_like_a_thread)
+    deleted = network.start(client.delete_prefix("a/"))
+    network.advance(0.1)
+    network.pings[A] = silence
+    network.result(deleted, within_s=2 * SILENCE_S + 0.5)
+    for _second in range(30):
+        network.advance(1)
+    assert [seen.server for seen in network.seen] == [A, B]
+
+
 def test_an_undo_is_sent_again_if_the_leader_changes(network: Network) -> None:
     network.serve(A, silence, DONE)
     network.pings[A] = raw(204, minicloud_leader="node2")
