@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.sim import kept
 from tests.sim.plan import Fault, Plan, Request
 from tests.sim.programs.plan import QUICK_TIMERS
 from tests.sim.run import run_plan
@@ -13,7 +14,11 @@ HOST_PICKS = (0.0, 0.4, 0.8)
 
 def _run(faults: list[Fault], requests: list[Request], length_s: float) -> None:
     settings = SimSettings(has_programs=True, all_operations=True, **QUICK_TIMERS)
-    result = run_plan(Plan(1, settings, tuple(faults), tuple(requests), length_s))
+    _check(Plan(1, settings, tuple(faults), tuple(requests), length_s))
+
+
+def _check(plan: Plan) -> None:
+    result = run_plan(plan)
     assert result.violation == "", f"{result.violation}: {result.detail}"
 
 
@@ -41,6 +46,11 @@ def read_from_a_lagging_follower_with_consul() -> None:
     """Programs ask all nodes for a key that keeps changing, while one node gets no entries."""
     reads = [Request(0.2 + number / 20, "consul_cas", "k0", 0.0, amount=number) for number in range(12)]
     _run([Fault(at_s=0.1, kind="lagging_follower", pick=0.5, for_s=1.0, amount=0.1)], reads, 1.1)
+
+
+def resume_a_mirror_after_a_forget() -> None:
+    """A mirror has missed a value that is forgotten by the time it reconnects."""
+    _check(kept.load(kept.FOLDER / "mirror_resumes_after_a_forget.json").plan)
 
 
 def mirror_while_all_ports_are_closed() -> None:
