@@ -353,7 +353,7 @@ def test_a_token_for_all_keys_gets_no_hashes(stage, node):
 
 
 def test_open_routes_show_a_prefix_token_no_keys(stage, node):
-    for route in DECLARED.keys() - GUARDED:
+    for route in [name for name, declared in DECLARED.items() if declared.access is Access.OPEN]:
         method, path = route.split()
         assert method == "GET", "an open route changes nothing"
         assert_no_leak(stage.world.begin("GET", path, stage.app, node=node), route)
