@@ -103,6 +103,18 @@ def test_a_key_whose_author_is_pushed_out_after_the_dry_run_is_named(team):
     assert (counts(done), reasons(done.json["left_out"])) == ((1, 0), {"web/workers": "unknown"})
 
 
+def test_a_delete_of_the_author_that_is_lost_after_the_dry_run_is_admitted(team):
+    team.world.put("mail/host", headers=BEARER)
+    team.world.ask("DELETE", "/kv/mail/host", team.deploy)
+    team.damage()
+    team.queue()
+    shown = team.undo("partial&dry_run").json
+    team.world.ask("PUT", "/history-rules?prefix=mail/&versions=0", BEARER)
+    done = team.undo(f"partial&if_plan={shown['plan']}")
+    assert (shown["written"], shown["incomplete"]) == (2, False)
+    assert (counts(done), done.json["incomplete"]) == ((1, 0), True)
+
+
 def test_a_time_includes_the_change_at_that_time_and_a_revision_does_not(team):
     team.world.pass_time(1.0)
     first = team.damage()
@@ -140,6 +152,19 @@ def test_an_undo_of_only_such_revisions_does_not_blame_the_history(world, span):
     refused = undo(world, f"revision={span[1]}")
     assert (refused.problem, refused.json["detail"]) == ("not_kept", f"{sentence} Nothing was changed.")
     assert undo(world, f"revision={span[1]}&partial").json["remark"] == sentence
+
+
+def test_a_leader_that_remembers_an_empty_revision_writes_no_more_than_a_restarted_node_has_shown(world):
+    world.put("alive/worker?ttl=1h")
+    empty = world.ask("DELETE", "/kv?prefix=alive/").json["revision"]
+    world.apply(*(Put("counter", b"%d" % number) for number in range(12)))
+    query = f"revisions={empty},{world.put('counter', b'bad')},{world.put('b')}&partial"
+    remembered = world.node().store.history.empty_revisions
+    remembered.remove(empty)
+    shown = undo(world, f"{query}&dry_run").json
+    remembered.append(empty)
+    done = undo(world, f"{query}&if_plan={shown['plan']}")
+    assert (counts(done), done.json["left_out"]) == ((shown["written"], shown["deleted"]), shown["left_out"])
 
 
 # Between the dry run and the write
@@ -219,6 +244,14 @@ def test_a_plan_fits_no_other_undo(world, monkeypatch, flag, other):
     assert undo(world, f"{other.format(at=at, last=last)}{flag}&if_plan={plan}").problem == "conflict"
     applied = world.ask("POST", f"/apply?prefix=bank/&allow_empty&if_plan={plan}", JSON, b"{}")
     assert (applied.problem, state(world)) == ("conflict", before)
+
+
+def test_a_plan_fits_no_other_cluster(world, damaged, monkeypatch):
+    before = state(world)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(world.node()), "cluster_id", "d" * 32)
+        plan = undo(world, f"{damaged}&dry_run").json["plan"]
+    assert (undo(world, f"{damaged}&if_plan={plan}").problem, state(world)) == ("conflict", before)
 
 
 def test_a_plan_has_no_outline_as_long_as_a_member_cannot_read_one(world, damaged, monkeypatch):
