@@ -2,12 +2,14 @@
 
 import json
 import re
+import shlex
 
 import click
 import pytest
 
 from minicloud.cli.display import output
 from minicloud.kv.commands import Put
+from tests.unit.cli.in_process import SERVER
 from tests.unit.cli.real_routes import simulated_cluster, token_file
 
 
@@ -151,6 +153,7 @@ def test_an_undo_by_author_works_on_a_busy_cluster(cloudctl, network, monkeypatc
     for options, status in (((), 1), (("--partial",), 4)):
         mistyped = cloudctl(*undo, "deplyo", *options)
         assert mistyped.status == status and "not by 'deplyo', but by '(admin)', 'deploy'" in mistyped.err
+        assert not re.search(r"\. [a-z]", mistyped.err)
     done = cloudctl(*undo, "deploy", "-o", "json")
     assert (done.status, world.value("web/db")) == (0, b"good")
     assert done.err.splitlines() == [
@@ -234,6 +237,21 @@ def test_a_folder_instead_of_a_key_gets_a_command_that_works(cloudctl, world, ar
     flags = ["--dry-run"] if command.startswith(("undo", "delete")) else []
     assert b"app/db" in cloudctl(*command.split(), *flags).out
     assert "Hint" not in cloudctl(*arguments.replace("app", "ap").format(at).split()).err
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("arguments", ["delete app/", "forget app/", "undo app/ --at 1", "delete --prefix app/"])
+def test_a_printed_command_reaches_the_same_cluster(cloudctl, world, monkeypatch, tmp_path, arguments):
+    monkeypatch.setattr("minicloud.kv.store.MAX_DELETED_KEYS", 1)
+    folder = tmp_path / "our cluster"
+    folder.mkdir()
+    (folder / "servers").write_text(f"{SERVER}\n")
+    (folder / "token").write_text("the-token-of-our-cluster\n")
+    monkeypatch.setenv("MINICLOUD_SERVER", "http://other.example:9001")
+    for options in (["--server", SERVER], ["--client", str(folder), "--token-file", str(folder / "token")]):
+        world.fill(["app/a", "app/b"])
+        done = cloudctl(*options, *arguments.split())
+        assert re.search(rf"cloudctl \w+ --(prefix|revision) .* {re.escape(shlex.join(options))}", done.err)
 
 
 @pytest.mark.thorough
