@@ -18,6 +18,8 @@ class _Requests(BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         if "format=json" in query:
             self._respond_json({"key": "k", "value": "value", "revision": 4, "create_revision": 4, "version": 1})
+        elif path == "/raft/ping":
+            self._respond(b"", "", status=204)
         elif path.startswith("/kv/"):
             self._respond(b"value", "application/octet-stream", ETag='"4"')
         else:
