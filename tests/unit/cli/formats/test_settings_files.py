@@ -164,6 +164,16 @@ def test_keys_become_the_variables_of_run(network: Network, cloudctl: Cloudctl) 
     assert cloudctl("export", "app/", "--format", "json", "--as-variables").status == 2
 
 
+def test_a_variable_that_run_would_refuse_gets_a_warning(network: Network, cloudctl: Cloudctl) -> None:
+    serve(network, {"key": "app/host", "value": "1"}, {"key": "app/ld/preload", "value": "secret"})
+    as_variables = ("export", "app/", "--format", "env", "--as-variables")
+    done = cloudctl(*as_variables)
+    assert (done.status, done.out) == (0, b"HOST=1\nLD_PRELOAD=secret\n")
+    assert done.err.startswith("Warning: 'app/ld/preload' becomes LD_PRELOAD, which decides which code runs.")
+    assert "secret" not in done.err and "app/host" not in done.err
+    assert cloudctl(*as_variables, "--name-prefix", "APP_").err == ""
+
+
 @pytest.mark.parametrize("line", [{"key": "app/db.host", "value": "2"}, {"key": "app/db/port", "value": "\0"}])
 def test_a_key_that_cannot_be_a_variable_is_named(network: Network, cloudctl: Cloudctl, line) -> None:
     serve(network, {"key": "app/db/host", "value": "1"}, line)
