@@ -90,3 +90,16 @@ async def test_a_key_that_the_proxy_changes_is_neither_shown_nor_written(
     await keys.page.until_text("value-message", "port")
     assert "proxy" in await keys.page.text("value-message")
     assert (nodes.record("port"), nodes.record("/port")) == (None, None)
+
+
+@pytest_twisted.ensureDeferred
+async def test_a_key_whose_dots_lead_out_of_the_path_is_not_requested(
+    browser: Browser, nodes: FakeNodes, make_proxy: Callable[[str], tuple[Proxy, str]]
+) -> None:
+    key = "a/../../../other/x"
+    nodes.put(key, b"1")
+    proxy, url = make_proxy("pass")
+    proxy.path = b"/minicloud/"
+    keys = await KeysPage.open_at(browser, url.replace("/dashboard", "/minicloud/dashboard"), key)
+    await keys.page.until_text("value-message", "would resolve the dots")
+    assert [url for url in keys.page.requests.values() if "other" in re.split("[?#]", url)[0]] == []
