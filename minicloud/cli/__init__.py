@@ -4,7 +4,8 @@
 A command is a plain function: ``invocation`` gives it the options and a client, and ``reactor_thread`` lets it wait for that
 client, whose reactor runs in a thread. ``interrupts`` lets Ctrl+C stop the calling script, too.
 
-``group`` lists the commands by job, ``options`` has the options that they share, and ``moments`` reads times as people type them.
+``group`` lists the commands by job, and ``command_table`` imports only the one that runs.
+``options`` has the options that they share, and ``moments`` reads times as people type them.
 ``review`` shows the changes of ``apply`` and ``undo``, asks, and makes them.
 
 ``display/`` writes results and messages: tables, diffs and errors. ``formats/`` reads and writes the files of ``import``,
@@ -12,6 +13,7 @@ client, whose reactor runs in a thread. ``interrupts`` lets Ctrl+C stop the call
 
 ``processes/`` runs the user's programs, and ``local_cluster`` the nodes of ``dev``. Both end when
 cloudctl dies. ``provisioning/`` makes the folders of ``init``, and ``bench_load`` runs benchmarks.
+``settings/`` turns keys into the variables of ``run``.
 
 Modules that need Twisted or rich are imported only when they are used, so that help and usage errors appear at once.
 ``startup`` shortens the imports that remain.
