@@ -150,7 +150,7 @@ async def test_a_bench_that_is_interrupted_twice_dies_of_the_signal(network: Net
 @pytest.mark.thorough
 @pytest_twisted.ensureDeferred
 async def test_an_invalid_server_is_a_usage_error() -> None:
-    run = start("-server", "http://a/b", "status")
+    run = start("-server", "ftp://127.0.0.1", "status")
     assert await run.ended == 2
     assert b"expected an address like" in run.err
     assert b"Traceback" not in run.err

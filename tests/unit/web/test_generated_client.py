@@ -41,7 +41,8 @@ def test_every_integer_has_64_bits_and_every_body_has_a_schema():
 def generated(world, tmp_path, monkeypatch):
     """Generate a client, and return a function that imports its modules."""
     (tmp_path / "openapi.json").write_bytes(world.ask("GET", "/openapi.json").body)
-    config = {"post_hooks": [], "content_type_overrides": {"application/x-ndjson": "application/octet-stream"}}
+    as_bytes = dict.fromkeys(("application/x-ndjson", "application/vnd.msgpack"), "application/octet-stream")
+    config = {"post_hooks": [], "content_type_overrides": as_bytes}
     (tmp_path / "config.json").write_text(json.dumps(config))
     options = "--path openapi.json --config config.json --meta none --output-path generated --fail-on-warning"
     command = [sys.executable, "-m", "openapi_python_client", "generate", *options.split()]
