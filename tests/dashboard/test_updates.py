@@ -135,7 +135,7 @@ async def test_with_a_stream_there_is_no_polling_notice(browser: Browser, nodes:
 async def test_if_the_node_has_too_many_streams_no_proxy_is_blamed(
     browser: Browser, nodes: FakeNodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("minicloud.http.slots.Slots._has_room", lambda *_: False)
+    monkeypatch.setattr("minicloud.http.slots.Slots._has_slot_for", lambda *_: False)
     page = await browser.open(nodes.url())
     await page.until_text("polling-reason", "the node has too many open streams")
     page.expect_errors("status of 503")
