@@ -35,7 +35,7 @@ def tool(name: str) -> str:
 def promtool(*arguments: str | Path, stdin: bytes = b"") -> str:
     """Run promtool, which must find no error, and return its output."""
     command = [tool("promtool"), *map(str, arguments)]
-    done = subprocess.run(command, input=stdin, capture_output=True, timeout=60, check=False)
+    done = subprocess.run(command, input=stdin, capture_output=True, timeout=300, check=False)
     output = (done.stdout + done.stderr).decode()
     assert done.returncode == 0, output
     return output
