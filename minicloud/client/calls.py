@@ -116,6 +116,7 @@ class Call:
         # responded to the retry with that attempt's result. A failed ``delete_prefix`` may still have deleted some keys.
         is_outcome = response.status in (409, 412) and not self.request.overwrites
         is_outcome = is_outcome or (response.status == 404 and problem(response).code == "lease_not_found")
+        is_outcome = is_outcome or (response.status == 403 and _is_refused_everywhere(self.request, response))
         if self.request.is_idempotent:
             # No earlier attempt can have taken effect in a cluster that is too old for locks and leases.
             is_outcome = is_outcome or problem(response).code in ("unknown_path", "upgrade_needed")
@@ -140,6 +141,21 @@ class Call:
     @staticmethod
     def _outcome_unknown(attempt: FailedAttempt) -> OutcomeUnknown:
         return OutcomeUnknown(attempt.server, attempt.reason, attempt.problem)
+
+
+def _is_refused_everywhere(request: ClientRequest, response: NodeResponse) -> bool:
+    """Return whether a 403 proves that each earlier attempt was refused, too. A token's rights never change.
+
+    That needs a request which names all its keys, and writes them at once. An import or an undo may
+    get its 403 halfway, and the keys of a lease change.
+    """
+    right = problem(response).document.get("right")
+    path = request.target.partition("?")[0]
+    names_its_keys = path.startswith(("/kv/", "/locks/", "/txn", "/apply")) or (request.method, path) == (
+        "DELETE",
+        "/kv",
+    )
+    return right == "admin" or (right in ("read", "write") and names_its_keys)
 
 
 def node_wait_s(silence_s: float) -> float:

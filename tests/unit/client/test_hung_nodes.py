@@ -4,7 +4,7 @@ from io import BytesIO
 
 import pytest
 
-from minicloud.client import NotModified, OutcomeUnknown, Unavailable
+from minicloud.client import NotModified, OutcomeUnknown, Unauthorized, Unavailable
 from minicloud.client.calls import SILENCE_S
 from minicloud.client.long_polls import POLL_S
 from minicloud.durations import parse_seconds
@@ -44,6 +44,27 @@ def test_a_hung_node_is_passed_and_never_gets_the_write(network: Network, call: 
     network.serve(B, DONE)
     network.result(CALLS[call](network.client(A, B)), within_s=SILENCE_S + 0.5)
     assert [seen.server for seen in network.seen] == [B]
+
+
+@pytest.mark.parametrize(
+    ("call", "refusal", "error"),
+    [
+        (lambda kv: kv.put("k", b"v"), problem(403, "forbidden", right="write"), Unauthorized),
+        (lambda kv: kv.txn(then=[{"delete": {"key": "k"}}]), problem(403, "forbidden", right="read"), Unauthorized),
+        (lambda kv: kv.revoke_token("app"), problem(403, "forbidden", right="admin"), Unauthorized),
+        (lambda kv: kv.revoke_lease(7), problem(403, "forbidden", right="write"), OutcomeUnknown),
+        (lambda kv: kv.import_lines(b"{}"), problem(403, "forbidden", right="write"), OutcomeUnknown),
+        (lambda kv: kv.put("k", b"v"), problem(401, "unauthorized"), OutcomeUnknown),
+        (lambda kv: kv.put("k", b"v"), raw(403), OutcomeUnknown),
+    ],
+    ids=["put", "txn", "administration", "lease", "import", "revoked meanwhile", "by a proxy"],
+)
+def test_a_missing_right_is_named_although_a_hung_node_got_the_write(network: Network, call, refusal, error) -> None:
+    network.serve(A, silence)
+    network.serve(B, refusal)
+    with pytest.raises(error):
+        network.result(call(network.client(A, B)), within_s=3 * SILENCE_S)
+    assert [seen.server for seen in network.seen] == [A, B]
 
 
 def test_a_node_that_has_just_responded_is_pinged_too(network: Network) -> None:
