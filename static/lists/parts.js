@@ -28,7 +28,10 @@ export function startPrefix(view, onChange) {
   onRights(() => {
     const buttons = ownPrefixes().map((each) => smallButton(spelledOut(each), () => use(each)));
     $(`${view}-prefixes`).replaceChildren(...(buttons.length > 0 ? ["The token reaches", ...buttons] : []));
+    const draft = field.value;
+    const isTyping = draft !== (prefix ?? "");
     use(reaches(typed) ? typed : ownPrefixes()[0]);
+    if (isTyping) field.value = draft;
   });
   return () => prefix;
 }

@@ -80,6 +80,24 @@ async def test_the_changes_need_a_token_and_bring_a_deleted_key_back(browser: Br
 
 
 @pytest_twisted.ensureDeferred
+async def test_late_rights_do_not_erase_a_prefix_that_is_being_typed(browser: Browser, node: Node) -> None:
+    revision = apply(node, "typed/", {"host": "db1"})
+    apply(node, "other/", {"host": "db2"})
+    keys = await open_view(browser, node, "recent")
+    page = keys.page
+    await page.until(f"{ENTRIES}.length > 0")
+    requests = await Requests.intercept(keys)
+    await requests.hold("path.endsWith('/rights')")
+    await keys.enter_token(TOKEN)
+    await requests.until_held()
+    await page.fill("recent-prefix", "typed/")
+    await requests.release()
+    assert await page.evaluate("document.getElementById('recent-prefix').value") == "typed/"
+    await page.press("Enter")
+    await until_revisions(page, revision)
+
+
+@pytest_twisted.ensureDeferred
 async def test_a_revision_is_one_entry_with_old_and_new_values_and_is_undone_whole(
     browser: Browser, node: Node
 ) -> None:
