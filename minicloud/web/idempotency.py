@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import MutableMapping
 from functools import cached_property
 from hashlib import blake2b
 
 import msgspec
+from twisted.internet.defer import DeferredLock
 
 from minicloud.http.problems import Code
 from minicloud.kv.commands import IdempotentRequest, RenewLease, RetryableCommand
@@ -88,6 +90,12 @@ class NumberedCommands:
             of_command.update(_encode_command(command))
             fingerprint += of_command.digest()
         return IdempotentRequest(_request_id(self._request, self._key, number), fingerprint, command)
+
+    def lock_in(self, locks: MutableMapping[str, DeferredLock]) -> DeferredLock:
+        """Return the lock that all attempts of the request share."""
+        if self._key is None:
+            return DeferredLock()
+        return locks.setdefault(_request_id(self._request, self._key, 0), DeferredLock())
 
     def earlier_outcome(self, store: Store, number: int) -> Outcome | None:
         """Return the outcome of the command with this number; None if there was none. Raises Problem (422)."""
