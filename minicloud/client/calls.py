@@ -6,7 +6,7 @@ from math import inf
 
 from attrs import define, evolve, field
 
-from minicloud.client.errors import ClientError, FailedAttempt, OutcomeUnknown, Unavailable
+from minicloud.client.errors import ClientError, ErrorResponse, FailedAttempt, OutcomeUnknown, Unavailable
 from minicloud.client.older_nodes import check_version, rejects_idempotency_key
 from minicloud.client.proxies import check_refusal
 from minicloud.client.requests import ClientRequest
@@ -101,6 +101,11 @@ class Call:
                 self.request, silence_s=min(2 * (self.request.silence_s or SILENCE_S), self.longest_silence_s)
             )
 
+    def allow_slower_pings(self, round_s: float) -> None:
+        """Double ``ping_s`` after a round without a response, if a ping may have timed out. Refused connections take no time."""
+        if round_s >= self.ping_s:
+            self.ping_s *= 2
+
     def allow_slower_connections(self) -> bool:
         """Double ``connect_s`` if no server was reached, but one might be with more time. Return whether that is so."""
         is_slow = not self.has_reached and any(attempt.needs_time for attempt in self.attempts.values())
@@ -121,7 +126,9 @@ class Call:
             # No earlier attempt can have taken effect in a cluster that is too old for locks and leases.
             is_outcome = is_outcome or problem(response).code in ("unknown_path", "upgrade_needed")
         if self.unknown is not None and not is_outcome:
-            raise self._outcome_unknown(self.unknown)
+            refusal = ErrorResponse(response.server, problem(response))
+            reason = f"{self.unknown.reason.rstrip('.')}. A retry was refused: {refusal.problem}"
+            raise OutcomeUnknown(self.unknown.server, reason, self.unknown.problem) from refusal
         check_refusal(self.request, response)
         check_version(self.request, response)
         return response
@@ -135,12 +142,8 @@ class Call:
     def error(self) -> ClientError:
         """Return the error to raise when giving up."""
         if self.unknown is not None:
-            return self._outcome_unknown(self.unknown)
+            return OutcomeUnknown(self.unknown.server, self.unknown.reason, self.unknown.problem)
         return Unavailable(tuple(self.reasons.values()), timed_out=not self.is_unreachable)
-
-    @staticmethod
-    def _outcome_unknown(attempt: FailedAttempt) -> OutcomeUnknown:
-        return OutcomeUnknown(attempt.server, attempt.reason, attempt.problem)
 
 
 def _is_refused_everywhere(request: ClientRequest, response: NodeResponse) -> bool:

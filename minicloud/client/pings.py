@@ -43,9 +43,23 @@ def has_failed(ping: _Outcome) -> bool:
     return isinstance(ping, FailedAttempt) and (ping.problem is None or ping.problem.status != 404)
 
 
-def leader_in(ping: _Outcome) -> str:
-    """Return the id of the leader that the response to a ping names; empty if it names none."""
-    return "" if isinstance(ping, FailedAttempt) else ping.header("Minicloud-Leader")
+def change_between(first: _Outcome, later: _Outcome) -> str:
+    """Return what has happened between two pings that may have lost a request; empty if nothing has.
+
+    A machine that loses its power closes no connection. So after its restart, the request is silent although the pings succeed.
+    """
+    if isinstance(first, FailedAttempt) or isinstance(later, FailedAttempt):
+        return ""
+
+    def differs(header: str) -> bool:
+        values = {first.header(header), later.header(header)}
+        return len(values - {""}) == 2
+
+    if differs("Minicloud-Leader") or differs("Minicloud-Term"):
+        return "a leader was elected before the response"
+    if differs("Minicloud-Process") and not differs("Minicloud-Node"):  # A load balancer has several nodes.
+        return "the node has restarted before the response"
+    return ""
 
 
 async def supervised(

@@ -173,6 +173,7 @@ class Health:
             and follows
             and process.node_id != self.lagging
             and not process.is_foreign
+            and not process.node._pauses.has_just_ended(only_long=False)
             and not process.node._driver.conditions.first_problem(Severity.SHOWN)
             and process.node.store.applied_index >= self._committed
             and self._are_linked(process.node_id, leader.node_id)

@@ -14,7 +14,15 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define
 
-from minicloud.client import ClientError, ErrorResponse, ForeignRedirect, OutcomeUnknown, StoreFull, Unavailable
+from minicloud.client import (
+    ClientError,
+    ErrorResponse,
+    ForeignRedirect,
+    NotKept,
+    OutcomeUnknown,
+    StoreFull,
+    Unavailable,
+)
 from minicloud.web.listings import exports
 from tests.sim.programs.log import Applied, Log, State
 from tests.sim.violation import Violation
@@ -188,7 +196,7 @@ class Program:
             raise Violation("no call outlives its timeout", f"{took_s:.3f} s of {host.timeout_s + extra_s} s: {call}")
         if self.fleet.servers.has_other_cluster_answered:
             raise Unverifiable
-        if call.has_failed and not _is_among(call.error, refusals):
+        if call.has_failed and not _is_among(call.error, refusals) and not self._was_retry_refused(call, refusals):
             self.check_outage(
                 f"{call.who}: {call.what} {call.note}",
                 call.error,
@@ -200,12 +208,24 @@ class Program:
 
     # Checks
 
+    def _was_retry_refused(self, call: Call, refusals: Refusals) -> bool:
+        """Return whether the majority has served a retry, with a refusal that says nothing about the attempt that was lost."""
+        refusal = call.error.__cause__
+        if not (isinstance(call.error, OutcomeUnknown) and isinstance(refusal, ErrorResponse)):
+            return False
+        code = refusal.problem.code
+        return (code == "not_kept" and NotKept in refusals) or (code == "store_full" and self._may_be_full)
+
+    @property
+    def _may_be_full(self) -> bool:
+        settings = self.fleet.world.settings
+        return bool(settings.store_limits or settings.disk_bytes)
+
     def check_outage(self, what: str, error: BaseException, began_s: float, **how: Any) -> None:
         """Check that the faults explain an error that is no refusal. See ``Health`` for the arguments."""
-        settings = self.fleet.world.settings
         if not is_outage(error):
             raise Violation(HAS_REASON, f"{what}: {error!r}")
-        if isinstance(error, StoreFull) and (settings.store_limits or settings.disk_bytes):
+        if isinstance(error, StoreFull) and self._may_be_full:
             return
         if why := self.fleet.health.why_no_excuse(self.host, began_s, **how):
             raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")

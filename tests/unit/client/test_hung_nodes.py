@@ -141,13 +141,64 @@ def test_a_request_that_was_left_in_its_thread_follows_no_redirect(network: Netw
     assert [seen.server for seen in network.seen] == [A, B]
 
 
-def test_an_undo_is_sent_again_if_the_leader_changes(network: Network) -> None:
+def pong(node="node1", leader="node2", term="4", process="first"):
+    return raw(204, minicloud_node=node, minicloud_leader=leader, minicloud_term=term, minicloud_process=process)
+
+
+@pytest.mark.parametrize(
+    "later",
+    [pong(leader="node3"), pong(term="5"), pong(process="second")],
+    ids=["another leader", "elected again", "restarted"],
+)
+def test_an_undo_is_sent_again_if_the_pings_show_that_it_may_be_lost(network: Network, later) -> None:
     network.serve(A, silence, DONE)
-    network.pings[A] = raw(204, minicloud_leader="node2")
+    network.pings[A] = pong()
     undone = network.start(network.client(A).undo(revision=3))
     network.advance(0.1)
-    network.pings[A] = raw(204, minicloud_leader="node3")
+    network.pings[A] = later
     assert network.result(undone, within_s=SILENCE_S + 0.5).revision == 7
+
+
+def test_an_undo_goes_on_if_a_load_balancer_gives_the_ping_to_another_node(network: Network) -> None:
+    network.serve(A, silence)
+    network.pings[A] = pong()
+    network.start(network.client(A).undo(revision=3))
+    network.advance(0.1)
+    network.pings[A] = pong(node="node3", process="another")
+    for _ping in range(5):
+        network.advance(SILENCE_S)
+    assert (len(network.seen), len(network.pinged) > 3) == (1, True)
+
+
+def test_an_undo_leaves_a_node_that_has_lost_its_cluster(network: Network) -> None:
+    network.serve(A, silence)
+    network.serve(B, DONE)
+    undone = network.start(network.client(A, B).undo(revision=3))
+    network.advance(0.1)
+    network.pings[A] = NO_LEADER
+    assert network.result(undone, within_s=SILENCE_S + 0.5).revision == 7
+
+
+def test_refused_connections_do_not_lengthen_the_wait_for_a_hung_node(network: Network) -> None:
+    def crash(request):
+        network.clock.callLater(0, network.cut, B)
+        return silence(request)
+
+    network.serve(B, DONE)
+    network.pings[B] = crash
+    undone = network.start(network.client(A, B, timeout_s=30).undo(revision=3))
+    for _step in range(100):
+        network.advance(0.02)
+    network.serve(A, always=silence)
+    del network.pings[B]
+    assert network.result(undone, within_s=2 * SILENCE_S).revision == 7
+
+
+def test_an_unknown_outcome_names_the_refusal_of_the_retry(network: Network) -> None:
+    network.serve(A, silence)
+    network.serve(B, problem(507, "store_full", "The store has no room"))
+    with pytest.raises(OutcomeUnknown, match=f"{A}: no response .* retry was refused: The store has no room"):
+        network.result(network.client(A, B).put("k", b"v"))
 
 
 def test_an_undo_that_was_left_may_have_taken_effect(network: Network) -> None:
