@@ -197,7 +197,8 @@ class KeysPage:
                 document.getElementById("expiry").dispatchEvent(new Event("change"));
             }})()"""
         )
-        await self.page.fill("ttl", time)
+        if choice == "after":
+            await self.page.fill("ttl", time)
 
     async def enter_token(self, token: str) -> None:
         await self.page.evaluate("document.getElementById('token-box').open = true")

@@ -242,8 +242,8 @@ def skips_an_entry(patcher: Patcher) -> None:
 def replays_what_the_snapshot_has(patcher: Patcher) -> None:
     original = State.__init__
 
-    def init(raft, *args):
-        original(raft, *args)
+    def init(raft, *args, **named):
+        original(raft, *args, **named)
         raft.last_applied = raft.log.base_index
 
     patcher.set(State, "__init__", init)

@@ -37,6 +37,14 @@ def lines_of_json(context, value):
     return b"\n".join(json.dumps(each).encode() for each in (value if isinstance(value, list) else [value]))
 
 
+@schemathesis.serializer("application/vnd.msgpack")
+def as_given(context, value):
+    """The description calls such a body a binary string."""
+    return (
+        value if isinstance(value, bytes) else getattr(value, "data", None) or json.dumps(value, default=repr).encode()
+    )
+
+
 class MemoryAdapter(BaseAdapter):
     """Lets ``requests`` talk to the nodes of a world."""
 
