@@ -28,7 +28,7 @@ MAX_ROWS = 150
 PAGE_ROWS = 200
 STRETCH_PAGES = 20
 """Between two measurements of the memory."""
-STRETCHES = 3
+STRETCHES = 7
 """Several, because the browser itself sometimes needs more memory, for example to compile a function again."""
 KEPT_BYTES_PER_PAGE = 4000
 """For a page that is out of sight: its position, and noise of the browser. Its rows would take several times that."""
