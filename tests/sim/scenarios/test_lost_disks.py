@@ -264,7 +264,7 @@ def test_a_founder_with_new_keys_is_suspended_when_the_others_return() -> None:
     write(world)
     world.run(3.0)
     assert isinstance(put(), Suspended)
-    assert "delete data" in forked.node.status().problem
+    assert "move data" in forked.node.status().problem
     assert forked.node.store.get("fork") is not None
     world.kill("n1")
     world.machines["n1"].disk.wiped()

@@ -146,7 +146,7 @@ def test_a_node_leaves_its_own_cluster_for_another_only_if_it_stored_nothing() -
     assert kept.action is Action.SUSPEND
     message = suspension(OURS, {"theirs": kept.reason})
     assert "?stale" in message
-    assert "delete data/node1" in message
+    assert "move data/node1 away" in message
 
 
 def test_a_member_stays_in_its_cluster_if_another_member_has_lost_its_disk() -> None:

@@ -83,7 +83,7 @@ def test_a_node_with_data_that_another_cluster_claims_stops_serving_and_keeps_it
     assert "to cluster a-cluster, but node node2 is in cluster theirs" in problem
     assert "If theirs is an old cluster that you no longer need, stop its nodes" in problem
     assert "If you want to keep theirs" in problem
-    assert f"delete {Path('data/node1')}" in problem
+    assert f"move {Path('data/node1')} away" in problem
     startup.advance(60)
     assert isinstance(startup.put(), Suspended)
     assert startup.others.join_attempts == [], "it does not ask to join"
