@@ -73,6 +73,10 @@ class Call:
         usual_s = min(SHORTEST_RETRY_S, (self.deadline - self.started_at) / 4)
         return left_s > max(usual_s, 1.5 * self.refusal_s.get(server, 0.0))
 
+    def has_time_to_repeat(self, now: float) -> bool:
+        """Return whether another attempt could follow one that is left now, with an unknown outcome."""
+        return not self.request.may_change or now + SILENCE_S < self.started_at + REPEAT_S
+
     def add(self, server: str, attempt: FailedAttempt, now: float) -> None:
         """Record a failed attempt at ``server``. After a redirect, ``attempt`` names another one."""
         self.attempts[attempt.server] = attempt

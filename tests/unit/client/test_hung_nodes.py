@@ -5,7 +5,7 @@ from io import BytesIO
 import pytest
 
 from minicloud.client import NotModified, OutcomeUnknown, Unauthorized, Unavailable
-from minicloud.client.calls import SILENCE_S
+from minicloud.client.calls import REPEAT_S, SILENCE_S
 from minicloud.client.long_polls import POLL_S
 from minicloud.durations import parse_seconds
 from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence
@@ -177,6 +177,19 @@ def test_an_undo_leaves_a_node_that_has_lost_its_cluster(network: Network) -> No
     network.advance(0.1)
     network.pings[A] = NO_LEADER
     assert network.result(undone, within_s=SILENCE_S + 0.5).revision == 7
+
+
+def test_an_undo_that_is_too_old_to_be_repeated_stays_with_a_node_that_refuses_a_ping(network: Network) -> None:
+    network.serve(A, silence)
+    undone = network.start(network.client(A, B).undo(revision=3))
+    errors = []
+    undone.addErrback(errors.append)
+    for _ping in range(int(REPEAT_S / SILENCE_S)):
+        network.advance(SILENCE_S)
+    network.pings[A] = NO_LEADER
+    network.advance(SILENCE_S)
+    network.advance(SILENCE_S)
+    assert errors == []
 
 
 def test_refused_connections_do_not_lengthen_the_wait_for_a_hung_node(network: Network) -> None:
