@@ -14,6 +14,9 @@ since a later moment                   it has been there for less than that time
 A request that is sent only once has no second chance. Its outcome may be unknown unless the majority
 was there before the oldest idle connection was opened. Behind a load balancer, only the first row
 counts: a client with one address cannot tell a node that has gone silent from a slow one.
+
+After a pause, a node briefly refuses the requests that may be too old. For a call that has got
+this refusal, the majority has only been there since that time ended.
 """
 
 from __future__ import annotations
@@ -64,6 +67,8 @@ class Health:
         self._world = world
         self._majority: Majority | None = None
         self._since_s = 0.0
+        self._refusing_s = 0.0
+        """When a node last refused old requests, after a pause."""
         self.lagging = ""
         """The follower whose entries are held back. While nothing is written, it looks healthy."""
         self._committed = 0
@@ -75,11 +80,17 @@ class Health:
         self._since_s = self._world.clock.rightNow
 
     def why_no_excuse(
-        self, host: Host, began_s: float, *, only_server: str | None = None, is_sent_once: bool = False
+        self,
+        host: Host,
+        began_s: float,
+        *,
+        only_server: str | None = None,
+        is_sent_once: bool = False,
+        is_too_old: bool = False,
     ) -> str:
         """Return why a call that fails now should have succeeded; empty if the faults excuse it.
 
-        ``began_s``: by the world's clock. ``only_server``: if no other is asked.
+        ``began_s``: by the world's clock. ``only_server``: if no other is asked. ``is_too_old``: if a node has said so.
         """
         self._look()
         if self._majority is None or not self._is_in_touch(host):
@@ -89,18 +100,19 @@ class Health:
         if unhealthy == servers:
             return ""
         now_s = self._world.clock.rightNow
-        if is_sent_once and began_s < self._since_s + IDLE_CONNECTION_S:
+        since_s = max(self._since_s, self._refusing_s) if is_too_old else self._since_s
+        if is_sent_once and began_s < since_s + IDLE_CONNECTION_S:
             return ""
         needed_s = (len(unhealthy) + self._count_unlisted_troubles(host)) * SILENCE_S + RESPONSE_S
-        if self._since_s + SETTLE_S <= began_s:
+        if since_s + SETTLE_S <= began_s:
             has_run_out = now_s - began_s > host.timeout_s - SHORTEST_RETRY_S - LONGEST_PAUSE_S
             is_excused = has_run_out and needed_s > max(RESPONSE_S, host.timeout_s)
         else:
-            is_excused = host.uses_balancer or now_s - max(began_s, self._since_s) < needed_s + RECOVERY_S
+            is_excused = host.uses_balancer or now_s - max(began_s, since_s) < needed_s + RECOVERY_S
         if is_excused:
             return ""
         names = ", ".join(process.node_id for process in self._majority.members)
-        return f"it took {now_s - began_s:.2f} s, and {names} have been healthy for {now_s - self._since_s:.2f} s"
+        return f"it took {now_s - began_s:.2f} s, and {names} have been healthy for {now_s - since_s:.2f} s"
 
     def has_served_everywhere(self, host: Host, began_s: float) -> bool:
         """Return whether all servers of a host have been healthy since that time of the world's clock."""
@@ -142,6 +154,8 @@ class Health:
         self._world.clock.call_in(LOOK_S, self._keep_looking)
 
     def _look(self) -> None:
+        if any(process.node._pauses.has_just_ended(only_long=False) for process in self._world.up):
+            self._refusing_s = self._world.clock.rightNow
         majority = self._find_majority()
         if majority != self._majority:
             self._majority = majority
@@ -173,7 +187,6 @@ class Health:
             and follows
             and process.node_id != self.lagging
             and not process.is_foreign
-            and not process.node._pauses.has_just_ended(only_long=False)
             and not process.node._driver.conditions.first_problem(Severity.SHOWN)
             and process.node.store.applied_index >= self._committed
             and self._are_linked(process.node_id, leader.node_id)

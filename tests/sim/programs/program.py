@@ -227,7 +227,7 @@ class Program:
             raise Violation(HAS_REASON, f"{what}: {error!r}")
         if isinstance(error, StoreFull) and self._may_be_full:
             return
-        if why := self.fleet.health.why_no_excuse(self.host, began_s, **how):
+        if why := self.fleet.health.why_no_excuse(self.host, began_s, is_too_old=_is_too_old(error), **how):
             raise Violation(AVAILABLE, f"{why}: {what}: {error!r}")
 
     def note_listing(self, key_count: int) -> None:
@@ -262,6 +262,12 @@ class Program:
 def _is_among(error: BaseException, refusals: Refusals) -> bool:
     code = error.problem.code if isinstance(error, ErrorResponse) else None
     return any(each == code if isinstance(each, str) else isinstance(error, each) for each in refusals)
+
+
+def _is_too_old(error: BaseException) -> bool:
+    """Return whether a node has refused the call because it was paused."""
+    attempts = error.attempts if isinstance(error, Unavailable) else ()
+    return any(attempt.problem is not None and attempt.problem.code == "suspended" for attempt in attempts)
 
 
 def is_outage(error: BaseException | None) -> bool:
