@@ -81,6 +81,16 @@ def test_an_older_node_gets_no_wider_undo(network, arguments, parameter):
     assert parameter in sent.uri
 
 
+def test_an_older_leader_is_named_instead_of_the_follower_that_has_forwarded_to_it(network):
+    def forward(request):
+        request.setHeader("Minicloud-Forwarded-To", "http://leader:1")
+        return problem(400, "bad_parameter", unknown_parameter="partial")(request)
+
+    network.serve("a:1", always=forward)
+    with pytest.raises(ErrorResponse, match="but http://leader:1 runs an older version"):
+        network.result(network.client("a:1").undo(revision=7, partial=True))
+
+
 @pytest.mark.parametrize(
     "arguments",
     [
