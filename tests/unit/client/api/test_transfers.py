@@ -2,6 +2,7 @@
 
 import json
 from codecs import BOM_UTF8
+from io import StringIO
 
 import pytest
 
@@ -22,6 +23,25 @@ def lines(count: int) -> bytes:
 @pytest.fixture
 def two_lines_per_part(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(import_parts, "MAX_PART_BYTES", 2 * len(LINE) + 1)
+
+
+@pytest.mark.parametrize("given", [LINE, bytearray(LINE), LINE.decode()])
+def test_an_import_takes_bytes_and_text(network: Network, given) -> None:
+    network.serve(A, document({"written": 1, "revision": 5}))
+    assert network.result(network.client(A).import_lines(given)) == 1
+    assert network.seen[0].body == LINE
+
+
+@pytest.mark.parametrize("given", [[LINE], iter([LINE]), None])
+def test_an_import_of_anything_else_says_what_it_takes(network: Network, given) -> None:
+    with pytest.raises(TypeError, match="lines must be bytes"):
+        network.result(network.client(A).import_lines(given))
+
+
+@pytest.mark.parametrize("given", ["backup.ndjson", LINE, iter([LINE]), StringIO()])
+def test_a_restore_of_anything_but_a_binary_file_says_what_it_takes(network: Network, given) -> None:
+    with pytest.raises(TypeError, match="must be a binary file"):
+        network.result(network.client(A).restore(given))
 
 
 def test_the_retry_of_an_import_has_the_same_idempotency_key(network: Network) -> None:
