@@ -74,7 +74,7 @@ class Call:
         return left_s > max(usual_s, 1.5 * self.refusal_s.get(server, 0.0))
 
     def has_time_to_repeat(self, now: float) -> bool:
-        """Return whether another attempt could follow one that is left now, with an unknown outcome."""
+        """Return whether the request could still be sent again, if its attempt were left now."""
         return not self.request.may_change or now + SILENCE_S < self.started_at + REPEAT_S
 
     def add(self, server: str, attempt: FailedAttempt, now: float) -> None:

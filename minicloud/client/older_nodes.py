@@ -31,13 +31,13 @@ def check_version(request: ClientRequest, response: NodeResponse) -> None:
     if response.status not in (400, 404, 405):
         return
     found = problem(response)
-    refuser = response.header("Minicloud-Forwarded-To") or response.server
+    old_node = response.header("Minicloud-Forwarded-To") or response.server
     if _is_too_new(found):
-        detail = _needs("This", request.needs, refuser)
+        detail = _needs("This", request.needs, old_node)
         if parameter := _unknown_parameter(found):
             detail += f" It does not know the parameter `{parameter}`."
     elif found.code in ("bad_line", "bad_backup") and (unknown := _NEWER_FIELD.search(found.detail)):
-        detail = _needs(f"The field {unknown[1]}", "0.3", refuser)
+        detail = _needs(f"The field {unknown[1]}", "0.3", old_node)
     else:
         return
     raise ErrorResponse(response.server, evolve(found, detail=detail))
