@@ -12,8 +12,8 @@ from collections.abc import Callable
 
 from minicloud.cli.display import output
 from minicloud.cli.options import FENCE_VARIABLE, share_a_server
-from minicloud.connection import ChosenCluster
-from minicloud.text import printable
+from minicloud.common.text import printable
+from minicloud.inputs.connection import ChosenCluster
 
 ORIGIN_VARIABLE = "CLOUDCTL_FENCE_ORIGIN"
 """A JSON object with the ``fence``, and the ``servers`` and the ``cluster_id`` of its lock."""

@@ -18,7 +18,7 @@ import re
 from datetime import UTC, date, datetime, time
 from typing import NamedTuple
 
-from minicloud.durations import format_ttl, parse_seconds, parse_typed_seconds
+from minicloud.common.durations import format_ttl, parse_seconds, parse_typed_seconds
 
 _TIME = re.compile(
     r"""

@@ -12,8 +12,8 @@ from minicloud.client.proxies import check_refusal
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import problem
 from minicloud.client.transports.interface import NodeResponse
-from minicloud.durations import MAX_TIMEOUT_S
-from minicloud.limits import CONNECT_TIMEOUT_S
+from minicloud.common.durations import MAX_TIMEOUT_S
+from minicloud.common.limits import CONNECT_TIMEOUT_S
 
 SILENCE_S = 2.0
 """Seconds without any data from a server before the client tries the next one. Keeps a frozen server from using up the whole timeout."""

@@ -6,10 +6,10 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
-from minicloud.addresses import DEFAULT_SERVER
 from minicloud.client.errors import OLD_ERROR_NAMES, warn
 from minicloud.client.results import ClusterMember, ClusterMembers
-from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.common.addresses import DEFAULT_SERVER
+from minicloud.common.durations import DEFAULT_TIMEOUT_S
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from minicloud.client.requests import ClientRequest, query
 from minicloud.client.transports.interface import NodeResponse
-from minicloud.durations import format_ttl
+from minicloud.common.durations import format_ttl
 
 FIRST_POLL_S = 0.1
 """How long the first request waits, in seconds. It finds a live node, and the key's revision. From

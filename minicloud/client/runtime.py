@@ -12,7 +12,7 @@ from attrs import field, frozen
 
 from minicloud.client.lookups import Resolver, resolve_in_thread
 from minicloud.client.series import IdleSeries
-from minicloud.clock import monotonic
+from minicloud.common.clock import monotonic
 
 ID_BYTES = 16
 """Size of a random id. A UUID has the same size, so collisions are just as unlikely."""

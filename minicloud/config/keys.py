@@ -13,7 +13,9 @@ from urllib.parse import urlsplit
 import yaml
 from attrs import NOTHING, Attribute, evolve, field, fields, frozen
 
-from minicloud.addresses import parse_address
+from minicloud.common.addresses import parse_address
+from minicloud.common.durations import parse_seconds
+from minicloud.common.limits import MAX_SECRETS, MAX_TOKEN_BYTES, is_token
 from minicloud.config.sources import (
     ENVIRONMENT_PREFIX,
     ConfigError,
@@ -24,10 +26,8 @@ from minicloud.config.sources import (
     expand_home,
     without_secrets,
 )
-from minicloud.durations import parse_seconds
 from minicloud.inputs.json_text import Literal
 from minicloud.inputs.yaml_text import Unquoted
-from minicloud.limits import MAX_SECRETS, MAX_TOKEN_BYTES, is_token
 from minicloud.wire.fields import is_id
 
 _VISIBLE_ASCII = re.compile(r"[!-~]*")

@@ -12,10 +12,10 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from minicloud.common.text import printable
 from minicloud.inputs import yaml_text
 from minicloud.inputs.json_text import Literal
 from minicloud.inputs.text import BadInput, decode, to_utf8
-from minicloud.text import printable
 
 ENVIRONMENT_PREFIX = "MINICLOUD_"
 

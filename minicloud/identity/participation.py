@@ -59,8 +59,9 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from minicloud.common.errors import StartError
+from minicloud.common.tasks import NamedTasks
 from minicloud.config import Settings
-from minicloud.errors import StartError
 from minicloud.identity.cluster_choice import (
     Action,
     Decision,
@@ -95,7 +96,6 @@ from minicloud.raft.entries import Entry, EntryKind
 from minicloud.storage.errors import DiskFull, StorageError
 from minicloud.storage.identity import Identity, is_recovered_from
 from minicloud.storage.storage import Storage
-from minicloud.tasks import NamedTasks
 from minicloud.wire.handshake import FORMAT, Claim, ClusterDecisions
 
 FRESH_S = 0.1

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from minicloud.durations import parse_ttl_ms
+from minicloud.common.durations import parse_ttl_ms
 from minicloud.inputs import json_text
 from minicloud.inputs.json_text import as_text, describe
 from minicloud.inputs.text import BadInput, decode

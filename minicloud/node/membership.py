@@ -16,7 +16,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.limits import MAX_MEMBERS
+from minicloud.common.limits import MAX_MEMBERS
 from minicloud.node.driver import Driver
 from minicloud.node.errors import (
     ChangeInProgress,

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.common.durations import DEFAULT_TIMEOUT_S
 from minicloud.kv.commands import Abandon, Command
 from minicloud.kv.outcomes import Outcome
 from minicloud.kv.store import Store

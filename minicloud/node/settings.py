@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import field, frozen
 
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.settings import RaftSettings
 
 _MIB = 1024 * 1024

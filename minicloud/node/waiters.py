@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.common.durations import DEFAULT_TIMEOUT_S
 from minicloud.kv.commands import (
     ALWAYS,
     MAX_OPERATIONS,

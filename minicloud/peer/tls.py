@@ -22,7 +22,7 @@ from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSS
 from twisted.protocols.tls import TLSMemoryBIOProtocol
 from zope.interface import implementer
 
-from minicloud.trust import EXPIRED, NOT_YET_VALID, why_out_of_date
+from minicloud.common.trust import EXPIRED, NOT_YET_VALID, why_out_of_date
 
 _Key: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
 

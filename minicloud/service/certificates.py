@@ -16,10 +16,10 @@ from OpenSSL import crypto
 from service_identity import CertificateError, VerificationError
 from service_identity.cryptography import verify_certificate_hostname, verify_certificate_ip_address
 
-from minicloud.addresses import Address
-from minicloud.limits import CERTIFICATE_WARNING_S
+from minicloud.common.addresses import Address
+from minicloud.common.limits import CERTIFICATE_WARNING_S
+from minicloud.common.trust import date_flaw
 from minicloud.peer.tls import certificate_names
-from minicloud.trust import date_flaw
 
 _NO_CHECK_TIME = 0x200000
 """OpenSSL's ``X509_V_FLAG_NO_CHECK_TIME``."""

@@ -21,9 +21,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
+from minicloud.common.errors import StartError
+from minicloud.common.throttle import Throttle
+from minicloud.common.trust import date_flaw, shown_date
 from minicloud.config import ConfigError, Settings
 from minicloud.config.secret_files import read_secrets
-from minicloud.errors import StartError
 from minicloud.peer.proofs import secret_from_token
 from minicloud.peer.tls import PeerConnections, PeerTls, PeerTlsError
 from minicloud.service.certificates import (
@@ -38,8 +40,6 @@ from minicloud.service.certificates import (
     names_node,
 )
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
-from minicloud.throttle import Throttle
-from minicloud.trust import date_flaw, shown_date
 
 LOOK_INTERVAL_S = 0.5
 """Time between two looks at the files. A change takes effect within twice this time."""

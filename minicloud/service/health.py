@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from http.client import HTTPException
 from urllib.parse import urlsplit
 
-from minicloud.addresses import DEFAULT_SERVER
-from minicloud.text import printable
+from minicloud.common.addresses import DEFAULT_SERVER
+from minicloud.common.text import printable
 
 DEFAULT_URL = f"{DEFAULT_SERVER}/livez"
 """The node's URL inside its container. All container configs in ``configs/`` use this port."""

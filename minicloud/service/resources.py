@@ -23,7 +23,7 @@ from attrs import define, frozen
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from minicloud.status import RaftStatusDocument
+from minicloud.common.status import RaftStatusDocument
 from minicloud.storage.files import is_set_aside
 from minicloud.web.settings import MAX_FORWARDS
 

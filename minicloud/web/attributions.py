@@ -6,9 +6,9 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from minicloud.common.limits import MAX_NOTE_CHARACTERS
 from minicloud.http.problems import Code
 from minicloud.kv.history.versions import Attribution
-from minicloud.limits import MAX_NOTE_CHARACTERS
 from minicloud.web.options import OptionKind, matching, percent_decode
 from minicloud.web.routing import Header
 

@@ -12,9 +12,9 @@ import msgspec
 from attrs import NOTHING
 
 from minicloud import __version__
+from minicloud.common.status import ALWAYS_COMPLETE
 from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
 from minicloud.http.problems import Code, ProblemDocument
-from minicloud.status import ALWAYS_COMPLETE
 from minicloud.web.options import KEY, LEASE, matching, options_of
 from minicloud.web.problems import Answer
 from minicloud.web.routing import Access, Declaration, RouteTable, app

@@ -10,12 +10,12 @@ from typing import Any, ParamSpec
 import msgspec
 from attrs import Factory, frozen
 
+from minicloud.common.limits import DEFAULT_MAX_VALUE_BYTES
+from minicloud.common.status import RaftStatusDocument
 from minicloud.http.counts import RequestsFinished
 from minicloud.http.limits import ServerLimits
 from minicloud.http.output import do_nothing
-from minicloud.limits import DEFAULT_MAX_VALUE_BYTES
 from minicloud.node.instruments import Operations
-from minicloud.status import RaftStatusDocument
 from minicloud.web.events.rates import Rates
 
 MAX_FORWARDS = 512

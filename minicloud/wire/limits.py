@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from minicloud.common.limits import MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
 from minicloud.kv.commands import REVISION_BYTES
 from minicloud.kv.keys import MAX_KEY_BYTES
-from minicloud.limits import MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
 
 MAX_INT = 2**63 - 1
 """Largest number in a line, so that any language can store it in a signed 64-bit integer."""

@@ -6,7 +6,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta
 
-from minicloud.limits import MAX_MEMBERS
+from minicloud.common.limits import MAX_MEMBERS
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.errors import WireError

@@ -9,7 +9,7 @@ import time
 from hashlib import sha256
 from pathlib import Path
 
-from minicloud.backups import BackupStart, end_document
+from minicloud.backups.format import BackupStart, end_document
 from tests.bench.load import VALUE, Missing
 from tests.bench.run import Run, print_head, print_row
 from tests.support.processes import PYTHON_M_CLOUDCTL, environment

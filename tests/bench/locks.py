@@ -14,7 +14,7 @@ from statistics import median_low
 from attrs import frozen
 
 from minicloud import Client
-from minicloud.latencies import percentile
+from minicloud.common.latencies import percentile
 from tests.bench.run import Minicloud, Run, print_head, print_row
 
 LOCK = "bench/lock"

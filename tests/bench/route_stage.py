@@ -7,10 +7,10 @@ import json
 from functools import cached_property
 from typing import Any
 
+from minicloud.common.limits import MAX_PAGE_ITEMS
 from minicloud.consul.transactions import MAX_STEPS
 from minicloud.kv.leases import MAX_LEASE_KEYS
 from minicloud.kv.tokens import MAX_TOKENS
-from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.peer.proofs import member_proof, secret_from_token
 from minicloud.wire.limits import MAX_PREFIXES
 from tests.bench.route_table import LARGEST_VALUE, LONGEST_KEY, token

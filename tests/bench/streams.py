@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 from statistics import median_low
 
-from minicloud.latencies import percentile
+from minicloud.common.latencies import percentile
 from tests.bench.load import VALUE
 from tests.bench.run import Minicloud, Run, print_head, print_row
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 import pytest_twisted
 
-from minicloud.limits import MAX_TOKEN_BYTES
+from minicloud.common.limits import MAX_TOKEN_BYTES
 from tests.dashboard.browser import Browser
 from tests.dashboard.fake_nodes import FakeNodes
 from tests.dashboard.held_responses import Requests

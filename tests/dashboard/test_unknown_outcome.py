@@ -3,7 +3,7 @@
 import pytest
 import pytest_twisted
 
-from minicloud.durations import DEFAULT_TIMEOUT_S
+from minicloud.common.durations import DEFAULT_TIMEOUT_S
 from minicloud.http.messages import problem_response
 from minicloud.http.problems import Code
 from minicloud.node import errors

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from minicloud.durations import parse_seconds
+from minicloud.common.durations import parse_seconds
 from tests.releases.sources import KEPT, RELEASES
 from tests.releases.writing import ADMIN_TOKEN, history_of
 from tests.support.cluster import nodes_in

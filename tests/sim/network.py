@@ -21,7 +21,7 @@ from twisted.internet.interfaces import IListeningPort, IStreamClientEndpoint, I
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from minicloud.limits import CONNECT_TIMEOUT_S
+from minicloud.common.limits import CONNECT_TIMEOUT_S
 from minicloud.peer.lines import CONFIRMATION, LAST_PIECE, NEWLINE, PIECE
 from minicloud.raft.messages import Message
 from minicloud.wire.messages import decode_message

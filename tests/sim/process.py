@@ -12,9 +12,9 @@ from attrs import define, evolve, field
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from minicloud.addresses import Address
+from minicloud.common.addresses import Address
+from minicloud.common.errors import StartError
 from minicloud.config import Settings
-from minicloud.errors import StartError
 from minicloud.identity.joining import JoinContext, MemberClient, rebuild
 from minicloud.identity.participation import Participation
 from minicloud.node.instruments import NodeInstruments

@@ -14,7 +14,7 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from minicloud.durations import parse_seconds
+from minicloud.common.durations import parse_seconds
 from tests.tools.programs import TOKEN
 
 TIMEOUT_S = 60

@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from minicloud.backups import BackupReader, BadBackup
+from minicloud.backups.format import BackupReader, BadBackup
 
 LINES = [
     b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":7,"keys":2,"time":"1994-11-06T08:49:37Z"}\n',

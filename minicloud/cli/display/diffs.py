@@ -28,7 +28,7 @@ from attrs import define
 
 from minicloud.cli.display import output, terminal
 from minicloud.cli.display.comparison import Difference, Piece, different_lines, mark_words
-from minicloud.text import printable
+from minicloud.common.text import printable
 
 if TYPE_CHECKING:
     from minicloud.client import KeyChange

@@ -31,7 +31,7 @@ from attrs import Factory, define
 
 from minicloud.cli.display.output import write_message
 from minicloud.cli.formats.files import open_output
-from minicloud.held_files import when_released
+from minicloud.common.held_files import when_released
 
 STAGING_PREFIX = ".init-"
 

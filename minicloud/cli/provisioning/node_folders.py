@@ -11,9 +11,9 @@ from attrs import frozen
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
-from minicloud.addresses import Address
 from minicloud.cli.provisioning.authority import Authority, fits_in_certificate, names_in
 from minicloud.cli.provisioning.node_configs import CONFIG_FILE, NodeConfig
+from minicloud.common.addresses import Address
 from minicloud.inputs.text import BadInput
 
 HTTPS_CERTIFICATE = "https.pem"

@@ -13,7 +13,7 @@ from minicloud.cli.reactor_thread import Task, reactor
 from minicloud.cli.settings.source import GoodSettings, SettingsSource
 from minicloud.client import ClientError
 from minicloud.client.prefix_reader import PrefixState
-from minicloud.text import printable
+from minicloud.common.text import printable
 
 QUIET_S = 1.0
 """A burst of changes has ended once no setting has changed for this long."""

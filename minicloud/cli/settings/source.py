@@ -13,7 +13,7 @@ from minicloud.cli.reactor_thread import wait
 from minicloud.cli.settings.variables import VariableRules
 from minicloud.client import Unavailable
 from minicloud.client.prefix_reader import PrefixReader, PrefixState
-from minicloud.text import printable
+from minicloud.common.text import printable
 
 if TYPE_CHECKING:
     from minicloud.cli.settings.cache import SettingsCache

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
+from minicloud.common.status import CROWDED_SHARE, PlacesDocument
 from minicloud.kv import leases, queues
 from minicloud.kv.commands import Acquire, Command, GrantLease, IdempotentRequest
 from minicloud.kv.outcomes import Outcome
@@ -21,7 +22,6 @@ from minicloud.kv.sizes import store_bytes
 from minicloud.kv.store import Store
 from minicloud.node.errors import NodeError, OnOutcome, ShareTaken
 from minicloud.node.quotas.store_limit import StoreLimits
-from minicloud.status import CROWDED_SHARE, PlacesDocument
 
 OPEN_SHARE = 0.9
 """Share of a capacity that any token may fill."""

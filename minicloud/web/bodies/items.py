@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from msgspec import UNSET, Struct, UnsetType
 
-from minicloud.durations import format_ttl, parse_ttl_ms
+from minicloud.common.durations import format_ttl, parse_ttl_ms
 from minicloud.http.problems import Code
 from minicloud.kv.outcomes import AddDone, DeleteDone, PutDone
 from minicloud.kv.records import ExtraRecord, Record

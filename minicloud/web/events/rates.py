@@ -9,8 +9,8 @@ from typing import Generic, TypeVar
 
 import msgspec
 
+from minicloud.common.latencies import Latencies
 from minicloud.http.messages import CLIENT_GONE
-from minicloud.latencies import Latencies
 from minicloud.web.limits import KEPT_SAMPLES, SAMPLE_LATENCIES, SHORTEST_SAMPLE_S
 from minicloud.web.request import KEY_TEMPLATE, KEYS_TEMPLATE
 

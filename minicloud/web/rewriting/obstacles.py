@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from minicloud.common.revision_lists import format_revisions
 from minicloud.kv.history.plans import EditPlan, LeftOut
-from minicloud.revision_lists import format_revisions
 from minicloud.web.limits import KEYS_IN_DETAIL
 from minicloud.web.problems import OBSTACLES
 

@@ -9,13 +9,13 @@ from itertools import islice
 import msgspec
 from attrs import frozen
 
-from minicloud.durations import format_ttl
+from minicloud.common.durations import format_ttl
+from minicloud.common.limits import MAX_PAGE_ITEMS
 from minicloud.http.messages import Result, json_line
 from minicloud.kv.owners import Owners
 from minicloud.kv.ranges import KeyRange
 from minicloud.kv.records import extras_of, fence_of
 from minicloud.kv.tokens import Token
-from minicloud.limits import MAX_PAGE_ITEMS
 from minicloud.node.node import Node
 from minicloud.web.limits import DEFAULT_PAGE_ITEMS
 from minicloud.web.options import PART_OF_KEY, ReadOptions, integer, option

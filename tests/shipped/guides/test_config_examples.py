@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from minicloud.cli.reactor_thread import CLEAN_UP_S
-from minicloud.durations import parse_seconds
+from minicloud.common.durations import parse_seconds
 from tests.shipped.guides.nginx import CONFIGS, HOST, Proxy, nginx_for, program
 from tests.support.cluster import Cluster, cluster_in
 from tests.support.document import blocks, examples

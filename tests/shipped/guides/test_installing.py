@@ -28,7 +28,7 @@ SHELLS = ["sh", pytest.param("PowerShell", marks=pytest.mark.powershell)]
 LIKE_WINDOWS = "function py { python3 @args; ln -s bin .venv/Scripts }\n"
 """The Python launcher, and the folder with scripts where Windows has it."""
 
-SOME_TESTS = "-n 0 tests/unit/config/test_shipped.py tests/unit/test_durations.py"
+SOME_TESTS = "-n 0 tests/unit/config/test_shipped.py tests/unit/common/test_durations.py"
 """The README's line runs only these tests. All of them would include this one."""
 
 

@@ -27,7 +27,7 @@ from attrs import frozen
 
 from minicloud.client.calls import SHORTEST_RETRY_S, SILENCE_S
 from minicloud.client.routing import LONGEST_PAUSE_S
-from minicloud.limits import IDLE_CONNECTION_S
+from minicloud.common.limits import IDLE_CONNECTION_S
 from minicloud.node.conditions import Severity
 from tests.sim.network import HEALTHY
 

@@ -7,7 +7,7 @@ import pytest
 from minicloud.client import NotModified, OutcomeUnknown, Unauthorized, Unavailable
 from minicloud.client.calls import REPEAT_S, SILENCE_S
 from minicloud.client.long_polls import POLL_S
-from minicloud.durations import parse_seconds
+from minicloud.common.durations import parse_seconds
 from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence
 
 A, B, C = "a:9001", "b:9002", "c:9003"

@@ -8,7 +8,7 @@ import pytest
 
 from minicloud.client import ClientError, Unavailable, prefix_reader
 from minicloud.client.prefix_reader import MAX_ATTEMPTS, PrefixReader, PrefixState
-from minicloud.limits import MAX_PAGE_ITEMS
+from minicloud.common.limits import MAX_PAGE_ITEMS
 from tests.support.scripted_servers import Network, document, problem, raw
 from tests.support.world import RealWorld
 from tests.unit.cli.in_process import SERVER

@@ -1,6 +1,6 @@
 import pytest
 
-from minicloud.addresses import Address, parse_address
+from minicloud.common.addresses import Address, parse_address
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from minicloud.addresses import Address
+from minicloud.common.addresses import Address
 from minicloud.config import Settings, TlsSettings
 
 

@@ -1,9 +1,9 @@
 import pytest
 
+from minicloud.common.limits import MAX_PAGE_ITEMS
 from minicloud.kv import store
 from minicloud.kv.commands import ConsulSteps, Delete, Put, Step
 from minicloud.kv.store import Store
-from minicloud.limits import MAX_PAGE_ITEMS
 from tests.unit.consul.client import document, error, has_response, index_of
 
 

@@ -22,7 +22,7 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from minicloud.limits import CONNECT_TIMEOUT_S
+from minicloud.common.limits import CONNECT_TIMEOUT_S
 
 LATENCY_S = 0.001
 PAUSE_AT_BYTES = 64 * 1024

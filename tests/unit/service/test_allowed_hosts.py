@@ -3,7 +3,7 @@
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from minicloud.addresses import Address
+from minicloud.common.addresses import Address
 from minicloud.config import Settings
 from minicloud.service.assembly import warn_of_useless_hosts
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from twisted.internet.base import ReactorBase
 
-from minicloud import clock
-from minicloud.clock import make_monotonic
+from minicloud.common import clock
+from minicloud.common.clock import make_monotonic
 from tests.support.cluster import Node, nodes_in
 from tests.support.processes import CLOUDCTL, TOP, begin
 

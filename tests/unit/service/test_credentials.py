@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
-from minicloud.addresses import Address
+from minicloud.common.addresses import Address
 from minicloud.config import Settings, TlsSettings
 from minicloud.peer.proofs import secret_from_token
 from minicloud.service.credentials import DAY_S, LOOK_INTERVAL_S, RETRY_S, Credentials

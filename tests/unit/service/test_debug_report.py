@@ -11,7 +11,7 @@ from attrs import fields
 from twisted.logger import Logger
 
 import minicloud
-from minicloud.addresses import Address
+from minicloud.common.addresses import Address
 from minicloud.config import Settings
 from minicloud.service.debug_report import MAX_LINES, SHOWN_FIELDS, SHOWN_SETTINGS, RecentLog, debug_document
 

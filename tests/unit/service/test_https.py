@@ -13,8 +13,8 @@ from twisted.internet.testing import StringTransport
 from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
+from minicloud.common.errors import StartError
 from minicloud.config import TlsSettings
-from minicloud.errors import StartError
 from minicloud.service.https import HttpsConnections, authority_pem, server_tls
 from tests.support.certificates import Authority
 

@@ -17,7 +17,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.testing import MemoryReactor
 from twisted.logger import capturedLogs, formatEvent
 
-from minicloud.addresses import Address
+from minicloud.common.addresses import Address
 from minicloud.config.settings import TlsSettings
 from minicloud.peer.endpoints import TcpEndpoints
 from minicloud.service import ports

@@ -3,8 +3,8 @@
 import pytest
 from twisted.internet.task import Clock
 
+from minicloud.common.tasks import NamedTasks
 from minicloud.service.resources import LAG_INTERVAL_S, measure_lag
-from minicloud.tasks import NamedTasks
 
 
 def test_the_lag_is_the_delay_of_a_timer() -> None:

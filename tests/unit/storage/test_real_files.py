@@ -14,7 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from minicloud import held_files
+from minicloud.common import held_files
 from minicloud.raft.entries import HardState
 from minicloud.storage import real_files
 from minicloud.storage.errors import Damaged, FolderInUse, FolderUnreachable, StorageFailed, UnsafeFolder
@@ -366,7 +366,7 @@ def test_new_and_moved_folders_are_synced_at_once(tmp_path, monkeypatch):
 WITHOUT_DESCRIPTORS = """
 import contextlib, os, resource, sys
 from pathlib import Path
-from minicloud import held_files
+from minicloud.common import held_files
 from minicloud.storage.hard_state import read_hard_state
 from minicloud.raft.entries import HardState
 from minicloud.storage.real_files import RealFiles

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
+from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.kv.commands import Delete, Put
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.entries import Entry, EntryKind, HardState
 from minicloud.storage import garbage
 from minicloud.storage.errors import Damaged, FolderInUse, ForeignFolder, UnsupportedFormat

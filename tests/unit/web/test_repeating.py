@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.tasks import FAILURE_LOG_INTERVAL_S, RepeatingTask
+from minicloud.common.tasks import FAILURE_LOG_INTERVAL_S, RepeatingTask
 
 
 class Counter:

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from minicloud.addresses import parse_address
+from minicloud.common.addresses import parse_address
 from minicloud.wire.fields import is_host_port
 
 GOOD = [

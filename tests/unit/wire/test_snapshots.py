@@ -4,13 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.kv.commands import MAX_OPERATIONS
 from minicloud.kv.idempotency import RememberedOutcome
 from minicloud.kv.operations import MAX_RESULT_BYTES
 from minicloud.kv.outcomes import AddDone, GetDone, TransactionDone
 from minicloud.kv.records import Record
 from minicloud.kv.views import MAX_SLICE_OUTCOMES, FrozenView
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire import limits

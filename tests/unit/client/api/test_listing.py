@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.client import ErrorResponse, InvalidResponse, Item, Page, Unavailable
 from minicloud.client.requests import MAX_RESPONSE_BYTES
-from minicloud.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
 from tests.support.scripted_servers import Network, document, problem, raw
 
 A, B = "a:9001", "b:9002"

@@ -6,7 +6,7 @@ from io import StringIO
 
 import pytest
 
-from minicloud.backups import EXPORT_END_LINE
+from minicloud.backups.format import EXPORT_END_LINE
 from minicloud.client import ErrorResponse, OutcomeUnknown, Unavailable, import_parts
 from minicloud.client.requests import ClientRequest
 from tests.support.scripted_servers import NO_LEADER, Network, document, raw, silence

@@ -12,7 +12,7 @@ from minicloud.client import AsyncClient, Client, FailedAttempt, Unavailable
 from minicloud.client.api.methods import Methods
 from minicloud.client.leases import LeaseState
 from minicloud.client.transports.with_treq import TreqTransport
-from minicloud.limits import IDLE_CONNECTION_S
+from minicloud.common.limits import IDLE_CONNECTION_S
 from tests.support.clients import client_of
 from tests.support.scripted_servers import Network
 

@@ -20,10 +20,10 @@ from twisted.web.error import SchemeNotSupported
 from zope.interface import implementer
 
 from minicloud.client import TwistedClient
+from minicloud.common.limits import CONNECT_TIMEOUT_S
 from minicloud.http.outgoing import connecting as endpoints_module
 from minicloud.http.outgoing.connecting import NEXT_ADDRESS_AFTER_S, HttpEndpoints, PromptReactor
 from minicloud.http.outgoing.sender import NotSent, Sender, make_agent, make_pool
-from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.ports import free_ports
 
 TIMEOUT_S = 2.0

@@ -16,9 +16,9 @@ from twisted.python.failure import Failure
 from twisted.test import iosim
 from twisted.web.client import URI, BrowserLikePolicyForHTTPS
 
+from minicloud.common.limits import CONNECT_TIMEOUT_S
 from minicloud.http.outgoing.connecting import HANDSHAKE_TIMEOUT_S, HandshakeFailed, HttpEndpoints, why_it_failed
 from minicloud.http.outgoing.sender import NotSent, never_sent, reason_of, was_cancelled
-from minicloud.limits import CONNECT_TIMEOUT_S
 from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.filterwarnings("ignore:Passing pyOpenSSL:DeprecationWarning")

@@ -393,7 +393,7 @@ def test_there_are_more_samples_after_a_fault(stage, monkeypatch):
         raise RuntimeError("a fault")
 
     with monkeypatch.context() as patch:
-        patch.setattr("minicloud.latencies.Latencies.percentiles_ms", broken)
+        patch.setattr("minicloud.common.latencies.Latencies.percentiles_ms", broken)
         stage.pass_time(2.3)
         assert page.fresh("rates") == []
     stage.pass_time(2.0)

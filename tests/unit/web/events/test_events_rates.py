@@ -3,7 +3,7 @@
 import pytest
 from twisted.internet.task import Clock
 
-from minicloud.latencies import Latencies
+from minicloud.common.latencies import Latencies
 from minicloud.web.events.rates import Newest, Rates
 from minicloud.web.limits import KEPT_SAMPLES, SAMPLE_LATENCIES, SHORTEST_SAMPLE_S
 from tests.unit.web.event_stage import Stage

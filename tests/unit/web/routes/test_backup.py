@@ -6,7 +6,7 @@ import json
 import pytest
 from twisted.internet.defer import Deferred, succeed
 
-from minicloud.durations import parse_ttl_ms
+from minicloud.common.durations import parse_ttl_ms
 from minicloud.kv.commands import Abandon, Acquire, ConsulSteps, Delete, DeletePrefix, GrantLease, Put, Session, Step
 from minicloud.kv.ordered import MAX_BLOCK_KEYS
 from minicloud.kv.outcomes import StageDone

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.durations import parse_seconds
+from minicloud.common.durations import parse_seconds
 
 
 @pytest.fixture

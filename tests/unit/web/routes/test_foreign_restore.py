@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from minicloud.backups import MAX_BACKUP_REVISION
+from minicloud.backups.format import MAX_BACKUP_REVISION
 from minicloud.kv.commands import Put
 from minicloud.kv.revisions import REVISION_GAP, REVISIONS_PER_S
 from minicloud.node import expiry

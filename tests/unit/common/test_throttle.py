@@ -2,7 +2,7 @@
 
 from twisted.internet.task import Clock
 
-from minicloud.throttle import INTERVAL_S, MAX_REMEMBERED, Throttle
+from minicloud.common.throttle import INTERVAL_S, MAX_REMEMBERED, Throttle
 
 
 def test_a_repeated_problem_is_logged_once_a_minute_with_the_number_of_repetitions():

@@ -10,7 +10,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from minicloud.throttle import Throttle
+from minicloud.common.throttle import Throttle
 
 FAILURE_LOG_INTERVAL_S = 60.0
 """Shortest time between two logged errors of a repeated task. A task may fail five times a second."""

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from minicloud import shipped
+from minicloud.common import shipped
 
-TOP = Path(__file__).parents[2]
+TOP = Path(__file__).parents[3]
 
 
 def test_a_checkout_uses_its_own_dashboard() -> None:

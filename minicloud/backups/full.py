@@ -1,6 +1,6 @@
 """What ``backup --all`` saves besides the keys: the tokens' hashes, and the history's rules.
 
-They are two more fields in the first line of a backup, see :mod:`minicloud.backups`::
+They are two more fields in the first line of a backup, see :mod:`minicloud.backups.format`::
 
     {…,"tokens":[{"name":"shop","sha256":"…",…}],"history_rules":[{"prefix":"",…}]}
 
@@ -15,7 +15,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from minicloud.backups import BackupStart, BadBackup
+from minicloud.backups.format import BackupStart, BadBackup
 
 TOKEN_NAME = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
 """A name that began with a dash would look like an option to cloudctl, and clients remove ``..``

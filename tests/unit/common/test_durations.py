@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from minicloud.durations import format_ttl, parse_seconds, parse_ttl_ms, parse_typed_seconds
+from minicloud.common.durations import format_ttl, parse_seconds, parse_ttl_ms, parse_typed_seconds
 
 
 @pytest.mark.parametrize(

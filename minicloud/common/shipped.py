@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 _PACKAGE = "minicloud"
-_PACKAGE_FOLDER = Path(__file__).parent
+_PACKAGE_FOLDER = Path(__file__).parents[1]
 _SHARE = Path("share") / _PACKAGE
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.revision_lists import MAX_REVISIONS, format_revisions, parse_revisions
+from minicloud.common.revision_lists import MAX_REVISIONS, format_revisions, parse_revisions
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ The last line has the number of keys and the SHA-256 of all earlier lines::
     {"key":"a","value":"1","revision":5,"create_revision":5,"version":1,"expires_in":null}
     {"keys":1,"sha256":"…"}
 
-With ``backup --all``, the first line has more fields, see :mod:`minicloud.full_backups`.
+With ``backup --all``, the first line has more fields, see :mod:`minicloud.backups.full`.
 
 The checksum is that of the text as a node wrote it. A copy with another encoding, other line ends or blank lines is still valid.
 """

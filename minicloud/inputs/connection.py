@@ -24,10 +24,10 @@ from hashlib import sha256
 
 from attrs import field, frozen
 
-from minicloud.addresses import DEFAULT_SERVER
+from minicloud.common.addresses import DEFAULT_SERVER
+from minicloud.common.limits import is_token
 from minicloud.inputs.client_folder import NO_FOLDER, ClientFolder, read_client_folder
 from minicloud.inputs.secret_lines import first_of
-from minicloud.limits import is_token
 
 SERVER_VARIABLE = "MINICLOUD_SERVER"
 TOKEN_VARIABLE = "AUTH_TOKEN"

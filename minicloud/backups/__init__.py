@@ -1,0 +1,1 @@
+"""Backup files: their ``format``, and what a ``full`` one has besides the keys."""
