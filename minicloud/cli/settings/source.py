@@ -12,7 +12,7 @@ from minicloud.cli.display import output
 from minicloud.cli.reactor_thread import wait
 from minicloud.cli.settings.variables import VariableRules
 from minicloud.client import Unavailable
-from minicloud.client.prefix_reader import PrefixReader, PrefixState
+from minicloud.client.streams.prefix_reader import PrefixReader, PrefixState
 from minicloud.common.text import printable
 
 if TYPE_CHECKING:

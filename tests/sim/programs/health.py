@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from minicloud.client.calls import SHORTEST_RETRY_S, SILENCE_S
-from minicloud.client.routing import LONGEST_PAUSE_S
+from minicloud.client.routing.calls import SHORTEST_RETRY_S, SILENCE_S
+from minicloud.client.routing.router import LONGEST_PAUSE_S
 from minicloud.common.limits import IDLE_CONNECTION_S
 from minicloud.node.conditions import Severity
 from tests.sim.network import HEALTHY

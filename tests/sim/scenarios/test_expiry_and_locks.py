@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.backups.format import NDJSON_TYPE as NDJSON
-from minicloud.client.calls import SILENCE_S
+from minicloud.client.routing.calls import SILENCE_S
 from minicloud.kv.commands import Add, Delete, Fence, IdempotentRequest, Precondition, Put
 from minicloud.kv.outcomes import AddDone, DeleteDone, FenceLost, KeyReused, PreconditionNotMet, PutDone
 from minicloud.node import admission, expiry

@@ -5,8 +5,8 @@ from io import BytesIO
 import pytest
 
 from minicloud.client import NotModified, OutcomeUnknown, Unauthorized, Unavailable
-from minicloud.client.calls import REPEAT_S, SILENCE_S
 from minicloud.client.long_polls import POLL_S
+from minicloud.client.routing.calls import REPEAT_S, SILENCE_S
 from minicloud.common.durations import parse_seconds
 from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence
 

@@ -8,8 +8,8 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from minicloud.client import InvalidResponse, Unauthorized, Unavailable
-from minicloud.client.mirror_feed import QUIET_S
 from minicloud.client.mirrors import STALE_AFTER_S, MirrorSnapshot
+from minicloud.client.streams.mirror_feed import QUIET_S
 from minicloud.web.limits import HEARTBEAT_S, SLOW_HEARTBEAT_S
 from tests.support.scripted_servers import problem, raw, silence
 

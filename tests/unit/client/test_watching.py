@@ -8,7 +8,7 @@ import pytest
 
 from minicloud.client import Compacted, InvalidResponse, Unavailable, WatchEvent
 from minicloud.client.requests import STREAM_SILENCE_S
-from minicloud.client.routing import MEMBERS
+from minicloud.client.routing.router import MEMBERS
 from tests.support.scripted_servers import STEP_S, Network, Responder, problem, raw, silence
 
 A, B = "a:9001", "b:9002"

@@ -7,10 +7,10 @@ from math import inf
 from attrs import define, evolve, field
 
 from minicloud.client.errors import ClientError, ErrorResponse, FailedAttempt, OutcomeUnknown, Unavailable
-from minicloud.client.older_nodes import check_version, rejects_idempotency_key
-from minicloud.client.proxies import check_refusal
 from minicloud.client.requests import ClientRequest
 from minicloud.client.responses import problem
+from minicloud.client.routing.older_nodes import check_version, rejects_idempotency_key
+from minicloud.client.routing.proxies import check_refusal
 from minicloud.client.transports.interface import NodeResponse
 from minicloud.common.durations import MAX_TIMEOUT_S
 from minicloud.common.limits import CONNECT_TIMEOUT_S

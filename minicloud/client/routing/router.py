@@ -57,9 +57,7 @@ from urllib.parse import urlsplit
 
 from attrs import evolve
 
-from minicloud.client import pings
 from minicloud.client.arguments import check_token
-from minicloud.client.calls import SILENCE_S, Call, node_wait_s
 from minicloud.client.errors import (
     ClientError,
     FailedAttempt,
@@ -67,18 +65,20 @@ from minicloud.client.errors import (
     InvalidResponse,
     OutcomeUnknown,
 )
-from minicloud.client.older_nodes import rejects_idempotency_key
-from minicloud.client.proxies import check_stays_under_path
 from minicloud.client.requests import NEXT_IN_SERIES, ClientRequest
 from minicloud.client.responses import is_problem, members, problem
 from minicloud.client.results import ClusterMembers
+from minicloud.client.routing import pings
+from minicloud.client.routing.calls import SILENCE_S, Call, node_wait_s
+from minicloud.client.routing.older_nodes import rejects_idempotency_key
+from minicloud.client.routing.proxies import check_stays_under_path
+from minicloud.client.routing.server_order import ServerOrder
+from minicloud.client.routing.shortcuts import Shortcuts
+from minicloud.client.routing.withheld_tokens import ExplainedRefusal
 from minicloud.client.series import Series
-from minicloud.client.server_order import ServerOrder
 from minicloud.client.servers import member_server, origin_of, path_of, server_of
-from minicloud.client.shortcuts import Shortcuts
 from minicloud.client.transports.dns import Names
 from minicloud.client.transports.interface import BodyStream, NodeResponse, Transport
-from minicloud.client.withheld_tokens import ExplainedRefusal
 from minicloud.common.limits import CONNECT_TIMEOUT_S, IDLE_CONNECTION_S
 from minicloud.inputs.connection import HttpsToken, is_https
 

@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from minicloud.client.calls import SILENCE_S
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import PIECE_BYTES, ClientRequest
+from minicloud.client.routing.calls import SILENCE_S
 from minicloud.client.transports.interface import NodeResponse, Signal, Transport
 
 PING = ClientRequest("GET", "/raft/ping", waits=True)

@@ -24,9 +24,9 @@ from attrs import define, evolve, frozen
 
 from minicloud.client import responses
 from minicloud.client.errors import ClientError, Compacted, FailedAttempt, ProblemDetails, Unavailable
-from minicloud.client.event_parser import EventParser, ServerEvent
 from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest, query
-from minicloud.client.routing import FIRST_PAUSE_S, LONGEST_PAUSE_S, Router, TimedResponse
+from minicloud.client.routing.router import FIRST_PAUSE_S, LONGEST_PAUSE_S, Router, TimedResponse
+from minicloud.client.streams.event_parser import EventParser, ServerEvent
 from minicloud.client.transports.interface import BodyStream, Interruptible, NodeResponse, Transport
 
 CLOSING_S = 0.25

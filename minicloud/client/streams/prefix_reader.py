@@ -29,7 +29,7 @@ from minicloud.client import responses
 from minicloud.client.api.keys import KeyMethods
 from minicloud.client.errors import ClientError, Compacted, FailedAttempt, Unavailable
 from minicloud.client.results import Item, WatchEvent
-from minicloud.client.resuming import EventBatch, ResumingWatch
+from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal
 
 MAX_PREFIX_BYTES = 8 * 1024 * 1024

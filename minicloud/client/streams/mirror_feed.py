@@ -12,8 +12,8 @@ from minicloud.client import responses
 from minicloud.client.errors import ClientError
 from minicloud.client.mirror_snapshots import MirrorSnapshot
 from minicloud.client.results import WatchEvent
-from minicloud.client.resuming import EventBatch, ResumingWatch
-from minicloud.client.routing import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from minicloud.client.routing.router import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal, Transport
 
 STALE_AFTER_S = 8.0

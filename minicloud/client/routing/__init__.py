@@ -1,0 +1,1 @@
+"""Takes a request to a node that can respond to it."""

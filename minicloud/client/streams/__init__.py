@@ -1,0 +1,1 @@
+"""The inner parts of watches and mirrors."""
