@@ -43,6 +43,9 @@ def listing(**values: str):
         (("", *PROGRAM), "must end with /"),
         (("shop/", "env"), "Put -- before the command"),
         (("shop/", "shop/", *PROGRAM), "given twice"),
+        (("shop/", "--override", "shop/", *PROGRAM), "given twice"),
+        (("shop/", "--override", "berlin", *PROGRAM), "must end with /"),
+        (("--override", "berlin/", *PROGRAM), "Missing argument"),
         (("shop/", "--name-prefix", "A=", *PROGRAM), "such as APP_"),
         (("shop/", "--cache", "", *PROGRAM), "--cache"),
         (("shop/", "--cache", ".", *PROGRAM), "--cache"),
@@ -163,6 +166,15 @@ def test_a_cache_for_something_else_is_an_error(
     done = run_with(cloudctl, cache, *arguments)
     assert (done.status, len(started), cache.read_bytes()) == (1, 1, saved)
     assert reason in done.err
+
+
+def test_a_cache_still_fits_once_its_last_prefix_is_an_override(
+    network: Network, cloudctl: Cloudctl, started: list, cache: Path
+) -> None:
+    network.serve(SERVER, listing(host="db1"), listing(), always=NO_LEADER)
+    assert run_with(cloudctl, cache, "shop/", "berlin/", "--allow-empty").status == 0
+    assert run_with(cloudctl, cache, "--override", "berlin/", "shop/").status == 0
+    assert started[1]["HOST"] == "db1"
 
 
 def test_a_further_server_keeps_the_cache_valid(

@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-from minicloud.cli.settings.names import UnfitSettings
+from minicloud.cli.settings import names
+from minicloud.cli.settings.names import InvalidSettings
 from minicloud.cli.settings.variables import MAX_VARIABLE_BYTES, MAX_WINDOWS_CHARACTERS, NoSettings, VariableRules
 
 MAX_LENGTH = MAX_WINDOWS_CHARACTERS if sys.platform == "win32" else MAX_VARIABLE_BYTES
@@ -17,7 +18,7 @@ def variables(values: dict[str, dict[str, bytes]], **rules: object) -> dict[str,
 
 
 def refusal(values: dict[str, bytes], **rules: object) -> str:
-    with pytest.raises(UnfitSettings) as caught:
+    with pytest.raises(InvalidSettings) as caught:
         variables({"shop/": values}, **rules)
     assert "secret" not in caught.value.message
     return caught.value.message
@@ -76,7 +77,7 @@ def test_similar_names_are_ordinary(key: str) -> None:
     assert variables({"shop/": {f"shop/{key}": b"1"}})
 
 
-def test_all_unfit_values_are_named_at_once() -> None:
+def test_all_invalid_values_are_named_at_once() -> None:
     message = refusal({"shop/a": b"secret\0", "shop/b": b"secret".ljust(MAX_LENGTH - 1), "shop/c": b"fine"})
     assert "'shop/a': the value has a NUL byte" in message
     assert "'shop/b': the value is too large" in message
@@ -93,3 +94,32 @@ def test_values_that_are_too_large_together_are_refused() -> None:
 @pytest.mark.skipif(sys.platform != "win32", reason="needs Windows: elsewhere, a variable holds bytes")
 def test_windows_takes_only_text() -> None:
     assert "'shop/a': the value is not text" in refusal({"shop/a": b"secret\xff"})
+
+
+def test_only_an_override_may_be_empty() -> None:
+    shop = {"shop/host": b"db1"}
+    assert variables({"shop/": shop, "berlin/": {}}, overrides=["berlin/"]) == {"HOST": "db1"}
+    with pytest.raises(NoSettings, match=r"'berlin/'.* --override"):
+        variables({"shop/": shop, "berlin/": {}})
+    with pytest.raises(NoSettings, match=r"'shop/'.* --allow-empty"):
+        variables({"shop/": {}, "berlin/": {"berlin/host": b"db2"}}, overrides=["berlin/"])
+
+
+@pytest.mark.parametrize("name", ["http_proxy", "Path", "npm_config_script-shell", "LD_PRELOAD"])
+def test_a_kept_name_is_guarded_in_any_case(name: str) -> None:
+    values = {f"shop/{name}": b"secret"}
+    assert f"--allow {name}" in refusal(values, keeps_names=True)
+    assert variables({"shop/": values}, keeps_names=True, allowed={name.upper()}) == {name: "secret"}
+
+
+@pytest.mark.parametrize(
+    "values",
+    [{"a/": {"a/Host": b"1", "a/host": b"2"}}, {"a/": {"a/Host": b"1"}, "b/": {"b/host": b"2"}}],
+    ids=["one prefix", "two prefixes"],
+)
+def test_names_that_differ_in_case_are_refused_on_windows(values: dict, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(names, "NAMES_IGNORE_CASE", False)
+    assert variables(values, keeps_names=True) == {"Host": "1", "host": "2"}
+    monkeypatch.setattr(names, "NAMES_IGNORE_CASE", True)
+    with pytest.raises(InvalidSettings, match=r"'a/Host' and './host' both give host"):
+        variables(values, keeps_names=True)
