@@ -1,11 +1,12 @@
-"""Records a release: ``python -m tests.releases 0.5``. Add its commit to ``RELEASES`` first.
+"""Records a release: ``python -m tests.releases 0.6``. Add its commit to ``RELEASES`` first.
 
 It runs the release from git's history, and writes these files to ``kept/<release>/``. Never change them afterwards.
 
     declared.txt, served.txt   its interface
     data.zip                   a data folder with a snapshot and a log, as it was when the node was killed
     keys.json                  the keys in that folder, as the release listed them
-    backup.ndjson              a backup of them
+    backup.ndjson              a backup of them, with the tokens and the rules
+    tokens.json                the secrets of the tokens that have read prefixes, or make backups
     history.json               the history that the release showed after it had opened that folder
 
 The snapshot and the log each end with an unfinished ``forget``. This program fits the newest release. An earlier one was recorded
@@ -58,16 +59,19 @@ def record_data(release: str, source: Path, folder: Path, kept: Path) -> None:
         assert node.status()["version"].startswith(f"{release}.")
         admin = with_token(node, writing.ADMIN_TOKEN)
         parts = {}
+        tokens = {}
         for part in PARTS:
             writing.write_keys(admin, part)
             parts[part] = writing.write_history(admin, part)
+            tokens[part] = writing.write_tokens(admin, part)
             writing.begin_to_forget(admin, part)
             if part == "snapshot":
                 fill_until_snapshot(admin)
                 writing.finish_forgetting(admin)
         assert node.status()["snapshot_index"] < parts["log"]["revision"]
+        save(kept / "tokens.json", tokens)
         save(kept / "keys.json", admin.json("/kv?limit=1000")["items"])
-        (kept / "backup.ndjson").write_bytes(admin.succeed("GET", "/raft/backup").body)
+        (kept / "backup.ndjson").write_bytes(admin.succeed("GET", "/raft/backup?all").body)
         node.kill()
         with zipfile.ZipFile(kept / "data.zip", "w", zipfile.ZIP_DEFLATED) as archive:
             for path in sorted(nodes.data("node1").rglob("*")):

@@ -1,10 +1,11 @@
 """A node of the release in PYTHONPATH that does only the first step of a large ``forget``, as if it had died right after it.
 
 Run it as a script, with the arguments of ``twist``. A normal node does the other steps within milliseconds, which is too soon
-for a snapshot or a kill. The patched names are those of release 0.5.
+for a snapshot or a kill. The patched names are those of release 0.6.
 """
 
 import runpy
+from math import inf
 
 
 def hold_back_later_steps() -> None:
@@ -19,6 +20,15 @@ def hold_back_later_steps() -> None:
     Stamps.tick = lambda *arguments: None  # and so does the leader at each tick.
 
 
+def snapshot_only_by_count() -> None:
+    """Keep the second part of the recording in the log, however long it takes to write."""
+    from minicloud.node import snapshots
+
+    snapshots.FORGET_S = inf
+    snapshots.MIN_LOG_BYTES = inf
+
+
 if __name__ == "__main__":
     hold_back_later_steps()
+    snapshot_only_by_count()
     runpy.run_module("twisted", run_name="__main__")

@@ -26,7 +26,7 @@ from minicloud.kv.store import Store
 from minicloud.node.snapshots import RestoredStore, payloads_of
 from minicloud.wire.entries import decode_entries
 
-FORMATS = {"0.4": 6, "0.5": 7}
+FORMATS = {"0.4": 6, "0.5": 7, "0.6": 8}
 """The newest format of each release that has a recording."""
 
 KEYS = ("a", "ab", "a/1", "a/2", "a/b/1", "a/b/2", "ab/1", "b/1", "c/1", "/d/1")
@@ -129,8 +129,8 @@ def _command(random: Random, store: Store) -> dict:
     )
 
 
-def _command_of_format_7(random: Random, store: Store) -> dict:
-    """Return an import with an Idempotency-Key, or a change of tokens. Format 8 adds to those."""
+def _import_or_token(random: Random, store: Store, format: int) -> dict:
+    """Return an import with an Idempotency-Key, or a change of tokens."""
     name = f"token{random.randrange(5)}"
     puts = {"type": "put_many", "puts": [[key, "MQ==", 0] for key in random.choices(KEYS, k=3)]}
     token = {
@@ -141,6 +141,10 @@ def _command_of_format_7(random: Random, store: Store) -> dict:
         "ttl_ms": random.choice((0, 5000)),
         "heir_of": random.choice([0, *(each.owner_id for each in store.tokens)]),
     }
+    if format >= 8:
+        mixed = {"read_only": False, "prefixes": ["a/"], "read_prefixes": random.sample(KEYS, 2)}
+        for_backups = {"read_only": True, "prefixes": [], "backup": True}
+        token |= random.choice(({}, mixed, for_backups))
     return random.choice(
         (
             {"type": "keyed", "id": f"import{random.randrange(5)}", "fingerprint": "", "command": puts},
@@ -168,7 +172,7 @@ def _commands(random: Random, store: Store, format: int, has_bulk: bool) -> Iter
             yield {"type": "stage", "restore_id": "r", "begin": 0, "puts": [["a", "MQ==", 0], ["a/1", "Mg==", 0]]}
             yield {"type": "restore", "restore_id": "r", "count": 2, "min_revision": 1000}
         if format >= 7 and number % 8 == 0:
-            yield _command_of_format_7(random, store)
+            yield _import_or_token(random, store, format)
         yield _command(random, store)
 
 

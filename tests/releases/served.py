@@ -32,6 +32,7 @@ REQUESTS = (
     "GET /readyz",
     "GET /raft/status",
     "GET /raft/config",
+    "GET /raft/ping",
     "GET /cluster/members",
     "GET /cluster/status",
     EVENTS,

@@ -9,7 +9,14 @@ from pathlib import Path
 
 from tests.support.processes import TOP
 
-RELEASES = {"0.1": "1f4f612", "0.2": "7b0e3ec", "0.3": "fa58e537", "0.4": "1fda8523", "0.5": "9210038a"}
+RELEASES = {
+    "0.1": "1f4f612",
+    "0.2": "7b0e3ec",
+    "0.3": "fa58e537",
+    "0.4": "1fda8523",
+    "0.5": "9210038a",
+    "0.6": "c7ae63ae",
+}
 """The commit of each release."""
 
 KEPT = Path(__file__).parent / "kept"

@@ -22,6 +22,20 @@ from tests.support.with_token import with_token
 WITH_BACKUP = [release for release in RELEASES if release != "0.1"]
 WITH_HISTORY = [release for release in RELEASES if (KEPT / release / "history.json").exists()]
 
+RULES = {
+    "format-8": {"": 10, "log/run/": 2, "snapshot/run/": 2},
+    "0.6": {
+        "": 10,
+        "log/few/": 2,
+        "log/off/": 0,
+        "log/secret/": 1000,
+        "snapshot/few/": 2,
+        "snapshot/off/": 0,
+        "snapshot/secret/": 1000,
+    },
+}
+"""How many versions each prefix keeps, in the recordings that have a full backup."""
+
 
 def kept_keys(release):
     return json.loads((KEPT / release / "keys.json").read_text(encoding="ascii"))
@@ -96,8 +110,8 @@ def test_history_rules_and_replaced_tokens_open_whole_and_a_forget_is_finished(r
         nodes.check_logs()
 
 
-def assert_has_tokens_of_format_8(node):
-    secrets = json.loads((KEPT / "format-8" / "tokens.json").read_text(encoding="ascii"))
+def assert_has_tokens(node, release):
+    secrets = json.loads((KEPT / release / "tokens.json").read_text(encoding="ascii"))
     assert list(secrets) == ["snapshot", "log"]
     for part, by_name in secrets.items():
         mixed, heir, backup = (with_token(node, by_name[name]) for name in ("mixed", "heir", "backup"))
@@ -109,23 +123,24 @@ def assert_has_tokens_of_format_8(node):
             assert [app.ask("GET", path).status for path in (f"/kv/{part}/empty", "/raft/backup?all")] == [403, 403]
         assert [backup.ask("GET", "/raft/backup?all").status, backup.ask("PUT", "/kv/a").status] == [200, 403]
     rules = with_token(node, ADMIN_TOKEN).json("/history-rules")["rules"]
-    assert [(rule["prefix"], rule["versions"]) for rule in rules] == [("", 10), ("log/run/", 2), ("snapshot/run/", 2)]
+    assert {rule["prefix"]: rule["versions"] for rule in rules} == RULES[release]
 
 
 @pytest.mark.thorough
-def test_the_tokens_of_format_8_open_whole_and_come_back_from_its_backup(tmp_path):
+@pytest.mark.parametrize("release", RULES)
+def test_tokens_and_rules_open_whole_and_come_back_from_a_full_backup(release, tmp_path):
     with nodes_in(tmp_path) as nodes:
-        unpack("format-8", nodes)
+        unpack(release, nodes)
         opened, new = (
             nodes.add(name, bootstrap=True, auth_token=ADMIN_TOKEN, auth_reads=True).start()
             for name in ("node1", "new")
         )
-        assert_has_tokens_of_format_8(opened.wait_ready())
+        assert_has_tokens(opened.wait_ready(), release)
         admin = with_token(new.wait_ready(), ADMIN_TOKEN)
-        backup = (KEPT / "format-8" / "backup.ndjson").read_bytes()
+        backup = (KEPT / release / "backup.ndjson").read_bytes()
         assert admin.ask("POST", "/raft/restore?all", backup, Content_Type="application/x-ndjson").status == 200
-        assert_has_keys(admin, "format-8", "flags")
-        assert_has_tokens_of_format_8(new)
+        assert_has_keys(admin, release, "flags")
+        assert_has_tokens(new, release)
         nodes.check_logs()
 
 

@@ -96,6 +96,19 @@ def write_history(admin: Node, prefix: str) -> dict[str, Any]:
     return {"old_token": old, "new_token": new, "lease": lease, "revision": revision}
 
 
+def write_tokens(admin: Node, prefix: str) -> dict[str, str]:
+    """Create a token with read prefixes, its heir, and one for backups. Return their secrets."""
+    rights = {
+        "mixed": {"prefixes": [f"{prefix}/run/"], "read_prefixes": [f"{prefix}/text"]},
+        "heir": {"replaces": f"{prefix}-mixed"},
+        "backup": {"backup": True},
+    }
+    secrets = {}
+    for name, fields in rights.items():
+        secrets[name] = post(admin, "/tokens", {"name": f"{prefix}-{name}", **fields})["token"]
+    return secrets
+
+
 def begin_to_forget(admin: Node, prefix: str) -> None:
     """Write many versions, and begin to forget them. The node must be an ``interrupted_node``."""
     keys = [f"{prefix}/secret/{number:02}" for number in range(SECRET_KEYS)]
