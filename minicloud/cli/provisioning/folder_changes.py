@@ -31,6 +31,7 @@ from attrs import Factory, define
 
 from minicloud.cli.display.output import write_message
 from minicloud.cli.formats.files import open_output
+from minicloud.cli.provisioning.private_folders import IGNORE_ALL, IGNORE_FILE
 from minicloud.common.held_files import when_released
 
 STAGING_PREFIX = ".init-"
@@ -106,6 +107,7 @@ def _stage(staging: Path, request: str, change: FolderChange) -> None:
     staged = {f"{_CHANGED}/{path}": content for path, content in change.changed_files.items()}
     for name, files in change.new_folders.items():
         staged |= {f"{_NEW}/{name}/{file}": content for file, content in files.items()}
+        staged[f"{_NEW}/{name}/{IGNORE_FILE}"] = IGNORE_ALL  # Each folder is copied elsewhere by itself.
     for path, content in staged.items():
         target = staging / path
         # Not with ``parents``: another run may have taken ``staging``.

@@ -1,0 +1,28 @@
+"""Creates folders for secrets. People often make them inside a clone, so they hide from git."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from minicloud.cli.formats.files import open_output
+
+IGNORE_FILE = ".gitignore"
+IGNORE_ALL = b"# Written by cloudctl, because this folder has secrets.\n*\n"
+
+
+def make_private_folder(path: Path) -> None:
+    """Create a folder that only its owner can enter, and that git ignores. Raises OSError.
+
+    A folder that exists keeps its rights. It is ignored only if it is empty, because the user's own
+    files must not vanish from git.
+    """
+    path.mkdir(0o700, parents=True, exist_ok=True)
+    if not any(path.iterdir()):
+        hide_from_git(path)
+
+
+def hide_from_git(folder: Path) -> None:
+    """Make git ignore all that is in a folder, unless the user has put rules of their own there."""
+    if not (folder / IGNORE_FILE).exists():
+        with open_output(str(folder / IGNORE_FILE)) as file:
+            file.write(IGNORE_ALL)
