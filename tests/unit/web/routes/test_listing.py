@@ -256,6 +256,14 @@ def test_each_key_is_listed_once_while_others_are_written_and_deleted(world, nod
     assert set(found) - set(keys) <= set(temporary) | {f"stay/{n * 97:04}/new" for n in range(30)}
 
 
+def test_contains_ignores_case_only_on_request(world, node):
+    world.fill(["DB_HOST", "db/host", "port", "Ärger"])
+    assert keys_of(page(world, node, contains="host")) == ["db/host"]
+    assert keys_of(page(world, node, contains="Host", ignore_case="true")) == ["DB_HOST", "db/host"]
+    assert keys_of(page(world, node, contains="äR", ignore_case="true")) == ["Ärger"]
+    assert world.ask("GET", "/kv?prefix=db&ignore_case", node=node).problem == "bad_parameter"
+
+
 def test_contains_finds_text_anywhere_in_a_key_and_returns_the_number_of_searched_keys(world, node, monkeypatch):
     world.fill(["ann", "joanna", "users/ann", "users/bob", "zoo"])
     found = page(world, node, contains="ann")
