@@ -1,4 +1,7 @@
-"""The messages between peers, one frozen class each. The frequent ones are Structs, which are faster to create.
+"""The messages between peers, one frozen class each.
+
+A TaggedLine is sent as it is declared here, with its ``tag`` as the field ``type``. So to rename a
+tag or a field changes the protocol.
 
 Messages do not name their sender: the authenticated link does. ``term`` is the sender's ``current_term``, except in the two
 pre-vote messages.
@@ -12,45 +15,42 @@ from typing import TypeAlias
 from attrs import frozen
 from msgspec import Struct
 
+from minicloud.common.lines import Count, Positive, TaggedLine
 from minicloud.raft.entries import Entry, SnapshotMeta
 
 
-@frozen
-class PreVoteRequest:
+class PreVoteRequest(TaggedLine, frozen=True, tag="pre_vote_request"):
     """Asks whether the receiver would vote for the sender in a new term (thesis, section 9.6)."""
 
-    term: int
+    term: Positive
     """The term that the sender would start, one above its own. The receiver does not adopt it."""
-    last_log_index: int
-    last_log_term: int
+    last_log_index: Count
+    last_log_term: Count
 
 
-@frozen
-class PreVoteReply:
+class PreVoteReply(TaggedLine, frozen=True, tag="pre_vote_reply"):
     """Response to a PreVoteRequest. It is not a vote: the server may still vote for another candidate."""
 
-    term: int
+    term: Count
     """If granted, the requested term; otherwise the sender's ``current_term``."""
     granted: bool
 
 
-@frozen
-class VoteRequest:
+class VoteRequest(TaggedLine, frozen=True, tag="vote_request"):
     """RequestVote RPC (paper, figure 2)."""
 
-    term: int
-    last_log_index: int
-    last_log_term: int
+    term: Positive
+    last_log_index: Count
+    last_log_term: Count
     transfer: bool = False
     """Whether the leader asked for this election. If so, voters may grant the vote although they still hear from the leader (thesis,
     section 4.2.3)."""
 
 
-@frozen
-class VoteReply:
+class VoteReply(TaggedLine, frozen=True, tag="vote_reply"):
     """Response to a VoteRequest."""
 
-    term: int
+    term: Count
     granted: bool
 
 
@@ -69,38 +69,38 @@ class AppendEntries(Struct, frozen=True, gc=False):
     """``entries`` as they are sent and stored. Empty if they are not encoded yet."""
 
 
-class AppendReply(Struct, frozen=True, gc=False):
+class AppendReply(TaggedLine, frozen=True, tag="append_reply"):
     """Response to AppendEntries. It also tells the leader that a snapshot was installed or is not needed."""
 
-    term: int
+    term: Count
     success: bool
-    match_index: int
+    match_index: Count
     """On success: the follower's log is on disk and matches the leader's up to this index. On failure: the rejected
     ``prev_log_index``."""
-    hint_index: int = 0
+    hint_index: Count = 0
     """On failure: the largest index at which the two logs may still agree (paper, section 5.3, fast backup)."""
-    hint_term: int = 0
+    hint_term: Count = 0
     """On failure: the term of the follower's entry at ``hint_index``."""
-    round: int = 0
+    round: Count = 0
     """``round`` of the AppendEntries."""
 
 
-class Heartbeat(Struct, frozen=True, gc=False):
+class Heartbeat(TaggedLine, frozen=True, tag="heartbeat"):
     """Tells a follower that the leader is alive. Separate from AppendEntries, so that it works before the logs agree."""
 
-    term: int
-    commit_index: int
+    term: Positive
+    commit_index: Count
     """The leader's commit index, capped at this follower's ``match_index``. It is 0 while ``Progress.may_lack_entries`` is set."""
-    round: int = 0
+    round: Count = 0
     """The leader's newest ReadIndex round (thesis, section 6.4). If a majority echoes it, there was no newer leader when the
     round began."""
 
 
-class HeartbeatReply(Struct, frozen=True, gc=False):
+class HeartbeatReply(TaggedLine, frozen=True, tag="heartbeat_reply"):
     """Response to a Heartbeat."""
 
-    term: int
-    round: int
+    term: Count
+    round: Count
 
 
 @frozen
@@ -116,58 +116,55 @@ class InstallSnapshot:
     """Size of the whole snapshot, in bytes. The last chunk ends there."""
 
 
-@frozen
-class InstallSnapshotReply:
+class InstallSnapshotReply(TaggedLine, frozen=True, tag="install_snapshot_reply"):
     """Response to InstallSnapshot."""
 
-    term: int
-    snapshot_index: int
+    term: Count
+    snapshot_index: Count
     """``snapshot.index`` of the InstallSnapshot."""
-    next_offset: int
+    next_offset: Count
     """Position of the next byte that the receiver needs: the sender continues there."""
 
 
-@frozen
-class TimeoutNow:
+class TimeoutNow(TaggedLine, frozen=True, tag="timeout_now"):
     """Tells the receiver to start an election at once: the sender hands over its leadership (thesis, section 3.10)."""
 
-    term: int
+    term: Positive
 
 
-@frozen
-class ReadIndexRequest:
+class ReadIndexRequest(TaggedLine, frozen=True, tag="read_index_request"):
     """Asks the leader for the index that the follower's store must reach before serving a read (thesis, section 6.4)."""
 
-    term: int
-    request_id: int
+    term: Count
+    request_id: Count
     """Chosen by the follower, which never reuses an id while it runs."""
 
 
-@frozen
-class ReadIndexReply:
+class ReadIndexReply(TaggedLine, frozen=True, tag="read_index_reply"):
     """Response to a ReadIndexRequest. The leader responds after confirming its leadership. Other servers reject at once."""
 
-    term: int
-    request_id: int
-    read_index: int
+    term: Count
+    request_id: Count
+    read_index: Count
     """The leader's commit index at some time after the request arrived; 0 if the sender does not lead."""
 
 
-Message: TypeAlias = (
+ControlMessage: TypeAlias = (
     PreVoteRequest
     | PreVoteReply
     | VoteRequest
     | VoteReply
-    | AppendEntries
     | AppendReply
     | Heartbeat
     | HeartbeatReply
-    | InstallSnapshot
     | InstallSnapshotReply
     | TimeoutNow
     | ReadIndexRequest
     | ReadIndexReply
 )
+"""A message that carries neither entries nor a part of a snapshot."""
+
+Message: TypeAlias = ControlMessage | AppendEntries | InstallSnapshot
 
 
 class Envelope(Struct, frozen=True, gc=False):

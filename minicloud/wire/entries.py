@@ -12,11 +12,12 @@ from typing import Literal
 
 import msgspec
 
+from minicloud.common.lines import Line, Positive
 from minicloud.kv.commands import LoggedCommand
 from minicloud.raft.entries import Entry, EntryKind
 from minicloud.wire.commands import check_command
 from minicloud.wire.errors import WireError
-from minicloud.wire.fields import ENCODER, Line, Positive, decode_line
+from minicloud.wire.fields import ENCODER, decode_line
 from minicloud.wire.limits import MAX_LINE_BYTES
 from minicloud.wire.members import ConfigurationLine, configuration_line, read_configuration
 

@@ -1,4 +1,4 @@
-"""The building blocks of every line: bounded numbers, valid names, and decoding that raises only WireError."""
+"""The building blocks of every line: valid names, and decoding that raises only WireError."""
 
 from __future__ import annotations
 
@@ -9,17 +9,11 @@ import msgspec
 from msgspec import Meta
 
 from minicloud.wire.errors import WireError
-from minicloud.wire.limits import MAX_ADDRESS_CHARACTERS, MAX_INT
+from minicloud.wire.limits import MAX_ADDRESS_CHARACTERS
 
 ID_PATTERN = r"[A-Za-z0-9._-]{1,64}"
 _HOST = r"(?:[A-Za-z0-9_][A-Za-z0-9._-]{0,253}|\[[0-9A-Fa-f:.]{2,45}(?:%[A-Za-z0-9._-]{1,32})?\])"
 _PORT = r"(?:[1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
-
-Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
-"""A number that may be 0, such as a size or the last index of a log."""
-
-Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
-"""A number that is at least 1, such as the term or index of an entry."""
 
 Id: TypeAlias = Annotated[str, Meta(pattern=rf"\A{ID_PATTERN}\Z")]
 """A node, instance or cluster id."""
@@ -34,14 +28,6 @@ T = TypeVar("T")
 
 _MAX_REASON_CHARACTERS = 200
 """Longest reason in a WireError. A reason may quote the input, so it is cut to keep log lines readable."""
-
-
-class Line(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
-    """Base of the structs for messages, entries and snapshots. They never form reference cycles, so ``gc=False`` is safe."""
-
-
-class TaggedLine(Line, frozen=True, tag_field="type"):
-    """Base of the structs that are identified by a ``type`` field."""
 
 
 ENCODER = msgspec.json.Encoder()

@@ -6,9 +6,6 @@ from minicloud.common.limits import MAX_MEMBERS, MAX_VALUE_BYTES_LIMIT
 from minicloud.kv.commands import REVISION_BYTES
 from minicloud.kv.keys import MAX_KEY_BYTES
 
-MAX_INT = 2**63 - 1
-"""Largest number in a line, so that any language can store it in a signed 64-bit integer."""
-
 MAX_REVISIONS = 4096
 """Limit on the revisions in one precondition. They come from the ``If-Match`` header, and a header line of 16 KiB
 cannot hold more."""

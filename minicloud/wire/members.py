@@ -7,10 +7,11 @@ from typing import Annotated, Literal, TypeAlias
 from msgspec import Meta
 
 from minicloud.common.limits import MAX_MEMBERS
+from minicloud.common.lines import Count, Line, Positive
 from minicloud.raft.configuration import Configuration, Member, Suffrage
 from minicloud.raft.entries import SnapshotMeta
 from minicloud.wire.errors import WireError
-from minicloud.wire.fields import Count, HostPort, Id, Line, OptionalId, Positive, is_host_port, is_id
+from minicloud.wire.fields import HostPort, Id, OptionalId, is_host_port, is_id
 from minicloud.wire.handshake import FIRST_FORMAT, FORMAT
 
 SuffrageName: TypeAlias = Literal["Voter", "Learner"]

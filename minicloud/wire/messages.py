@@ -1,36 +1,84 @@
 """Messages between peers, one JSON line each. See minicloud.raft.messages for their meaning.
 
-Each message class has a mirror struct in message_lines; ``type`` names the class. A line with impossible values is rejected
-here, and the link is closed. ``raft`` does only the checks that need its state, see ProtocolViolation.
+The two messages that carry data have a mirror here, in which that data comes last. A line with
+impossible values is rejected, and the link is closed. ``raft`` does only the checks that need its
+state, see ProtocolViolation.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Annotated, TypeAlias
 
-import attrs
 import msgspec
-from msgspec import Raw
+from msgspec import Meta, Raw
 
+from minicloud.common.lines import Count, Positive, TaggedLine
 from minicloud.raft import messages as raft
 from minicloud.raft.messages import Message
-from minicloud.wire import message_lines as lines
 from minicloud.wire.entries import decode_entries, encode_entries
 from minicloud.wire.errors import WireError
-from minicloud.wire.fields import ENCODER, TaggedLine, decode_line
-from minicloud.wire.limits import MAX_LINE_BYTES
-from minicloud.wire.members import meta_line, read_meta
+from minicloud.wire.fields import ENCODER, decode_line
+from minicloud.wire.limits import MAX_CHUNK_BYTES, MAX_LINE_BYTES
+from minicloud.wire.members import SnapshotMetaLine, meta_line, read_meta
 
-_DECODER: msgspec.json.Decoder[lines.MessageLine] = msgspec.json.Decoder(lines.MessageLine)
+NO_ENTRIES = Raw(b"[]")
 
-M = TypeVar("M")
+
+def _check_log_position(index: int, term: int, sender_term: int) -> None:
+    """Check a log position. Its term must be 0 if and only if its index is 0, and must not exceed the sender's term."""
+    if (index == 0) != (term == 0):
+        raise WireError(f"a log position has index {index} and term {term}; if one is 0, the other must be 0, too")
+    if term > sender_term:
+        raise WireError(f"a log position of term {term} in a message of term {sender_term}")
+
+
+class AppendEntriesLine(TaggedLine, frozen=True, tag="append_entries"):
+    """Mirror of AppendEntries."""
+
+    term: Positive
+    prev_log_index: Count
+    prev_log_term: Count
+    commit_index: Count
+    round: Count = 0
+    entries: Raw = NO_ENTRIES
+    """The encoded entries. They are decoded separately; the log stores these bytes."""
+
+    def __post_init__(self) -> None:
+        """Check ``prev_log_index`` and ``prev_log_term``."""
+        _check_log_position(self.prev_log_index, self.prev_log_term, self.term)
+
+
+class InstallSnapshotLine(TaggedLine, frozen=True, tag="install_snapshot"):
+    """Mirror of InstallSnapshot. ``data`` is base64."""
+
+    term: Positive
+    snapshot: SnapshotMetaLine
+    offset: Count
+    total_bytes: Positive
+    data: Annotated[bytes, Meta(max_length=MAX_CHUNK_BYTES)]
+
+    def __post_init__(self) -> None:
+        """Reject a chunk beyond the end of its snapshot, and a snapshot with a higher term than the leader."""
+        if self.offset + len(self.data) > self.total_bytes:
+            raise ValueError(
+                f"a chunk ends at byte {self.offset + len(self.data)}, but the snapshot has {self.total_bytes}"
+            )
+        if self.snapshot.term > self.term:
+            raise ValueError(f"a snapshot of term {self.snapshot.term} in a message of term {self.term}")
+
+
+_AnyLine: TypeAlias = raft.ControlMessage | AppendEntriesLine | InstallSnapshotLine
+_DECODER: msgspec.json.Decoder[_AnyLine] = msgspec.json.Decoder(_AnyLine)
 
 
 def encode_message(message: Message) -> bytes:
     """Return the message as a line, without the newline. Entries that are already encoded are not encoded again."""
-    encoded = ENCODER.encode(_TO_LINE[type(message)](message))
+    if type(message) is raft.AppendEntries:
+        encoded = ENCODER.encode(_append_line(message))
+    elif type(message) is raft.InstallSnapshot:
+        encoded = ENCODER.encode(_install_line(message))
+    else:
+        encoded = ENCODER.encode(message)
     assert len(encoded) <= MAX_LINE_BYTES, f"the receiver would reject a line of {len(encoded)} bytes"
     return encoded
 
@@ -44,22 +92,27 @@ def decode_message(line: bytes | memoryview) -> Message:
         WireError: the line is invalid.
     """
     decoded = decode_line(_DECODER, line, MAX_LINE_BYTES, "message")
-    message: Message = _FROM_LINE[type(decoded)](decoded)
-    return message
+    if isinstance(decoded, AppendEntriesLine):
+        return _read_append(decoded)
+    if isinstance(decoded, InstallSnapshotLine):
+        return _read_install(decoded)
+    if isinstance(decoded, (raft.PreVoteRequest, raft.VoteRequest)):
+        _check_log_position(decoded.last_log_index, decoded.last_log_term, decoded.term)
+    return decoded
 
 
-def _append_line(message: raft.AppendEntries) -> lines.AppendEntriesLine:
-    return lines.AppendEntriesLine(
+def _append_line(message: raft.AppendEntries) -> AppendEntriesLine:
+    return AppendEntriesLine(
         message.term,
         message.prev_log_index,
         message.prev_log_term,
         message.commit_index,
         message.round,
-        Raw(message.encoded or encode_entries(message.entries)) if message.entries else lines.NO_ENTRIES,
+        Raw(message.encoded or encode_entries(message.entries)) if message.entries else NO_ENTRIES,
     )
 
 
-def _read_append(line: lines.AppendEntriesLine) -> raft.AppendEntries:
+def _read_append(line: AppendEntriesLine) -> raft.AppendEntries:
     """Return the message; reject entries that cannot follow each other in one log (paper, section 5.3)."""
     encoded = bytes(line.entries)  # a copy, because the raw slice would keep the whole line in memory
     if encoded == b"[]":
@@ -81,48 +134,11 @@ def _read_append(line: lines.AppendEntriesLine) -> raft.AppendEntries:
     )
 
 
-def _install_line(message: raft.InstallSnapshot) -> lines.InstallSnapshotLine:
-    return lines.InstallSnapshotLine(
+def _install_line(message: raft.InstallSnapshot) -> InstallSnapshotLine:
+    return InstallSnapshotLine(
         message.term, meta_line(message.snapshot), message.offset, message.total_bytes, message.data
     )
 
 
-def _read_install(line: lines.InstallSnapshotLine) -> raft.InstallSnapshot:
+def _read_install(line: InstallSnapshotLine) -> raft.InstallSnapshot:
     return raft.InstallSnapshot(line.term, read_meta(line.snapshot), line.offset, line.data, line.total_bytes)
-
-
-_TO_LINE: dict[type, Callable[[Any], TaggedLine]] = {
-    raft.AppendEntries: _append_line,
-    raft.InstallSnapshot: _install_line,
-}
-_FROM_LINE: dict[type, Callable[[Any], Any]] = {
-    lines.AppendEntriesLine: _read_append,
-    lines.InstallSnapshotLine: _read_install,
-}
-
-
-def _copier(source: type, target: Callable[..., M]) -> Callable[[Any], M]:
-    """Return a function that converts a ``source`` to a ``target``. Both have the same fields in the same order."""
-    names = [field.name for field in (attrs.fields(source) if attrs.has(source) else msgspec.structs.fields(source))]
-    if len(names) == 1:
-        only = attrgetter(names[0])
-        return lambda value: target(only(value))
-    all_of = attrgetter(*names)
-    return lambda value: target(*all_of(value))
-
-
-for _message_type, _line_type in (
-    (raft.PreVoteRequest, lines.PreVoteRequestLine),
-    (raft.PreVoteReply, lines.PreVoteReplyLine),
-    (raft.VoteRequest, lines.VoteRequestLine),
-    (raft.VoteReply, lines.VoteReplyLine),
-    (raft.AppendReply, lines.AppendReplyLine),
-    (raft.Heartbeat, lines.HeartbeatLine),
-    (raft.HeartbeatReply, lines.HeartbeatReplyLine),
-    (raft.InstallSnapshotReply, lines.InstallSnapshotReplyLine),
-    (raft.TimeoutNow, lines.TimeoutNowLine),
-    (raft.ReadIndexRequest, lines.ReadIndexRequestLine),
-    (raft.ReadIndexReply, lines.ReadIndexReplyLine),
-):
-    _TO_LINE[_message_type] = _copier(_message_type, _line_type)
-    _FROM_LINE[_line_type] = _copier(_line_type, _message_type)

@@ -1,17 +1,16 @@
 import json
 
-import attrs
-import msgspec
 import pytest
 from hypothesis import given
 
 from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.common.lines import MAX_INT
 from minicloud.kv.commands import Delete, Precondition, Put
 from minicloud.kv.keys import MAX_KEY_BYTES
 from minicloud.raft import messages as raft
 from minicloud.raft.configuration import Configuration
 from minicloud.raft.entries import Entry, EntryKind, SnapshotMeta
-from minicloud.wire import limits, message_lines
+from minicloud.wire import limits
 from minicloud.wire.errors import WireError
 from minicloud.wire.messages import decode_message, encode_message
 from tests.unit.wire.strategies import messages
@@ -38,29 +37,42 @@ def test_a_message_is_decoded_unchanged(message):
     json.loads(encoded)
 
 
-def _names(message_type):
-    fields = attrs.fields(message_type) if attrs.has(message_type) else msgspec.structs.fields(message_type)
-    return [field.name for field in fields if field.name != "encoded"]
-
-
-def test_every_message_type_has_a_line_type_with_the_same_fields():
-    for message_type in raft.Message.__args__:
-        line_type = getattr(message_lines, f"{message_type.__name__}Line")
-        names = _names(message_type)
-        mirrored = [field.name for field in msgspec.structs.fields(line_type)]
-        assert sorted(names) == sorted(mirrored)
-        if message_type not in (raft.AppendEntries, raft.InstallSnapshot):
-            assert names == mirrored, "the fields of these types are copied by position"
-
-
 def test_the_format_between_members_stays_the_same():
     append = raft.AppendEntries(3, 8, 2, (Entry(3, 9, Delete("a")), Entry(3, 10, kind=EntryKind.NO_OP)), 8, 4)
     assert encode_message(append) == (
         b'{"type":"append_entries","term":3,"prev_log_index":8,"prev_log_term":2,"commit_index":8,"round":4,'
         b'"entries":[{"term":3,"index":9,"data":{"type":"delete","key":"a"}},{"term":3,"index":10,"kind":"no_op"}]}'
     )
-    assert encode_message(raft.TimeoutNow(7)) == b'{"type":"timeout_now","term":7}'
-    assert encode_message(raft.VoteReply(7, False)) == b'{"type":"vote_reply","term":7,"granted":false}'
+
+
+CONTROL_LINES = {
+    raft.PreVoteRequest(3, 8, 2): b'{"type":"pre_vote_request","term":3,"last_log_index":8,"last_log_term":2}',
+    raft.PreVoteReply(3, True): b'{"type":"pre_vote_reply","term":3,"granted":true}',
+    raft.VoteRequest(3, 8, 2, True): (
+        b'{"type":"vote_request","term":3,"last_log_index":8,"last_log_term":2,"transfer":true}'
+    ),
+    raft.VoteReply(7, False): b'{"type":"vote_reply","term":7,"granted":false}',
+    raft.AppendReply(3, True, 8): b'{"type":"append_reply","term":3,"success":true,"match_index":8}',
+    raft.AppendReply(3, False, 8, 5, 2, 4): (
+        b'{"type":"append_reply","term":3,"success":false,"match_index":8,"hint_index":5,"hint_term":2,"round":4}'
+    ),
+    raft.Heartbeat(3, 8, 4): b'{"type":"heartbeat","term":3,"commit_index":8,"round":4}',
+    raft.HeartbeatReply(3, 0): b'{"type":"heartbeat_reply","term":3,"round":0}',
+    raft.InstallSnapshotReply(
+        3, 8, 9
+    ): b'{"type":"install_snapshot_reply","term":3,"snapshot_index":8,"next_offset":9}',
+    raft.TimeoutNow(7): b'{"type":"timeout_now","term":7}',
+    raft.ReadIndexRequest(3, 1): b'{"type":"read_index_request","term":3,"request_id":1}',
+    raft.ReadIndexReply(3, 1, 8): b'{"type":"read_index_reply","term":3,"request_id":1,"read_index":8}',
+}
+"""As release 0.6 sends them. A rename in ``raft/messages.py`` would change them."""
+
+
+def test_the_tags_and_fields_of_all_control_messages_stay_the_same():
+    assert {type(message) for message in CONTROL_LINES} == set(raft.ControlMessage.__args__)
+    for message, encoded in CONTROL_LINES.items():
+        assert encode_message(message) == encoded
+        assert decode_message(encoded) == message
 
 
 def test_received_entries_are_stored_and_forwarded_without_encoding_them_again():
@@ -72,7 +84,7 @@ def test_received_entries_are_stored_and_forwarded_without_encoding_them_again()
 
 
 def test_an_entry_with_the_largest_value_fits_into_a_line():
-    most = limits.MAX_INT
+    most = MAX_INT
     revisions = (most,) * limits.MAX_REVISIONS
     largest = Put("\\" * MAX_KEY_BYTES, bytes(MAX_VALUE_BYTES_LIMIT), Precondition(True, revisions))
     append = raft.AppendEntries(most, most - 1, most, (Entry(most, most, largest),), most, most)

@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from minicloud.common.limits import MAX_VALUE_BYTES_LIMIT
+from minicloud.common.lines import MAX_INT
 from minicloud.kv.commands import MAX_OPERATIONS
 from minicloud.kv.idempotency import RememberedOutcome
 from minicloud.kv.operations import MAX_RESULT_BYTES
@@ -85,22 +86,20 @@ def test_the_format_on_disk_stays_the_same():
 
 
 def test_an_item_with_the_largest_value_fits_into_a_payload():
-    largest = {'"' * 1024: Record(bytes(MAX_VALUE_BYTES_LIMIT), limits.MAX_INT, limits.MAX_INT, 1)}
+    largest = {'"' * 1024: Record(bytes(MAX_VALUE_BYTES_LIMIT), MAX_INT, MAX_INT, 1)}
     assert decode_snapshot_payload(encode_items(largest)) == SnapshotItems(largest)
 
 
 def test_the_largest_outcome_fits_into_a_payload():
-    record = Record(bytes(MAX_RESULT_BYTES // MAX_OPERATIONS), *[limits.MAX_INT] * 5)
-    outcome = TransactionDone(limits.MAX_INT, False, (GetDone(record),) * MAX_OPERATIONS)
-    largest = [RememberedOutcome("\0" * limits.MAX_REQUEST_ID_CHARACTERS, bytes(32), limits.MAX_INT, outcome)]
+    record = Record(bytes(MAX_RESULT_BYTES // MAX_OPERATIONS), *[MAX_INT] * 5)
+    outcome = TransactionDone(MAX_INT, False, (GetDone(record),) * MAX_OPERATIONS)
+    largest = [RememberedOutcome("\0" * limits.MAX_REQUEST_ID_CHARACTERS, bytes(32), MAX_INT, outcome)]
     assert decode_snapshot_payload(encode_outcomes(largest)) == SnapshotOutcomes(largest)
 
 
 @pytest.mark.thorough
 def test_outcomes_of_one_slice_fit_into_a_payload():
-    outcome = TransactionDone(
-        limits.MAX_INT, False, (AddDone(limits.MAX_INT, -limits.MAX_INT, False),) * MAX_OPERATIONS
-    )
+    outcome = TransactionDone(MAX_INT, False, (AddDone(MAX_INT, -MAX_INT, False),) * MAX_OPERATIONS)
     view = FrozenView(0, 0, 0, [], [RememberedOutcome("x", b"", 1, outcome)] * MAX_SLICE_OUTCOMES)
     while part := view.next_outcomes():
         encode_outcomes(part)

@@ -1,0 +1,24 @@
+"""The types with which ``raft`` and ``wire`` declare the JSON lines that members send and store."""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta, Struct
+
+MAX_INT = 2**63 - 1
+"""Largest number in a line, so that any language can store it in a signed 64-bit integer."""
+
+Count: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_INT)]
+"""A number that may be 0, such as a size or the last index of a log."""
+
+Positive: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_INT)]
+"""A number that is at least 1, such as the term or index of an entry."""
+
+
+class Line(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False):
+    """Base of the structs for messages, entries and snapshots. They never form reference cycles, so ``gc=False`` is safe."""
+
+
+class TaggedLine(Line, frozen=True, tag_field="type"):
+    """Base of the structs that are identified by a ``type`` field."""
