@@ -35,23 +35,34 @@ class ClientFolder:
 NO_FOLDER = ClientFolder("", "", "", None)
 
 
-def read_client_folder(folder: str | Path) -> ClientFolder:
+def read_client_folder(folder: str | Path, *, needs_valid_token: bool = True) -> ClientFolder:
     """Return the content of a folder. Raises ValueError, which names the file and quotes no token."""
     path = Path(os.path.expanduser(folder)).absolute()
     token_file = path / TOKEN_FILE
     ca_file = path / CA_FILE
-    servers = ",".join(_values(path / SERVERS_FILE))
-    token = _values(token_file)[0] if token_file.exists() else ""
+    servers = ",".join(read_values(path / SERVERS_FILE))
+    try:
+        token = read_values(token_file)[0] if token_file.exists() else ""
+    except ValueError:
+        if needs_valid_token:
+            raise
+        token = ""
     return ClientFolder(str(path), servers, token, str(ca_file) if ca_file.exists() else None)
 
 
-def _values(path: Path) -> list[str]:
+def read_content(path: Path) -> bytes:
+    """Return the bytes of one of the files. Raises OSError and BadInput."""
+    with path.open("rb") as file:
+        content = file.read(MAX_FILE_BYTES + 1)
+    if len(content) > MAX_FILE_BYTES:
+        raise BadInput(f"expected at most {MAX_FILE_BYTES} bytes")
+    return content
+
+
+def read_values(path: Path) -> list[str]:
+    """Return the lines of ``servers`` or ``token``: at least one. Raises ValueError."""
     try:
-        with path.open("rb") as file:
-            content = file.read(MAX_FILE_BYTES + 1)
-        if len(content) > MAX_FILE_BYTES:
-            raise BadInput(f"expected at most {MAX_FILE_BYTES} bytes")
-        if values := secrets_in(decode(to_utf8(content)), "auth_token"):
+        if values := secrets_in(decode(to_utf8(read_content(path))), "auth_token"):
             return values
         raise BadInput("expected one value on each line, found none")
     except OSError as error:

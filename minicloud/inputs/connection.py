@@ -21,13 +21,15 @@ import json
 import os
 from collections.abc import Iterable, Mapping
 from hashlib import sha256
+from pathlib import Path
 
-from attrs import field, frozen
+from attrs import asdict, field, frozen
 
 from minicloud.common.addresses import DEFAULT_SERVER
 from minicloud.common.limits import is_token
-from minicloud.inputs.client_folder import NO_FOLDER, ClientFolder, read_client_folder
+from minicloud.inputs.client_folder import NO_FOLDER, TOKEN_FILE, ClientFolder, read_client_folder
 from minicloud.inputs.secret_lines import first_of
+from minicloud.inputs.token_file import read_token_file
 
 SERVER_VARIABLE = "MINICLOUD_SERVER"
 TOKEN_VARIABLE = "AUTH_TOKEN"
@@ -37,7 +39,15 @@ VARIABLES = (SERVER_VARIABLE, TOKEN_VARIABLE, CLIENT_VARIABLE)
 MARKS_VARIABLE = "CLOUDCTL_PASSED"
 """A JSON object. It has the ``folder`` that cloudctl has used, and a checksum of each variable that
 it has set. So a value that the program has changed since is the program's own. The checksum under
-``https_token`` keeps that token off plain HTTP even if the program drops the folder."""
+``https_token`` keeps that token off plain HTTP even if the program drops the folder.
+``token_file`` says where the token with a certain checksum came from."""
+
+OUTER_VARIABLE = "CLOUDCTL_OUTER_SERVER"
+"""The servers of the cloudctl that has started this program without passing them on. It is only for
+a warning, and is missing if they include the default."""
+
+_DESCRIPTOR_PATHS = ("/dev/stdin", "/dev/fd/", "/proc/self/")
+"""A path that begins like this means another file in each process."""
 
 _CHECKSUM_DIGITS = 8
 """Enough to notice a change, and too few to give a token away."""
@@ -47,6 +57,16 @@ class HttpsToken(str):
     """A token that the clients send only over HTTPS."""
 
     __slots__ = ()
+
+
+@frozen
+class CredentialFile:
+    """The file of a token or a CA, which a client may read again."""
+
+    path: str
+    """Absolute. Links are not resolved, because a mounted secret is replaced by changing one."""
+    folder_servers: str = ""
+    """If the file is part of a client folder: the servers which that named at the start."""
 
 
 @frozen(kw_only=True)
@@ -61,11 +81,17 @@ class ChosenCluster:
     servers_source: str = ""
     """For messages: the option, variable or folder that has named the servers. Empty for the default."""
     token_source: str = ""
+    token_file: CredentialFile | None = None
 
     @property
     def ca_file(self) -> str | None:
         """The file with the CAs to trust. None stands for the system's, and for plain HTTP."""
         return self.folder.ca_file if any(map(is_https, self.servers)) else None
+
+    @property
+    def folder_ca(self) -> CredentialFile | None:
+        """``ca_file``, for reading it again."""
+        return CredentialFile(self.ca_file, self.folder.servers) if self.ca_file else None
 
     @property
     def exposed_token(self) -> str:
@@ -85,12 +111,16 @@ def choose(
     *,
     servers: str | Iterable[str] | None = None,
     token: str | None = None,
+    token_path: str | None = None,
     folder_name: str | None = None,
 ) -> ChosenCluster:
     """Return the connection for an environment and the options that are given. Raises ValueError."""
     variables = variables_that_count(environ, folder_name)
     path = folder_name or variables.get(CLIENT_VARIABLE)
-    folder = read_client_folder(path) if path else NO_FOLDER
+    passed_file = _passed_token_file(environ, variables.get(TOKEN_VARIABLE, ""))
+    # A job must not fail because the operator is just writing a file that it does not need yet.
+    needs_valid_token = passed_file is None or bool(folder_name)
+    folder = read_client_folder(path, needs_valid_token=needs_valid_token) if path else NO_FOLDER
     preferred = folder if folder_name else NO_FOLDER
 
     if servers is not None:
@@ -101,11 +131,20 @@ def choose(
         servers, servers_source = folder.servers or DEFAULT_SERVER, folder.path
 
     if token is not None:
+        token_source = "an argument"
+        token_file = None
+    elif token_path is not None:
+        token = read_token_file(token_path)
         token_source = "--token-file"
+        token_file = named_file(token_path, folder)
     elif TOKEN_VARIABLE in variables and not preferred.token:
-        token, token_source = _token_in_variable(variables[TOKEN_VARIABLE]), TOKEN_VARIABLE
+        token = _token_in_variable(variables[TOKEN_VARIABLE])
+        token_source = TOKEN_VARIABLE
+        token_file = passed_file
     else:
-        token, token_source = folder.token, folder.path
+        token = folder.token
+        token_source = folder.path
+        token_file = CredentialFile(os.path.join(folder.path, TOKEN_FILE), folder.servers) if path else None
 
     addresses = _addresses_in(servers)
     uses_https = any(map(is_https, _addresses_in(folder.servers)))
@@ -120,6 +159,27 @@ def choose(
         folder=folder,
         servers_source=servers_source,
         token_source=token_source,
+        token_file=token_file,
+    )
+
+
+def named_file(name: str | os.PathLike[str], folder: ClientFolder) -> CredentialFile | None:
+    """Return the file that an option or an argument names, or None if it can be read only once."""
+    path = Path(name).absolute()
+    if str(path).startswith(_DESCRIPTOR_PATHS) or not path.is_file():
+        return None
+    is_in_folder = str(path.parent) == folder.path
+    return CredentialFile(str(path), folder.servers if is_in_folder else "")
+
+
+def fallback_warning(environ: Mapping[str, str], connection: ChosenCluster) -> str:
+    """Return a warning if this program falls back to the default server, unlike its cloudctl. Else ""."""
+    outer_servers = environ.get(OUTER_VARIABLE)
+    if connection.servers_source or not outer_servers:
+        return ""
+    return (
+        f"this program uses the default, {DEFAULT_SERVER}, but the cloudctl that has started it uses "
+        f"{outer_servers}. Give that cloudctl --pass-connection"
     )
 
 
@@ -142,9 +202,11 @@ def with_connection(environ: Mapping[str, str], connection: ChosenCluster) -> di
     }
     ours = {name: text for name, text in ours.items() if text}
     earlier_marks = _marks_in(environ)
-    marks = {"folder": connection.folder.path and _real_path(connection.folder.path)}
+    marks: dict[str, object] = {"folder": connection.folder.path and _real_path(connection.folder.path)}
     if isinstance(connection.token, HttpsToken):
         marks["https_token"] = _checksum(connection.token)
+    if connection.token_file is not None and connection.exposed_token:
+        marks["token_file"] = {**asdict(connection.token_file), "checksum": _checksum(connection.token)}
     for name, text in ours.items():
         is_users_own = environ.get(name) == text and earlier_marks.get(name) != _checksum(text)
         if not is_users_own:
@@ -170,6 +232,14 @@ def _token_in_variable(text: str) -> str:
         expected = "a token: one line of printable ASCII without spaces"
         raise ValueError(f"the environment variable {TOKEN_VARIABLE} must contain {expected}")
     return token
+
+
+def _passed_token_file(environ: Mapping[str, str], token: str) -> CredentialFile | None:
+    """Return the file of a token that cloudctl has passed on. None for any other token."""
+    match _marks_in(environ).get("token_file"):
+        case {"path": str(path), "folder_servers": str(servers), "checksum": checksum} if checksum == _checksum(token):
+            return CredentialFile(path, servers)
+    return None
 
 
 def _marks_in(environ: Mapping[str, str]) -> Mapping[str, object]:

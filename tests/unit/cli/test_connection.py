@@ -273,7 +273,8 @@ def test_watch_passes_nothing_on_unasked_and_warns_if_the_environment_names_some
     shell.export(variables)
     before = dict(os.environ)
     messages = shell.enter("watch", "-s x --token-file own")
-    assert os.environ.keys() - before.keys() == {"CLOUDCTL_EVENT", "CLOUDCTL_KEY", "CLOUDCTL_REVISION"}
+    added = os.environ.keys() - before.keys()
+    assert added == {"CLOUDCTL_EVENT", "CLOUDCTL_KEY", "CLOUDCTL_REVISION", "CLOUDCTL_OUTER_SERVER"}
     assert named in messages
     assert bool(messages) == bool(named)
 

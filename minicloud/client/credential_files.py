@@ -1,0 +1,77 @@
+"""Reads the files of the token and the CA again, which an operator may replace while a program runs.
+
+A file counts only if it is regular and valid. A pipe could block, and a file may be half written.
+
+A client keeps its servers. If its folder no longer names any of them, that folder may be for
+another cluster by now. Nothing is taken from it then: our servers would get that cluster's token.
+"""
+
+from __future__ import annotations
+
+import ssl
+from contextlib import suppress
+from pathlib import Path
+
+from minicloud.client.servers import parse_servers
+from minicloud.common.limits import is_token
+from minicloud.inputs.client_folder import SERVERS_FILE, read_content, read_values
+from minicloud.inputs.connection import ChosenCluster, CredentialFile, HttpsToken, is_https
+from minicloud.inputs.text import BadInput
+from minicloud.inputs.token_file import read_token_file
+
+
+class CredentialFiles:
+    """The files from which a connection has its token and its CA. None stands for no file."""
+
+    def __init__(self, chosen: ChosenCluster, ca_file: CredentialFile | None) -> None:
+        self._servers = chosen.servers
+        self._token = chosen.token
+        self._token_file = chosen.token_file
+        self._ca_file = ca_file
+
+    def current_token(self) -> str:
+        """Return the token in the file. If that file does not count, return the last one that did."""
+        file = self._token_file
+        with suppress(OSError, ValueError):
+            if file is not None and self._counts(file):
+                self._take_token(file)
+        return self._token
+
+    def _take_token(self, file: CredentialFile) -> None:
+        needs_https = isinstance(self._token, HttpsToken)
+        if file.folder_servers:
+            token = read_values(Path(file.path))[0]
+            needs_https = needs_https or any(map(is_https, _servers_beside(file)))
+        else:
+            token = read_token_file(file.path)
+        if is_token(token):
+            self._token = HttpsToken(token) if needs_https else token
+
+    def current_authority(self) -> bytes | None:
+        """Return the CA's certificates in PEM, or None if its file does not count."""
+        file = self._ca_file
+        with suppress(OSError, ValueError, BadInput):
+            if file is not None and self._counts(file):
+                # ``ssl`` takes only ASCII, but a bundle may have any comments between its certificates.
+                text = read_content(Path(file.path)).decode("ascii", "ignore")
+                # This raises unless there are certificates, and all are whole.
+                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
+                return text.encode("ascii")
+        return None
+
+    def _counts(self, file: CredentialFile) -> bool:
+        if not Path(file.path).is_file():
+            return False
+        if not file.folder_servers:
+            return True
+        ours = set(parse_servers(self._servers))
+        named_at_start = set(parse_servers(file.folder_servers))
+        if ours.isdisjoint(named_at_start):  # We reach those by another address, such as a proxy's.
+            ours |= named_at_start
+        return not ours.isdisjoint(_servers_beside(file))
+
+
+def _servers_beside(file: CredentialFile) -> tuple[str, ...]:
+    """Return the servers that the file's folder names now. Raises ValueError."""
+    path = Path(file.path).with_name(SERVERS_FILE)
+    return parse_servers(read_values(path)) if path.is_file() else ()
