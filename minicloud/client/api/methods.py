@@ -13,4 +13,4 @@ from minicloud.client.api.transfers import TransferMethods
 
 
 class Methods(TransferMethods, HistoryMethods, AdminMethods):
-    """See the module."""
+    """A whole client, except for its transport."""

@@ -1,4 +1,4 @@
-"""Recognizes the errors with which an older node refuses what it does not know."""
+"""Has a node refused a request because it is too old to know it?"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps a hung node from holding up a write whose silence proves nothing.
+"""Is the server alive, when its silence after a write proves nothing?
 
 Most requests simply leave a server that is silent. These cannot:
 
@@ -14,36 +14,88 @@ gives the node time for many keys   wait all that time   before it, and while it
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
+from functools import partial
+from math import inf
+
+from attrs import evolve, frozen
 
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.requests import PIECE_BYTES, ClientRequest
-from minicloud.client.routing.calls import SILENCE_S
-from minicloud.client.transports.interface import NodeResponse, Signal, Transport
+from minicloud.client.routing.calls import Call
+from minicloud.client.routing.redirects import Redirects
+from minicloud.client.routing.sender import Sender
+from minicloud.client.routing.server_order import ServerOrder
+from minicloud.client.routing.timeouts import READ_TIMEOUT_S
+from minicloud.client.transports.interface import Outcome, Signal, Transport
 
 PING = ClientRequest("GET", "/raft/ping", waits=True)
 """Succeeds if the node and its leader are alive. Before 0.6, a 404 proves at least the former."""
 
-_Outcome: TypeAlias = NodeResponse | FailedAttempt
+
+@frozen
+class Pings:
+    """Adds pings to the writes of the table. Other requests pass through."""
+
+    _transport: Transport
+    _order: ServerOrder
+    _sender: Sender
+    _redirects: Redirects
+
+    async def send(self, server: str, call: Call, until: float = inf) -> Outcome:
+        """Send the call's request to a server, with the pings that it needs. ``until``: an earlier deadline."""
+        request = call.request
+        if not needs_ping(request):
+            return await self._redirects.follow(server, request, min(until, call.limits.deadline))
+        first = await self._ping(server, call, until)
+        if _has_failed(first):
+            if server == self._order.leader:
+                self._order.leader = None
+            return first
+        call.limits.add_extra_time()
+        if not call.has_time_for(server, self._transport.now()):
+            return FailedAttempt(server, "the request timed out")
+        send = partial(self._redirects.follow, server, request, min(until, call.limits.deadline))
+        if not _needs_further_pings(request):
+            return await send()
+        reason_to_leave = partial(self._reason_to_leave, server, call, first)
+        return await _supervised(self._transport, send, reason_to_leave)
+
+    async def _ping(self, server: str, call: Call, until: float = inf) -> Outcome:
+        ping = evolve(PING, read_timeout_s=call.limits.ping_s, connect_s=call.request.connect_s)
+        return await self._sender.send(server, ping, min(until, call.limits.deadline))
+
+    async def _reason_to_leave(self, server: str, call: Call, first_ping: Outcome) -> FailedAttempt | None:
+        """Return why a request in progress is better sent again, or None while it may still succeed."""
+        ping = await self._ping(server, call)
+        reason = _change_between(first_ping, ping)
+        if isinstance(ping, FailedAttempt) and _has_failed(ping) and self._order.has_others(server):
+            # A node that refuses the ping is alive. If the request cannot be sent again, it has its best chance there.
+            if ping.problem is not None and not call.limits.has_time_to_repeat(call.request, self._transport.now()):
+                return None
+            reason = ping.reason
+        if not reason:
+            return None
+        self._order.leader = None
+        return FailedAttempt(server, reason, uncertain=call.request.may_change)
 
 
 def needs_ping(request: ClientRequest) -> bool:
     """Return whether a server must prove that it is alive before it gets the request."""
-    is_slow = request.delay_s > SILENCE_S and not request.queues
+    is_slow = request.delay_s > READ_TIMEOUT_S and not request.queues
     return request.writes and (is_slow or not request.can_repeat)
 
 
-def needs_further_pings(request: ClientRequest) -> bool:
+def _needs_further_pings(request: ClientRequest) -> bool:
     """Return whether pings go on during such a request. An upload could delay them on a slow link."""
     return request.can_repeat and request.upload is None and len(request.body or b"") <= PIECE_BYTES
 
 
-def has_failed(ping: _Outcome) -> bool:
+def _has_failed(ping: Outcome) -> bool:
     """Return whether a server has failed a ping. A proxy that passes on only some routes has not."""
     return isinstance(ping, FailedAttempt) and (ping.problem is None or ping.problem.status != 404)
 
 
-def change_between(first: _Outcome, later: _Outcome) -> str:
+def _change_between(first: Outcome, later: Outcome) -> str:
     """Return what has happened between two pings that may have lost a request; empty if nothing has.
 
     A machine that loses its power closes no connection. So after its restart, the request is silent although the pings succeed.
@@ -62,12 +114,12 @@ def change_between(first: _Outcome, later: _Outcome) -> str:
     return ""
 
 
-async def supervised(
+async def _supervised(
     transport: Transport,
-    send_and_follow: Callable[[Callable[[], bool]], Awaitable[_Outcome]],
+    send_and_follow: Callable[[Callable[[], bool]], Awaitable[Outcome]],
     reason_to_leave: Callable[[], Awaitable[FailedAttempt | None]],
-) -> _Outcome:
-    """Return the outcome of a request, or the reason to leave it, which is asked for every SILENCE_S.
+) -> Outcome:
+    """Return the outcome of a request, or the reason to leave it, which is asked for every READ_TIMEOUT_S.
 
     A thread cannot be cancelled. So ``send_and_follow`` gets a function that tells whether it was
     left, and must then send nothing more. If it followed a late redirect, the nodes might have
@@ -75,7 +127,7 @@ async def supervised(
     """
     was_left = False
     ended = Signal()
-    outcomes: list[_Outcome | Exception] = []
+    outcomes: list[Outcome | Exception] = []
 
     async def send() -> None:
         try:
@@ -86,7 +138,7 @@ async def supervised(
 
     cancel = transport.start(send())
     try:
-        while not await transport.wait(ended, lambda: bool(outcomes), SILENCE_S):
+        while not await transport.wait(ended, lambda: bool(outcomes), READ_TIMEOUT_S):
             if (failed := await reason_to_leave()) and not outcomes:
                 return failed
     finally:

@@ -1,4 +1,4 @@
-"""Explains the responses that a proxy causes. Its own errors tell a user little."""
+"""Has a proxy caused a refusal? Its own errors tell a user little."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from minicloud.client import responses
 from minicloud.client.errors import ClientError
 from minicloud.client.mirror_snapshots import MirrorSnapshot
 from minicloud.client.results import WatchEvent
-from minicloud.client.routing.router import FIRST_PAUSE_S, LONGEST_PAUSE_S
+from minicloud.client.routing.timeouts import FIRST_PAUSE_S, LONGEST_PAUSE_S
 from minicloud.client.streams.resuming import EventBatch, ResumingWatch
 from minicloud.client.transports.interface import Signal, Transport
 

@@ -94,7 +94,7 @@ class _Burst:
 
 
 class PrefixReader:
-    """See the module."""
+    """Lists prefixes, and brings all their pages to the same revision."""
 
     def __init__(self, keys: KeyMethods, prefixes: Sequence[str]) -> None:
         self._keys = keys

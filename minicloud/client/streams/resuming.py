@@ -24,8 +24,9 @@ from attrs import define, evolve, frozen
 
 from minicloud.client import responses
 from minicloud.client.errors import ClientError, Compacted, FailedAttempt, ProblemDetails, Unavailable
-from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_SILENCE_S, ClientRequest, query
-from minicloud.client.routing.router import FIRST_PAUSE_S, LONGEST_PAUSE_S, Router, TimedResponse
+from minicloud.client.requests import MAX_RESPONSE_BYTES, STREAM_READ_TIMEOUT_S, ClientRequest, query
+from minicloud.client.routing.router import Router, TimedResponse
+from minicloud.client.routing.timeouts import FIRST_PAUSE_S, LONGEST_PAUSE_S
 from minicloud.client.streams.event_parser import EventParser, ServerEvent
 from minicloud.client.transports.interface import BodyStream, Interruptible, NodeResponse, Transport
 
@@ -204,7 +205,7 @@ class ResumingWatch:
     async def _read(self, connection: _OpenStream) -> AsyncGenerator[EventBatch, None]:
         """Yield the events of one connection, piece by piece, once the watch could resume on another connection."""
         stream = connection.stream
-        addresses = self._router.addresses(stream.server)
+        addresses = self._router.addresses.of(stream.server)
         begins_listing = self._is_listing
         self._connection = connection
         try:
@@ -218,7 +219,7 @@ class ResumingWatch:
             await stream.close()
         if self.is_closed or self._transport.is_closed:
             return
-        self._router.leave(stream.server, addresses)
+        self._router.addresses.leave(stream.server, addresses)
         self._leave(stream.server, f"{stream.server}: {self._why_ended(connection)}")
         self._check_end(connection)
         await self._pause()
@@ -250,8 +251,8 @@ class ResumingWatch:
         errors = [text for name, text in connection.parser.comments.items() if text and name != "current"]
         if connection.why_left or errors:
             return connection.why_left or errors[-1]
-        if self._transport.now() - self.heard_at >= STREAM_SILENCE_S:
-            return f"nothing has arrived for {STREAM_SILENCE_S:g} s"
+        if self._transport.now() - self.heard_at >= STREAM_READ_TIMEOUT_S:
+            return f"nothing has arrived for {STREAM_READ_TIMEOUT_S:g} s"
         return "the connection has ended"
 
     def _check_end(self, connection: _OpenStream) -> None:
@@ -272,7 +273,7 @@ class ResumingWatch:
 
     def _leave(self, server: str, trouble: str) -> None:
         """Try the other servers first. The router's own order is not enough: any other call can change it."""
-        self._router.demote(server)
+        self._router.order.demote(server)
         self._avoid(server)
         self._report(trouble)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, TypeAlias, TypeVar, runtime_checkable
 
 from minicloud.client.errors import FailedAttempt
 from minicloud.client.lookups import Resolver
@@ -39,6 +39,9 @@ class NodeResponse(Protocol):
         """Return the value of a header; empty if it is missing."""
 
 
+Outcome: TypeAlias = NodeResponse | FailedAttempt
+
+
 @runtime_checkable
 class BodyStream(NodeResponse, Protocol):
     """A response whose body is read piece by piece, without a deadline."""
@@ -48,7 +51,7 @@ class BodyStream(NodeResponse, Protocol):
         """Whether the whole body has arrived."""
 
     async def read(self) -> bytes:
-        """Return the next piece of the body; empty at its end. Also empty after a lost connection or a STREAM_SILENCE_S timeout."""
+        """Return the next piece of the body; empty at its end. Also empty after a lost connection or a STREAM_READ_TIMEOUT_S timeout."""
 
     async def close(self) -> None:
         """Close the connection."""
@@ -128,12 +131,12 @@ class Transport(Protocol):
         request: ClientRequest,
         token: str,
         timeout_s: float,
-        silence_s: float,
+        read_timeout_s: float,
         addresses: Sequence[str] = (),
-    ) -> NodeResponse | FailedAttempt:
+    ) -> Outcome:
         """Send a request once, without following redirects. Return the response or a FailedAttempt.
 
-        ``server``: a base URL. ``token`` may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``silence_s``:
+        ``server``: a base URL. ``token`` may be empty. ``timeout_s``: timeout for the complete response, in seconds. ``read_timeout_s``:
         timeout for the headers, and for each piece of the body. With ``request.streams``, a successful response is a BodyStream.
         ``addresses``: those of the server's name. A new connection goes to the first; without any, to the host in ``server``.
         """

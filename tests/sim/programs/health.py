@@ -6,7 +6,7 @@ its calls must succeed. A client needs time to find it, so a failure is excused 
 =====================================  ==========================================================
 the majority has been there            the failure is excused if
 =====================================  ==========================================================
-since SETTLE_S before the call began   the call's time has run out, and was less than SILENCE_S
+since SETTLE_S before the call began   the call's time has run out, and was less than READ_TIMEOUT_S
                                        for each server that is not healthy
 since a later moment                   it has been there for less than that time and RECOVERY_S
 =====================================  ==========================================================
@@ -25,8 +25,7 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from minicloud.client.routing.calls import SHORTEST_RETRY_S, SILENCE_S
-from minicloud.client.routing.router import LONGEST_PAUSE_S
+from minicloud.client.routing.timeouts import LONGEST_PAUSE_S, READ_TIMEOUT_S, SHORTEST_RETRY_S
 from minicloud.common.limits import IDLE_CONNECTION_S
 from minicloud.node.conditions import Severity
 from tests.sim.network import HEALTHY
@@ -45,7 +44,7 @@ SETTLE_S = 0.5
 RESPONSE_S = SHORTEST_RETRY_S + 0.25
 """What a call needs once it has passed the silent servers. With less, a client does not send a write."""
 
-RECOVERY_S = 2 * SILENCE_S + LONGEST_PAUSE_S + SETTLE_S
+RECOVERY_S = 2 * READ_TIMEOUT_S + LONGEST_PAUSE_S + SETTLE_S
 """When the majority appears, a client may have just begun an attempt in vain. It leaves a slow one only after a ping, and then pauses."""
 
 
@@ -103,7 +102,7 @@ class Health:
         since_s = max(self._since_s, self._refusing_s) if is_too_old else self._since_s
         if is_sent_once and began_s < since_s + IDLE_CONNECTION_S:
             return ""
-        needed_s = (len(unhealthy) + self._count_unlisted_troubles(host)) * SILENCE_S + RESPONSE_S
+        needed_s = (len(unhealthy) + self._count_unlisted_troubles(host)) * READ_TIMEOUT_S + RESPONSE_S
         if since_s + SETTLE_S <= began_s:
             has_run_out = now_s - began_s > host.timeout_s - SHORTEST_RETRY_S - LONGEST_PAUSE_S
             is_excused = has_run_out and needed_s > max(RESPONSE_S, host.timeout_s)

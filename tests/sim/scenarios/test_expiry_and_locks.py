@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from minicloud.backups.format import NDJSON_TYPE as NDJSON
-from minicloud.client.routing.calls import SILENCE_S
+from minicloud.client.routing.timeouts import READ_TIMEOUT_S
 from minicloud.kv.commands import Add, Delete, Fence, IdempotentRequest, Precondition, Put
 from minicloud.kv.outcomes import AddDone, DeleteDone, FenceLost, KeyReused, PreconditionNotMet, PutDone
 from minicloud.node import admission, expiry
@@ -148,11 +148,11 @@ def test_a_request_that_waited_while_a_node_loaded_its_data_is_not_applied_after
     assert (response.code, response.json["retryable"]) == (503, True)
 
 
-@pytest.mark.parametrize(("has_begun", "pause_s"), [(False, SILENCE_S), (True, 1.1 * admission.LONG_PAUSE_S)])
+@pytest.mark.parametrize(("has_begun", "pause_s"), [(False, READ_TIMEOUT_S), (True, 1.1 * admission.LONG_PAUSE_S)])
 @pytest.mark.parametrize("target", ["/raft/restore", "/kv"])
 def test_a_restore_or_import_that_waited_in_a_paused_node_does_not_overwrite_later_writes(target, has_begun, pause_s):
     """All of it, or its end, waits in the socket of the node. Clients repeat both through another node if one is silent: a short import
-    after SILENCE_S."""
+    after READ_TIMEOUT_S."""
     world = world_of()
     elect(world, "n1")
     servers, follower = RealWorld(world, forward_writes=True), world.process("n2")

@@ -7,7 +7,7 @@ import pytest
 
 from minicloud.cli import command
 from minicloud.cli.group import COMMANDS_BY_JOB, cli
-from minicloud.client.routing.calls import RESPONSE_MARGIN_S
+from minicloud.client.routing.timeouts import RESPONSE_MARGIN_S
 from minicloud.common.limits import MAX_TOKEN_BYTES
 from tests.support.scripted_servers import Network, found
 from tests.unit.cli.in_process import Cloudctl

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from minicloud.client.routing.calls import RESPONSE_MARGIN_S
+from minicloud.client.routing.timeouts import RESPONSE_MARGIN_S
 from minicloud.common.durations import DEFAULT_TIMEOUT_S
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, document, found, member, members, raw, silence
 from tests.unit.cli.in_process import SERVER, Cloudctl

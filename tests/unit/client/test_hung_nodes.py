@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.client import NotModified, OutcomeUnknown, Unauthorized, Unavailable
 from minicloud.client.long_polls import POLL_S
-from minicloud.client.routing.calls import REPEAT_S, SILENCE_S
+from minicloud.client.routing.timeouts import READ_TIMEOUT_S, REPEAT_S
 from minicloud.common.durations import parse_seconds
 from tests.support.scripted_servers import NO_LEADER, Network, document, found, problem, raw, redirect, silence
 
@@ -42,7 +42,7 @@ READS_AT_THE_LEADER = {
 def test_a_hung_node_is_passed_and_never_gets_the_write(network: Network, call: str) -> None:
     network.serve(A, always=silence)
     network.serve(B, DONE)
-    network.result(CALLS[call](network.client(A, B)), within_s=SILENCE_S + 0.5)
+    network.result(CALLS[call](network.client(A, B)), within_s=READ_TIMEOUT_S + 0.5)
     assert [seen.server for seen in network.seen] == [B]
 
 
@@ -63,7 +63,7 @@ def test_a_missing_right_is_named_although_a_hung_node_got_the_write(network: Ne
     network.serve(A, silence)
     network.serve(B, refusal)
     with pytest.raises(error):
-        network.result(call(network.client(A, B)), within_s=3 * SILENCE_S)
+        network.result(call(network.client(A, B)), within_s=3 * READ_TIMEOUT_S)
     assert [seen.server for seen in network.seen] == [A, B]
 
 
@@ -111,7 +111,7 @@ def test_an_undo_leaves_a_node_that_hangs_after_it_got_the_request(network: Netw
     undone = network.start(network.client(A, B).undo(revision=3))
     network.advance(0.1)
     network.pings[A] = silence
-    network.result(undone, within_s=2 * SILENCE_S + 0.5)
+    network.result(undone, within_s=2 * READ_TIMEOUT_S + 0.5)
     first, second = network.seen
     assert first.headers["idempotency-key"] == second.headers["idempotency-key"]
 
@@ -135,7 +135,7 @@ def test_a_request_that_was_left_in_its_thread_follows_no_redirect(network: Netw
     deleted = network.start(client.delete_prefix("a/"))
     network.advance(0.1)
     network.pings[A] = silence
-    network.result(deleted, within_s=2 * SILENCE_S + 0.5)
+    network.result(deleted, within_s=2 * READ_TIMEOUT_S + 0.5)
     for _second in range(30):
         network.advance(1)
     assert [seen.server for seen in network.seen] == [A, B]
@@ -156,7 +156,7 @@ def test_an_undo_is_sent_again_if_the_pings_show_that_it_may_be_lost(network: Ne
     undone = network.start(network.client(A).undo(revision=3))
     network.advance(0.1)
     network.pings[A] = later
-    assert network.result(undone, within_s=SILENCE_S + 0.5).revision == 7
+    assert network.result(undone, within_s=READ_TIMEOUT_S + 0.5).revision == 7
 
 
 def test_an_undo_goes_on_if_a_load_balancer_gives_the_ping_to_another_node(network: Network) -> None:
@@ -166,7 +166,7 @@ def test_an_undo_goes_on_if_a_load_balancer_gives_the_ping_to_another_node(netwo
     network.advance(0.1)
     network.pings[A] = pong(node="node3", process="another")
     for _ping in range(5):
-        network.advance(SILENCE_S)
+        network.advance(READ_TIMEOUT_S)
     assert (len(network.seen), len(network.pinged) > 3) == (1, True)
 
 
@@ -176,7 +176,7 @@ def test_an_undo_leaves_a_node_that_has_lost_its_cluster(network: Network) -> No
     undone = network.start(network.client(A, B).undo(revision=3))
     network.advance(0.1)
     network.pings[A] = NO_LEADER
-    assert network.result(undone, within_s=SILENCE_S + 0.5).revision == 7
+    assert network.result(undone, within_s=READ_TIMEOUT_S + 0.5).revision == 7
 
 
 def test_an_undo_that_is_too_old_to_be_repeated_stays_with_a_node_that_refuses_a_ping(network: Network) -> None:
@@ -184,11 +184,11 @@ def test_an_undo_that_is_too_old_to_be_repeated_stays_with_a_node_that_refuses_a
     undone = network.start(network.client(A, B).undo(revision=3))
     errors = []
     undone.addErrback(errors.append)
-    for _ping in range(int(REPEAT_S / SILENCE_S)):
-        network.advance(SILENCE_S)
+    for _ping in range(int(REPEAT_S / READ_TIMEOUT_S)):
+        network.advance(READ_TIMEOUT_S)
     network.pings[A] = NO_LEADER
-    network.advance(SILENCE_S)
-    network.advance(SILENCE_S)
+    network.advance(READ_TIMEOUT_S)
+    network.advance(READ_TIMEOUT_S)
     assert errors == []
 
 
@@ -204,7 +204,7 @@ def test_refused_connections_do_not_lengthen_the_wait_for_a_hung_node(network: N
         network.advance(0.02)
     network.serve(A, always=silence)
     del network.pings[B]
-    assert network.result(undone, within_s=2 * SILENCE_S).revision == 7
+    assert network.result(undone, within_s=2 * READ_TIMEOUT_S).revision == 7
 
 
 def test_an_unknown_outcome_names_the_refusal_of_the_retry(network: Network) -> None:
@@ -283,7 +283,7 @@ def test_a_wait_passes_a_hung_node(network: Network) -> None:
     network.serve(A, always=silence)
     network.serve(B, found(b"new", 9))
     changed = network.client(A, B).get("k", unless_revision=7, wait_s=300)
-    assert network.result(changed, within_s=SILENCE_S + 0.5).value == b"new"
+    assert network.result(changed, within_s=READ_TIMEOUT_S + 0.5).value == b"new"
 
 
 @pytest.mark.parametrize("headers", [{"etag": '"7"', "minicloud_revision": "8"}, {"minicloud_revision": "7"}])
@@ -291,7 +291,7 @@ def test_a_wait_leaves_a_node_that_hangs_later_and_misses_no_change(network: Net
     network.serve(A, unchanged(network, **headers), silence)
     network.serve(B, found(b"new", 9))
     changed = network.client(A, B).get("k", wait_s=300)
-    assert network.result(changed, within_s=POLL_S + SILENCE_S + 0.5).value == b"new"
+    assert network.result(changed, within_s=POLL_S + READ_TIMEOUT_S + 0.5).value == b"new"
     assert "after=7&" in network.seen[-1].uri
 
 
@@ -299,7 +299,7 @@ def test_the_wait_for_a_lock_with_a_long_ttl_leaves_a_node_that_hangs_later(netw
     network.serve(A, problem(409, "lock_taken", queued=True), silence)
     network.serve(B, always=document({"create_revision": 7, "revision": 7}))
     lock = network.client(A, B).lock("job", ttl=3600)
-    network.result(lock.__aenter__(), within_s=POLL_S + SILENCE_S + 0.5)
+    network.result(lock.__aenter__(), within_s=POLL_S + READ_TIMEOUT_S + 0.5)
     assert lock.fence == "job:7"
     network.result(lock.__aexit__(None, None, None))
 

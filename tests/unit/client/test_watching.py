@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from minicloud.client import Compacted, InvalidResponse, Unavailable, WatchEvent
-from minicloud.client.requests import STREAM_SILENCE_S
-from minicloud.client.routing.router import MEMBERS
+from minicloud.client.requests import STREAM_READ_TIMEOUT_S
+from minicloud.client.routing.redirects import MEMBERS
 from tests.support.scripted_servers import STEP_S, Network, Responder, problem, raw, silence
 
 A, B = "a:9001", "b:9002"
@@ -101,7 +101,7 @@ def test_a_silent_server_is_replaced(network: Network) -> None:
     network.serve(B, stream(put("k", 8, "8"), ends=False))
     events = network.client(A, B).watch("k")
     assert seen(network, events, 1) == [("put", "k", 7)]
-    event = network.result(anext(events), within_s=STREAM_SILENCE_S + 10 * STEP_S)
+    event = network.result(anext(events), within_s=STREAM_READ_TIMEOUT_S + 10 * STEP_S)
     assert event.revision == 8
 
 
@@ -169,7 +169,7 @@ def test_short_waits_do_not_keep_it_from_leaving_silent_servers(network: Network
     network.serve(B, silence)
     network.serve("c:9003", stream(put("k", 8, "8"), ends=False))
     events, event = network.client(A, B, "c:9003").watch("k"), None
-    while event is None and network.clock.seconds() < STREAM_SILENCE_S + 3:
+    while event is None and network.clock.seconds() < STREAM_READ_TIMEOUT_S + 3:
         waiting = network.start(anext(events) if is_cancelled else events.poll(0.5))
         event = network.result(waiting.addTimeout(0.6, network.clock, lambda *_: None) if is_cancelled else waiting)
     assert event.revision == 8
@@ -262,7 +262,7 @@ def test_it_leaves_a_failed_server_although_other_calls_prefer_it(network: Netwo
     event = network.start(anext(events))
     network.cut(A)
     network.settle()
-    client._router._order.prefer(f"http://{A}", MEMBERS)  # As when a call that began earlier gets its response.
+    client._router.order.prefer(f"http://{A}", MEMBERS)  # As when a call that began earlier gets its response.
     assert network.result(event).revision == 8
 
 

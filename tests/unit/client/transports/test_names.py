@@ -45,12 +45,12 @@ class Fake(TreqTransport):
     def drop_connections(self, server):
         self.idle.pop(server, None)
 
-    async def send(self, server, request, token, timeout_s, silence_s, addresses=()):
+    async def send(self, server, request, token, timeout_s, read_timeout_s, addresses=()):
         node = addresses[0] if addresses else self.idle.pop(server, self.behind)
         if node == DOWN:
             return FailedAttempt(server, "connection refused", reached=False)
-        if node == FROZEN or self.delay_s > silence_s:
-            await self.pause(silence_s)
+        if node == FROZEN or self.delay_s > read_timeout_s:
+            await self.pause(read_timeout_s)
             return FailedAttempt(server, "no response")
         await self.pause(self.delay_s)
         self.idle[server] = node
@@ -114,7 +114,7 @@ def test_a_name_is_looked_up_again_only_when_its_address_fails():
     for _ in range(3):
         fake.took_s(kv.put("k", "v"))
     assert fake.lookups == 1
-    kv._router._names._hosts["http://a:80"].addresses = (DOWN,)
+    kv._router.addresses._hosts["http://a:80"].addresses = (DOWN,)
     assert fake.took_s(kv.put("k", "v")) < 0.2
 
 

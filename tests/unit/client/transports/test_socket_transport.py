@@ -106,8 +106,10 @@ def transport(request: pytest.FixtureRequest) -> Iterator[Any]:
         yield transport
 
 
-def send(transport: SocketTransport, server: Server, request: ClientRequest = GET, silence_s: float = TIMEOUT_S) -> Any:
-    return transport.run(transport.send(server.url, request, "", TIMEOUT_S, silence_s))
+def send(
+    transport: SocketTransport, server: Server, request: ClientRequest = GET, read_timeout_s: float = TIMEOUT_S
+) -> Any:
+    return transport.run(transport.send(server.url, request, "", TIMEOUT_S, read_timeout_s))
 
 
 @pytest.mark.parametrize(
@@ -176,7 +178,7 @@ def test_a_request_without_a_whole_response_may_have_arrived_and_is_not_repeated
 @pytest.mark.thorough(but_first=1)
 def test_a_late_response_is_not_taken_for_that_of_the_next_request(serve: Serve, transport: SocketTransport) -> None:
     server = serve(OK[:-1], OK)
-    assert send(transport, server, silence_s=0.2) == FailedAttempt(server.url, "no response within 0.2 s")
+    assert send(transport, server, read_timeout_s=0.2) == FailedAttempt(server.url, "no response within 0.2 s")
     assert (send(transport, server).body, server.connections) == (b"value", 2)
 
 
@@ -196,9 +198,9 @@ def test_a_whole_response_counts_although_the_process_reads_it_too_late(
     has_arrived = False
     wait_s = transport._wait_s
 
-    def wait_and_fall_behind(silence_s: float, until: float) -> float:
+    def wait_and_fall_behind(read_timeout_s: float, until: float) -> float:
         nonlocal has_arrived
-        allowed_s = wait_s(silence_s, until)
+        allowed_s = wait_s(read_timeout_s, until)
         has_arrived = True
         return allowed_s
 

@@ -1,9 +1,14 @@
-"""The addresses of host names. A lookup runs in the background, so a call can give up on it, and a later attempt still gets its result."""
+"""Which address of a name is next?
+
+One server may stand for several nodes: a name with several addresses, or a load balancer. A lookup
+runs in the background, so a call can give up on it, and a later attempt still gets its result.
+"""
 
 from __future__ import annotations
 
 import os
 import socket
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from attrs import define, field
@@ -44,26 +49,30 @@ class _Host:
         self.answered.notify()
 
 
-class Names:
+class Addresses:
     """The addresses of servers, by base URL."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._resolver = transport.resolver
         self._hosts: dict[str, _Host] = {}
+        self.connected_until: dict[str, float] = {}
+        """By server that has responded: until when its connection would be used again. Until then, its name is not looked up."""
 
     def is_pending(self, server: str) -> bool:
         """Return whether a lookup is in progress."""
         return server in self._hosts and self._hosts[server].asking_process is not None
 
-    def addresses(self, server: str) -> tuple[str, ...]:
+    def of(self, server: str) -> tuple[str, ...]:
         """Return the addresses of a server, the one to use first; none unless it has a name."""
         return self._hosts[server].addresses if server in self._hosts else ()
 
-    def demote(self, server: str, address: str) -> None:
-        """Move an address to the end of the order."""
-        if host := self._hosts.get(server):
-            host.addresses = tuple(sorted(host.addresses, key=lambda each: each == address))  # False sorts before True.
+    def leave(self, server: str, tried: Sequence[str]) -> None:
+        """Go on with a new connection, and the next address. ``tried``: their order at the failure."""
+        self.connected_until.pop(server, None)
+        self._transport.drop_connections(server)
+        if tried and (host := self._hosts.get(server)):
+            host.addresses = tuple(sorted(host.addresses, key=lambda each: each == tried[0]))  # False sorts first.
 
     async def look_up(self, server: str, wait_s: float) -> FailedAttempt | None:
         """Look the server's name up again. Return a FailedAttempt if it has no address after ``wait_s``."""

@@ -1,0 +1,100 @@
+"""Is a result final, or does the request go to the next server?
+
+A write with an ``Idempotency-Key`` can be retried like a read: nodes apply it only once, and a retry gets the original outcome.
+A restore can be retried, too: it writes the same values again. The table calls both "idempotent
+writes". A dry run counts as a read. The table shows what the client does after each result:
+
+====================================  =================  =========================  ===================
+result                                for a read         for an idempotent write    for any other write
+====================================  =================  =========================  ===================
+no connection                         next server        next server                next server
+sent, but no complete response        next server        next server                OutcomeUnknown
+unreadable response                   next server        OutcomeUnknown             OutcomeUnknown
+307 to a member                       follow             follow                     follow
+no connection to that member          ask to forward     ask to forward             ask to forward
+408 or 503 with ``retryable``         next server        next server                next server
+408, 503 or 504 to a HEAD             next server
+another 5xx with ``retryable``        next server        return it                  return it
+error code ``outcome_unknown``        return it          next server                OutcomeUnknown
+500                                   return it          OutcomeUnknown             OutcomeUnknown
+5xx that is not from a node           next server        next server                OutcomeUnknown
+transient 404 from a proxy            next server        next server                OutcomeUnknown
+any other response                    return it          return it                  return it
+====================================  =================  =========================  ===================
+
+Some proxies respond with 404 while the nodes behind them restart. Such a 404 counts as transient
+once this client has reached a node. Before that, the address is more likely wrong.
+"""
+
+from __future__ import annotations
+
+from attrs import define, evolve
+
+from minicloud.client.errors import FailedAttempt, OutcomeUnknown
+from minicloud.client.requests import ClientRequest
+from minicloud.client.responses import is_problem, problem
+from minicloud.client.routing.older_nodes import rejects_idempotency_key
+from minicloud.client.transports.interface import NodeResponse, Outcome
+
+
+@define
+class RetryRules:
+    """The table, and what it must know of earlier responses."""
+
+    _has_reached_node: bool = False
+    _passes_encoded_slash: bool = False
+    """Whether a path with ``%2F`` has reached a node. Some proxies always refuse that with 404."""
+
+    def judge(self, response: NodeResponse, request: ClientRequest) -> Outcome:
+        """Return the response if it is final, or a FailedAttempt if the next server must be tried. Raises OutcomeUnknown."""
+        is_transient = self._is_transient_404(response, request)
+        if (
+            response.status == 400
+            and request.has_idempotency_key
+            and rejects_idempotency_key(found := problem(response))
+        ):
+            return FailedAttempt(response.server, str(found), found)
+        # A stopping node sends a 408 on its idle connections. If we get it, the node has not read our request.
+        was_not_read = response.status == 408
+        if response.status < 500 and not (was_not_read or is_transient):
+            return response
+        found = problem(response)
+        if found.code == "store_full":  # Even midway through an import: every node would respond the same.
+            return response
+        if found.code == "upgrade_needed" and not request.awaits_upgrade:
+            return response  # No retry helps before the upgrade.
+        failed = FailedAttempt(response.server, str(found), found)
+        if request.may_change:
+            # An import or ``delete_prefix`` can fail midway. The response then says how many keys were changed.
+            has_begun = any(found.document.get(count) for count in ("deleted", "written"))
+            is_known = is_problem(response) and found.code != "outcome_unknown" and response.status not in (500, 502)
+            if has_begun or not (is_known or was_not_read):
+                return uncertain(failed, request)
+            try_next = response.status in (408, 503) and found.retryable
+        else:
+            # The response to a HEAD cannot contain ``retryable``.
+            is_retryable_head = request.method == "HEAD" and response.status in (408, 503, 504)
+            # A follower that has forwarded a dry run does not know that it changes nothing.
+            was_lost = request.only_reads and found.code == "outcome_unknown"
+            try_next = found.retryable or is_retryable_head or was_lost or not is_problem(response)
+        return failed if try_next else response
+
+    def _is_transient_404(self, response: NodeResponse, request: ClientRequest) -> bool:
+        """Return whether a proxy has sent a 404 for a kind of path that it has passed on before."""
+        if response.status < 400 or is_problem(response) or response.header("Minicloud-Node"):
+            self._has_reached_node = True
+            if request.has_encoded_slash:
+                self._passes_encoded_slash = True
+            return False
+        has_passed = self._passes_encoded_slash if request.has_encoded_slash else self._has_reached_node
+        return response.status == 404 and has_passed
+
+
+def uncertain(attempt: FailedAttempt, request: ClientRequest) -> FailedAttempt:
+    """Return the attempt, marked as ``uncertain``. Raises OutcomeUnknown if a retry is not safe, or would fail in the same way."""
+    would_fail_again = attempt.is_unreadable or (
+        attempt.problem is not None and attempt.problem.code == "internal_error"
+    )
+    if would_fail_again or not request.can_repeat:
+        raise OutcomeUnknown(attempt.server, attempt.reason, attempt.problem)
+    return evolve(attempt, uncertain=True)

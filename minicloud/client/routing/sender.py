@@ -1,0 +1,105 @@
+"""What does one server say to a request? Only this module lets the transport send."""
+
+from __future__ import annotations
+
+from math import inf
+
+from attrs import define, evolve, field
+
+from minicloud.client.errors import FailedAttempt
+from minicloud.client.requests import ClientRequest
+from minicloud.client.responses import problem
+from minicloud.client.routing.addresses import Addresses
+from minicloud.client.routing.retries import RetryRules, uncertain
+from minicloud.client.routing.server_order import ServerOrder
+from minicloud.client.routing.timeouts import READ_TIMEOUT_S, node_timeout, read_timeout_of
+from minicloud.client.routing.tokens import ExplainedRefusal, TokenPolicy
+from minicloud.client.transports.interface import BodyStream, NodeResponse, Outcome, Transport
+from minicloud.common.limits import IDLE_CONNECTION_S
+
+
+@define
+class Sender:
+    """Sends requests, and tells the orders of servers and addresses what has failed."""
+
+    _transport: Transport
+    _order: ServerOrder
+    _addresses: Addresses
+    _tokens: TokenPolicy
+    _rules: RetryRules = field(factory=RetryRules)
+    _is_slow: bool = False
+    """Whether the last response took over half of READ_TIMEOUT_S. Silence then proves nothing."""
+
+    async def send(
+        self, server: str, request: ClientRequest, deadline: float, read_timeout_s: float | None = None
+    ) -> Outcome:
+        """Send a request to the first address of a server that takes a connection."""
+        now = self._transport.now()
+        was_connected = now < self._addresses.connected_until.get(server, -inf)
+        if not was_connected and (left_s := deadline - now) > 0:
+            wait_s = min(request.read_timeout_s or READ_TIMEOUT_S, left_s) if self._order.has_others(server) else left_s
+            if failed := await self._addresses.look_up(server, wait_s):
+                self._order.note_unreachable(server, self._transport.now())
+                return failed
+        has_other_node = self._may_reach_other_node(server, request, was_connected)
+        read_timeout_s = read_timeout_s or read_timeout_of(request, has_other_node=has_other_node)
+        addresses = self._addresses.of(server)
+        outcome = await self._exchange(server, request, deadline, read_timeout_s)
+        for _ in addresses[1:]:
+            if not isinstance(outcome, FailedAttempt) or outcome.reached or self._transport.now() >= deadline:
+                break
+            outcome = await self._exchange(server, request, deadline, read_timeout_s)
+        if isinstance(outcome, FailedAttempt) and not outcome.reached:
+            self._order.note_unreachable(server, self._transport.now())
+            if addresses and (was_connected or self._addresses.is_pending(server)):  # The name may have moved.
+                return evolve(outcome, needs_lookup=True)
+        return outcome
+
+    async def _exchange(self, server: str, request: ClientRequest, deadline: float, read_timeout_s: float) -> Outcome:
+        """Send a request once, to the server's first address, and judge the result by the table of ``retries``."""
+        timeout_s = deadline - self._transport.now()
+        if timeout_s <= 0:
+            return FailedAttempt(server, "the request timed out")
+        read_timeout_s = min(read_timeout_s, timeout_s)
+        token = self._tokens.token_for(server)
+        if request.waits:
+            request = request.with_query(node_timeout(read_timeout_s))
+        addresses = self._addresses.of(server)
+        outcome = await self._transport.send(server, request, token, timeout_s, read_timeout_s, addresses)
+        if not isinstance(outcome, FailedAttempt):
+            # An overloaded node is not to get more work from new connections.
+            if outcome.status in (503, 504) and problem(outcome).code != "overloaded":
+                self._addresses.leave(server, addresses)
+            else:
+                now = self._transport.now()
+                self._addresses.connected_until[server] = now + IDLE_CONNECTION_S
+                self._is_slow = now - (deadline - timeout_s) > READ_TIMEOUT_S / 2 + request.delay_s
+            if encoding := outcome.header("Content-Encoding"):
+                outcome = await _readable(outcome, encoding)
+        if not isinstance(outcome, FailedAttempt):
+            if outcome.status == 401 and self._tokens.needs_https(server):
+                return ExplainedRefusal(outcome)
+            return self._rules.judge(outcome, request)
+        self._addresses.leave(server, addresses)
+        if not outcome.reached:
+            return outcome
+        self._order.demote(server)
+        return uncertain(outcome, request) if request.may_change else outcome
+
+    def _may_reach_other_node(self, server: str, request: ClientRequest, was_connected: bool) -> bool:
+        # Behind a single address, a new connection may reach another node. That is worth one try if
+        # the request uses an old connection, and any number while it waits for a lock.
+        may_reconnect = (was_connected and not (request.stays_open or self._is_slow)) or request.queues
+        return may_reconnect or self._order.has_others(server) or len(self._addresses.of(server)) > 1
+
+
+async def _readable(response: NodeResponse, encoding: str) -> Outcome:
+    """Return the response, unless a proxy has compressed it in a way that the transport has not undone."""
+    if encoding.lower() == "identity":
+        return response
+    if isinstance(response, BodyStream):
+        await response.close()
+    elif not response.body:
+        return response
+    reason = f"the response is compressed as {encoding!r}; turn off the compression in the proxy"
+    return FailedAttempt(response.server, reason, compressed=True)
