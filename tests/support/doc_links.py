@@ -4,19 +4,18 @@ import re
 from collections.abc import Callable
 from functools import cache
 from html import unescape
+from pathlib import Path
 from urllib.parse import unquote, urljoin, urlsplit
 
 from minicloud.verdict import GUIDES
 from tests.support.processes import TOP
 
 
-def links_in_the_product() -> set[str]:
+def links_in(source: Path) -> set[str]:
     """Return all that looks like a link to the docs in the code, the dashboard, the alerts and the other configs."""
-    files = [*TOP.glob("minicloud/**/*.py"), *TOP.glob("static/**/*.*"), *TOP.glob("configs/**/*.*")]
+    files = [*source.glob("minicloud/**/*.py"), *source.glob("static/**/*.*"), *source.glob("configs/**/*.*")]
     texts = (file.read_text(encoding="utf-8", errors="replace") for file in files)
-    found = {link for text in texts for link in re.findall(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?", text)}
-    assert found >= set(filter(None, GUIDES.values()))
-    return found
+    return {link for text in texts for link in re.findall(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?", text)}
 
 
 def check_links_to_the_docs(get: Callable[[str], bytes]) -> set[str]:
@@ -25,7 +24,9 @@ def check_links_to_the_docs(get: Callable[[str], bytes]) -> set[str]:
     ``get`` returns the body for a path, or fails.
     """
     text_of = cache(lambda path: get(path).decode("utf-8", "replace"))
-    waiting = {f"/{link}" for link in links_in_the_product()}
+    links = links_in(TOP)
+    assert links >= set(filter(None, GUIDES.values()))
+    waiting = {f"/{link}" for link in links}
     done, paths = set(), set()
     while waiting:
         done.add(link := waiting.pop())
