@@ -18,11 +18,13 @@ class PlacesDocument(msgspec.Struct, frozen=True):
     """The capacity for leases, or for the waiters of locks."""
 
     used: int
+    """How many there are."""
     limit: int
-    """For leases, no more than fit into the store."""
+    """How many there may be. For leases, no more than fit into the store."""
     owner: str | None = None
-    """Who holds the most, if nearly all are in use. None also for the administrator."""
+    """Who holds the most, if nearly all are in use. Null also for the administrator."""
     owner_used: int | None = None
+    """How many ``owner`` holds."""
 
 
 class RaftStatusDocument(msgspec.Struct, kw_only=True):
@@ -44,7 +46,7 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     last_log_index: int
     snapshot_index: int = 0
     last_contact_ms: int | None = None
-    """Time since the last contact with a leader, even if no leader is known now. See LeaderContact.age_ms."""
+    """Time since the last contact with a leader, even if no leader is known now."""
     uptime_seconds: float = 0.0
     """Time since this node finished loading its data."""
     version: str = ""
@@ -57,10 +59,12 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     disk_free_bytes: int | None = None
     """Space that this process may still use on the data folder's disk."""
     disk_total_bytes: int | None = None
+    """Size of the data folder's disk."""
     certificate_expires_in_seconds: int | None = None
-    """Time until the first of this node's certificates expires; negative if it has. None without TLS."""
+    """Time until the first of this node's certificates expires; negative if it has. Null without
+    TLS."""
     certificate_renew_in_seconds: int | None = None
-    """Time until the first of them is due for renewal; negative if it is. None without TLS."""
+    """Time until the first of them is due for renewal; negative if it is. Null without TLS."""
     certificate_flaws: list[str] = []
     """A sentence for each certificate in use that lacks this node's advertised host, or is not valid yet."""
     refused_files: list[str] = []
@@ -70,15 +74,17 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     store_bytes: int = 0
     """Size of this node's store, including the overhead of each key."""
     max_store_bytes: int | None = None
-    """The limit on ``store_bytes``: the smallest of the voters that this node has heard from; None if none reports one."""
+    """The limit on ``store_bytes``: the smallest of the voters that this node has heard from; null
+    if none reports one."""
     keeps_history: bool | None = None
     """Whether any rule keeps earlier versions of keys. Without one, nothing can be undone."""
     history_bytes: int = 0
     """Size of the history. It does not count as ``store_bytes``."""
     max_history_bytes: int | None = None
-    """The limit on ``history_bytes``; None if the cluster has never kept a history."""
+    """The limit on ``history_bytes``; null if the cluster has never kept a history."""
     history_cut_seconds_ago: int | None = None
-    """Time since the history was cut short for lack of memory or disk space. None if this node has not seen that since it started."""
+    """Time since the history was cut short for lack of memory or disk space. Null if this node has
+    not seen that since it started."""
     memory_limit_bytes: int | None = None
     """How much memory this node may use."""
     places: dict[str, PlacesDocument] = {}
@@ -89,7 +95,9 @@ class RaftStatusDocument(msgspec.Struct, kw_only=True):
     refused_ids: list[str] = []
     """Ids of running members that another machine has just tried to use: a copy, or a machine that has lost the id."""
     problem_code: str | None = None
-    """The kind of ``problem``, see :class:`minicloud.node.conditions.NodeCondition`."""
+    """The kind of ``problem``: ``data_lost``, ``copy``, ``displaced``, ``two_clusters``,
+    ``waiting``, ``wrong_token``, ``cannot_join``, ``folder_unreachable``, ``disk_full`` or
+    ``leader_unreachable``."""
     failed_links: dict[str, str] = {}
     """The members with which a handshake has just failed, each with the cause, such as ``wrong_secret``."""
     unlinked_ids: list[str] = []
@@ -114,6 +122,7 @@ class ClusterStatusDocument(msgspec.Struct):
     peers: list[str]
     cluster_id: str
     founding: bool = False
+    """True while the node looks for an existing cluster, before it creates one."""
     bootstrap_expect: int = 0
     """How many empty nodes this node waits for; 0 if it does not wait for any."""
     members: list[str] = []
@@ -139,7 +148,7 @@ class ServerDocument(msgspec.Struct):
 
 
 class MemberDocument(ServerDocument, kw_only=True):
-    """A member as a node sees it. None means unknown."""
+    """A member as a node sees it. Null means unknown."""
 
     is_leader: bool
     healthy: bool | None
@@ -154,3 +163,4 @@ class MembersDocument(msgspec.Struct):
     members: list[MemberDocument]
     leader: str | None
     failure_tolerance: int | None
+    """How many more voters may fail. A follower asks the leader for it. Null if it is unknown."""

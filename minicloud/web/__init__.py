@@ -2,7 +2,8 @@
 
 ``routes`` contains the routes, one module for each subject. ``routing`` registers them with Klein. ``site`` checks each request,
 then lets Klein run the route's function. ``access`` controls access, ``options`` parses query strings,
-``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes.
+``problems`` describes the errors of the node and the store, and ``openapi`` describes all routes,
+with the help of ``field_docs``.
 
 Routes share ``reading`` and ``proposing``, which reach the store, ``idempotency`` for retries, and
 ``moments`` for the history. The sub-packages have what several routes share:

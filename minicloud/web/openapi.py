@@ -15,6 +15,7 @@ from minicloud import __version__
 from minicloud.common.status import ALWAYS_COMPLETE
 from minicloud.http.messages import JSON_TYPE, PROBLEM_TYPE, json_line
 from minicloud.http.problems import Code, ProblemDocument
+from minicloud.web.field_docs import field_docs
 from minicloud.web.options import KEY, LEASE, matching, options_of
 from minicloud.web.problems import Answer
 from minicloud.web.routing import Access, Declaration, RouteTable, app
@@ -95,6 +96,37 @@ def _schema_of_type(content_type: bytes) -> dict[str, str]:
     if content_type.startswith(b"text/event-stream"):
         return _EVENTS
     return _TEXT if content_type.startswith(b"text/") else _BINARY
+
+
+def _structs_in(described: msgspec.inspect.Type) -> Iterator[msgspec.inspect.StructType]:
+    """Yield the structs that a type is made of, at any depth."""
+    match described:
+        case msgspec.inspect.StructType():
+            yield described
+            for field in described.fields:
+                yield from _structs_in(field.type)
+        case msgspec.inspect.UnionType():
+            for choice in described.types:
+                yield from _structs_in(choice)
+        case msgspec.inspect.CollectionType():
+            yield from _structs_in(described.item_type)
+        case msgspec.inspect.DictType():
+            yield from _structs_in(described.value_type)
+        case msgspec.inspect.Metadata():
+            yield from _structs_in(described.type)
+
+
+def _complete(schema: dict[str, Any], struct: msgspec.inspect.StructType) -> None:
+    """Add to the schema of a struct what msgspec does not know."""
+    properties = schema["properties"]
+    docs = field_docs(struct.cls)
+    for field in struct.fields:
+        if field.name in docs:
+            properties[field.encode_name]["description"] = docs[field.name]
+    if struct.cls in ALWAYS_COMPLETE:
+        schema["required"] = list(properties)
+        for each in properties.values():
+            each.pop("default", None)
 
 
 class Description:
@@ -184,21 +216,25 @@ class Description:
             yield Code.UNSUPPORTED_MEDIA_TYPE
 
     def _content(self, returned: tuple[Any, ...], json_type: bytes = JSON_TYPE) -> dict[str, Any]:
-        """Return OpenAPI's ``content`` map, with one entry per content type."""
-        content: dict[str, Any] = {
-            each.decode("ascii"): {"schema": _schema_of_type(each)} for each in returned if isinstance(each, bytes)
-        }
+        """Return OpenAPI's ``content`` map, with one entry per content type.
+
+        The order is that of the declaration, because generated clients use only the first type.
+        """
         schemas = [self._schema(each) for each in returned if not isinstance(each, bytes)]
-        if schemas:
-            content[json_type.decode("ascii")] = {"schema": schemas[0] if len(schemas) == 1 else {"anyOf": schemas}}
+        content: dict[str, Any] = {}
+        for each in returned:
+            if isinstance(each, bytes):
+                content[each.decode("ascii")] = {"schema": _schema_of_type(each)}
+            else:
+                content[json_type.decode("ascii")] = {"schema": schemas[0] if len(schemas) == 1 else {"anyOf": schemas}}
         return content
 
     def _schema(self, described: Any) -> dict[str, Any]:
         """Return the schema of a type. Add the schemas of the structs that it uses to ``self._schemas``."""
         (schema,), structs = msgspec.json.schema_components((described,), ref_template=_SCHEMAS + "{name}")
-        for name in structs.keys() & {each.__name__ for each in ALWAYS_COMPLETE}:
-            structs[name]["required"] = list(structs[name]["properties"])
-            for field in structs[name]["properties"].values():
-                field.pop("default", None)
-        self._schemas |= structs
+        for struct in _structs_in(msgspec.inspect.type_info(described)):
+            name = struct.cls.__name__
+            if name not in self._schemas:
+                _complete(structs[name], struct)
+                self._schemas[name] = structs[name]
         return schema

@@ -29,19 +29,25 @@ class KeyDocument(Struct, kw_only=True, gc=False):
     """A key with its value, or with the size of its value."""
 
     key: str
+    """The whole key, with its prefix."""
     value: str | UnsetType = UNSET
+    """The value, if it is valid UTF-8. With ``keys_only``: only if ``values_up_to`` allows it."""
     value_base64: bytes | UnsetType = UNSET
     """Replaces ``value`` if the value is not valid UTF-8."""
     size_bytes: int | UnsetType = UNSET
+    """Only with ``keys_only``: the size of the value."""
     revision: int
+    """The revision of the key's last write. It is also the key's ``ETag``."""
     create_revision: int
+    """The revision that created the key."""
     version: int
+    """The number of writes since the key was created, beginning with 1."""
     expires_in: str | None
-    """None for a permanent key."""
+    """The time that is left, such as ``29.987s``. Null for a permanent key."""
     lease: int | UnsetType = UNSET
-    """Only if the key is attached to a lease."""
+    """The id of the lease that the key is attached to, if there is one."""
     flags: int | UnsetType = UNSET
-    """Only if a client of Consul's API has set them."""
+    """The number that a client of Consul's API has stored beside the value, unless it is 0."""
     lock: bool | UnsetType = UNSET
     """Only for a lock. A restore and an import leave it out."""
 
@@ -102,24 +108,33 @@ class PutDocument(Struct):
     """Body of the response to a PUT."""
 
     key: str
+    """The key that was written."""
     revision: int
+    """The key's new revision."""
     created: bool
+    """True if the key did not exist before."""
 
 
 class DeleteDocument(Struct):
     """Body of the response to a DELETE."""
 
     key: str
+    """The key that the request named."""
     revision: int
+    """The revision of this request."""
     deleted: bool
+    """False if there was no such key."""
 
 
 class AddDocument(Struct):
     """Body of the response to a POST with ``add``."""
 
     key: str
+    """The counter's key."""
     value: int
+    """The number after the addition."""
     revision: int
+    """The key's new revision."""
 
 
 def write_document(key: str, outcome: PutDone | DeleteDone | AddDone) -> PutDocument | DeleteDocument | AddDocument:

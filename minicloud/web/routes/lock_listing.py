@@ -36,31 +36,39 @@ class WaiterDocument(msgspec.Struct):
     """A client that waits in the queue of a lock."""
 
     owner: str | None
+    """The name of the client's token. Null for the administrator, or without a token."""
 
 
 class ListedLockDocument(msgspec.Struct):
     """A lock that is held, or that has waiters."""
 
     key: str
+    """The lock's name."""
     waiter_count: int
+    """How many clients wait for the lock."""
     waiters: list[WaiterDocument]
-    """The first ones, in order."""
+    """The first 20 clients in the queue, in order."""
     holder: str | None = None
-    """The beginning of the key's value, as UTF-8. None if the lock is free."""
+    """The first 256 bytes of the key's value, as UTF-8. Null if the lock is free."""
     fence: str | None = None
+    """The holder's fence. Null if the lock is free."""
     expires_in: str | None = None
+    """The time that is left, such as ``29.987s``. Null if the lock is free, or never expires."""
     lease: int | None = None
-    """The session that holds it."""
+    """The id of the Consul session that holds the lock, if one does."""
     owner: str | None = None
-    """The owner of that session."""
+    """The token that created that session."""
 
 
 class LocksDocument(msgspec.Struct):
     """A page of locks, in the order of their keys."""
 
     locks: list[ListedLockDocument]
+    """The locks on this page."""
     revision: int
+    """The store's revision when it was read."""
     next_cursor: str | None
+    """Send it as ``cursor`` to get the next page. Null on the last page."""
 
 
 @frozen
