@@ -1,7 +1,7 @@
 """Waits for a file that another program has open.
 
 Windows does not replace, rename or delete such a file, nor rename a folder with one in it. Virus
-scanners and sync clients open every file that has changed, so that is a passing trouble.
+scanners and sync clients open every file that has changed, so the error is transient.
 """
 
 from __future__ import annotations

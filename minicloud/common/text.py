@@ -23,3 +23,8 @@ def size(count: int) -> str:
         if count >= 2**power:
             return f"{count / 2**power:.1f} {unit}"
     return f"{count} B"
+
+
+def folder_of(key: str) -> str:
+    """Return how the keys under a name begin: ``app/`` for ``app`` and ``app/``, and ``db.`` for ``db.``."""
+    return key + "/" if key[-1:].isalnum() else key

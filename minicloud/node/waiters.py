@@ -77,7 +77,7 @@ class _Contenders:
 
 
 class Waiters:
-    """See the module."""
+    """The leader's waiting requests for all locks."""
 
     def __init__(
         self, driver: Driver, submit: Callable[[Command, float, OnOutcome], None], reactor: IReactorTime
