@@ -107,10 +107,10 @@ class Router:
             check_stays_under_path(request, self.order.configured)
         now = self._transport.now()
         has_several_servers = len(self.order.configured) > 1
-        call = Call(request, TimeLimits(now, now + timeout_s, has_several_servers, extra_s))
+        limits = TimeLimits(now, now + timeout_s, has_several_servers, extra_s)
         if extra_s and not needs_ping(request):
-            call.limits.add_extra_time()
-        return call
+            limits.add_extra_time()
+        return Call(limits.save_time_for_second_server(request), limits)
 
     async def _carry_out(self, call: Call) -> NodeResponse:
         leader = self._shortcuts.on_trial
