@@ -23,7 +23,7 @@ import zipfile
 from pathlib import Path
 
 from tests.releases import declared, interrupted_node, writing
-from tests.releases.served import cluster_of, served
+from tests.releases.served import NO_ELECTIONS, cluster_of, served
 from tests.releases.sources import KEPT, unpack
 from tests.support.cluster import Node, nodes_in, wait_for
 from tests.support.processes import environment
@@ -88,7 +88,7 @@ def record(release: str, folder: Path) -> None:
     variables = {"PYTHONPATH": str(source)}
     listed = subprocess.check_output([sys.executable, declared.__file__], env=environment(**variables), text=True)
     (folder / "three").mkdir()
-    with cluster_of(folder / "three", **variables) as cluster:
+    with cluster_of(folder / "three", **NO_ELECTIONS, **variables) as cluster:
         promises = {"declared.txt": listed.splitlines(), "served.txt": served(cluster, **variables)}
     for name, lines in promises.items():
         (kept / name).write_text("".join(f"{line}\n" for line in sorted(lines)), encoding="ascii")

@@ -60,6 +60,9 @@ COMMANDS = (
 )
 """Each is run with ``-o json``."""
 
+NO_ELECTIONS = {"MINICLOUD_ELECTION_TIMEOUT_MS": "[300000, 600000]"}
+"""For a cluster that ``served`` asks. Its founder stays the leader, however busy the machine is."""
+
 _OWN_HEADER = re.compile("etag|minicloud-.*|content-type")
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from minicloud.client.deprecated import deferred_client_type
 from tests.releases.declared import declared, promises_of, returned_classes
-from tests.releases.served import cluster_of, served
+from tests.releases.served import NO_ELECTIONS, cluster_of, served
 from tests.releases.sources import KEPT, RELEASES
 
 OLD_CLIENT_NAMES = ("BadAnswer", "ErrorAnswer", "Member", "Members", "Problem", "Setback")
@@ -53,7 +53,7 @@ def test_every_class_that_a_client_returns_is_exported():
 
 @pytest.fixture(scope="module")
 def served_today(tmp_path_factory):
-    with cluster_of(tmp_path_factory.mktemp("nodes")) as cluster:
+    with cluster_of(tmp_path_factory.mktemp("nodes"), **NO_ELECTIONS) as cluster:
         return served(cluster)
 
 

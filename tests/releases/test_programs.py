@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import sys
 
 import pytest
@@ -41,7 +42,7 @@ def cloudctl(source_of, tmp_path_factory):
             node.put(f"many/{number}", b"\xff" if number == 0 else b"text")
         (folder / "keys.ndjson").write_text('{"key":"imported","value":"1"}\n')
         (folder / "txn.json").write_text('{"then":[{"get":{"key":"a"}}]}')
-        yield lambda words: run(folder, CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", *words.split())
+        yield lambda words: run(folder, CLOUDCTL, "-s", f"127.0.0.1:{node.http_port}", *shlex.split(words))
 
 
 def test_what_the_first_release_could_do_works_with_its_nodes(cloudctl):
@@ -72,7 +73,7 @@ def test_an_export_from_a_node_of_the_first_release_is_complete(cloudctl):
         "backup backup.ndjson",
         "watch many/",
         "delete --prefix many/",
-        f"lock job -- {sys.executable} -V",
+        f"lock job -- {shlex.quote(sys.executable)} -V",
     ],
     ids=lambda words: words.split()[0],
 )
