@@ -10,7 +10,8 @@ from importlib.metadata import packages_distributions
 
 import pytest
 
-from tests.support.processes import TOP
+from tests import lint
+from tests.support.processes import TOP, run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(sys.platform != "linux", reason="the script is for Linux")]
 
@@ -31,6 +32,23 @@ def test_inside(): pytest.skip("nginx is not installed")
 def test_expected(): assert False
 """
 
+MIXED = """
+import pytest
+
+def test_quick(): ...
+
+@pytest.mark.thorough
+def test_slow(): ...
+"""
+
+ALL_THOROUGH = """
+import pytest
+
+pytestmark = pytest.mark.thorough
+
+def test_slower(): ...
+"""
+
 
 @pytest.fixture
 def gate(tmp_path):
@@ -42,11 +60,11 @@ def gate(tmp_path):
     for name in SHELL_TOOLS.split():
         (tmp_path / "bin" / name).symlink_to(shutil.which(name))
 
-    def run(*stages):
+    def run_gate(*stages):
         command, variables = ["bash", ".ci/run", *stages], {"PATH": str(tmp_path / "bin")}
         return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
 
-    return run
+    return run_gate
 
 
 def results(output):
@@ -70,6 +88,48 @@ def test_a_stage_ends_at_its_first_error_and_the_next_one_runs(gate, tmp_path):
     assert [found[stage] for stage in ("lint", "seeds", "quick")] == ["failed", "passed", "not run"]
     assert done.stdout.splitlines()[-1].startswith("3 passed, 1 failed, 2 skipped")
     assert (done.returncode, gate("seeds").returncode, gate("sedes").returncode) == (1, 0, 2)
+
+
+def test_the_script_runs_in_a_checkout_that_asks_for_crlf(gate, tmp_path):
+    shutil.copy(TOP / ".gitattributes", tmp_path)
+    git = ["git", "-C", tmp_path, "-c", "core.autocrlf=true"]
+    subprocess.run([*git, "init"], check=True)
+    subprocess.run([*git, "add", ".gitattributes", ".ci"], check=True)
+    shutil.rmtree(tmp_path / ".ci")
+    subprocess.run([*git, "checkout-index", "--all", "--force"], check=True)
+    with (tmp_path / ".ci/stages.sh").open("a") as stages:
+        stages.write("stage_lint() { true; }\n")
+    done = gate("lint")
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(("first", "status"), [("true", 0), ("false", 1), ("a-missing-linter", 1)])
+def test_lint_runs_every_check_and_fails_if_one_does(first, status, monkeypatch, capsys):
+    monkeypatch.setattr(lint, "CHECKS", (first, "true last"))
+    assert lint.main() == status
+    assert capsys.readouterr().out.endswith("passed: true last\n")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "chosen"),
+    [
+        ("", "quick"),
+        ("folder", "quick"),
+        ("--thorough", "quick slow slower"),
+        ("folder/test_mixed.py", "quick slow"),
+        ("folder/test_mixed.py --quick", "quick"),
+        ("folder/test_mixed.py::test_slow", "slow"),
+        ("folder test_thorough.py", "quick slower"),
+        ("-k test_slower", "slower"),
+    ],
+)
+def test_a_slow_test_runs_if_it_is_named(arguments, chosen, tmp_path):
+    (tmp_path / "folder").mkdir()
+    (tmp_path / "folder/test_mixed.py").write_text(MIXED)
+    (tmp_path / "test_thorough.py").write_text(ALL_THOROUGH)
+    command = [sys.executable, "-m", "pytest", "-v", "-p", "tests.conftest", *arguments.split()]
+    done = run(tmp_path, command, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+    assert re.findall(r"::test_(\w+) PASSED", done.stdout) == chosen.split(), done.stdout + done.stderr
 
 
 def test_only_the_platform_is_a_reason_to_skip(tmp_path):
@@ -104,12 +164,12 @@ def paths_of(stage):
     return paths
 
 
-@pytest.mark.parametrize("stage", ["coverage", "image_python", "lowest", "windows"])
+@pytest.mark.parametrize("stage", ["coverage", "image_python", "newest_python", "lowest", "windows"])
 def test_the_tests_that_a_stage_names_exist(stage):
     assert [path for path in paths_of(stage) if not path.exists()] == []
 
 
-@pytest.mark.parametrize("stage", ["image_python", "lowest"])
+@pytest.mark.parametrize("stage", ["image_python", "newest_python", "lowest"])
 def test_a_stage_without_the_extra_installs_what_its_tests_import(stage):
     setup = ConfigParser()
     setup.read(TOP / "setup.cfg", encoding="utf-8")
