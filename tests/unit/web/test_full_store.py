@@ -36,8 +36,7 @@ def test_a_write_that_does_not_fit_gets_advice(world, node, method, target, head
     assert (response.code, response.problem, response.json["retryable"]) == (507, "store_full", False)
     assert (response.json["store_bytes"], response.json["max_store_bytes"]) == (LIMIT, LIMIT)
     assert (
-        "10,000 of 10,000 bytes (the limit of node n2). Delete keys, or raise max_store_bytes"
-        in response.json["detail"]
+        "10000 of 10000 bytes (the limit of node n2). Delete keys, or raise max_store_bytes" in response.json["detail"]
     )
     assert world.value("b") is None
 
@@ -55,6 +54,6 @@ def test_a_full_store_can_be_restored_from_its_backup_but_not_from_a_larger_one(
     larger = with_checksum(start, *[b'{"key":"k%02d","value":""}\n' % number for number in range(100)])
     response = restore(world, larger, node)
     assert (response.code, response.problem) == (507, "store_full")
-    assert response.json["detail"].startswith("The backup needs more than 10,000 bytes")
+    assert response.json["detail"].startswith("The backup needs more than 10000 bytes")
     assert len(world.node().store) == 1
     assert restore(world, backup, node).json["restored"] == 1
