@@ -1,9 +1,12 @@
 """The exit status and the message of each error."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.support.scripted_servers import NO_LEADER, Network, Responder, members, problem, raw, redirect, silence
 from tests.unit.cli.in_process import SERVER, Cloudctl
+from tests.unit.cli.real_routes import simulated_cluster
 
 
 @pytest.mark.parametrize(
@@ -40,6 +43,58 @@ def test_without_a_server_the_hint_is_to_start_one(cloudctl: Cloudctl) -> None:
     assert "No server responds at http://127.0.0.1:9001 (connection refused). Is a node running?" in done.err
     assert "twistd -n minicloud" in done.err
     assert "--server URL" in done.err
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+@pytest.mark.parametrize("command", ["get k", "put k v", "status"])
+def test_only_a_silent_default_address_leads_to_the_other_nodes(
+    network: Network, cloudctl: Cloudctl, command: str, hangs: bool
+) -> None:
+    if hangs:
+        network.serve(SERVER, always=silence)
+    words = [*command.split(), "--timeout", "1"]
+    assert "--server URL,URL or in MINICLOUD_SERVER" in cloudctl(*words).err
+    assert "by default" not in cloudctl(*words, "--server", SERVER).err
+
+
+@pytest.mark.parametrize("source", ["--token-file", "--client", "AUTH_TOKEN"])
+def test_a_refused_token_is_traced_to_its_source(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, source: str
+) -> None:
+    network.serve(SERVER, always=problem(401, "unauthorized", "The token is wrong."))
+    (tmp_path / "token").write_text("wrong")
+    (tmp_path / "servers").write_text(SERVER)
+    monkeypatch.setenv("AUTH_TOKEN", "wrong")
+    options = {"--token-file": [source, str(tmp_path / "token")], "--client": [source, str(tmp_path)]}
+    refused = cloudctl("get", "k", *options.get(source, []))
+    assert f"Hint: the token is from {tmp_path if source == '--client' else source}" in refused.err
+    assert "give a token" not in refused.err
+
+
+@pytest.mark.parametrize("output", ["plain", "json"])
+def test_a_key_that_came_later_was_missing_at_that_moment(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, output: str
+) -> None:
+    simulated_cluster(network, monkeypatch)
+    revision = cloudctl("put", "earlier", "1").out.split()[-1].decode()
+    cloudctl("put", "later", "2")
+    missing = cloudctl("get", "later", "--at", revision, "-o", output)
+    assert missing.status == 3
+    assert missing.err.startswith("cloudctl: Key not found at that moment\n")
+
+
+def test_an_interrupted_restore_first_says_to_repeat_it(
+    network: Network, cloudctl: Cloudctl, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    simulated_cluster(network, monkeypatch)
+    file = str(tmp_path / "backup.ndjson")
+    cloudctl("backup", file)
+    network.serve(SERVER, always=problem(504, "outcome_unknown"))
+    assert "\nHint: You can repeat the restore" in cloudctl("restore", file, "--yes", "--timeout", "1").err
+    network.serve(SERVER, always=silence)
+    stopped = cloudctl("restore", file, "--yes", interrupted_after_s=1)
+    assert stopped.status == 130
+    assert stopped.err.startswith("cloudctl: Interrupted. Repeat the restore")
 
 
 def test_without_a_leader_put_exits_with_5_at_the_timeout(network: Network, cloudctl: Cloudctl) -> None:
