@@ -13,6 +13,9 @@ RUN python -m venv --without-pip /opt/minicloud \
 RUN /opt/minicloud/bin/python -c "from twisted.plugin import IPlugin, getPlugins; list(getPlugins(IPlugin))"
 
 FROM python:3.14-slim
+# The base has no bytecode for its standard library, so each health check would compile it anew.
+RUN python -m compileall -q -x '/(site-packages|tests?|idlelib|tkinter|turtledemo|lib2to3)/' \
+    "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY --from=build /opt/minicloud /opt/minicloud
 RUN useradd --system --uid 10001 --home-dir /data --no-create-home minicloud \
     && mkdir -m 0700 /data \

@@ -21,10 +21,12 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 
+from tests.shipped.containers.application import check_application
 from tests.shipped.containers.cloudctl import find_cloudctl
 from tests.shipped.containers.engine import Engine, find_engine
-from tests.shipped.containers.image import check_image
+from tests.shipped.containers.image import check_build_context, check_image
 from tests.shipped.containers.lifecycle import (
+    check_auth_reads,
     check_confinement,
     check_data_survives,
     check_down_deletes,
@@ -43,6 +45,7 @@ from tests.shipped.containers.walkthrough import check_cloudctl, check_guide, ch
 
 def run_checks(engine: Engine) -> None:
     wait_for("ports 9001 to 9003 are free", lambda: are_free(PORTS.values()), 10)
+    check_build_context(engine)
     check_image(engine)
     cloudctl = find_cloudctl()
     if cloudctl is None:
@@ -67,6 +70,8 @@ def run_checks(engine: Engine) -> None:
     check_data_survives(engine, cloudctl)
     check_restart_policy(engine)
     check_down_deletes(engine)
+    check_application(engine)
+    check_auth_reads(engine)
     check_guide(engine)
     check_profile(engine)
 

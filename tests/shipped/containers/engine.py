@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.shipped.containers.report import CheckFailed
 
 TOP = Path(__file__).resolve().parents[3]
-TIMEOUT_S = 600
+TIMEOUT_S = 1500
 """Timeout for all checks. Most of it is for the first build, and for the download of the images for monitoring."""
 
 HEALTH = ("python", "-m", "minicloud.service.health")
@@ -47,12 +47,12 @@ class Engine:
         """Return the arguments that limit a command to the nodes. Only a compose without profiles needs any."""
         return () if self.knows_profiles else tuple(nodes)
 
-    def attempt(self, *command: str, timeout_s: float = 60) -> subprocess.CompletedProcess[str]:
+    def attempt(self, *command: str, timeout_s: float = 60, folder: Path = TOP) -> subprocess.CompletedProcess[str]:
         """Run a command, which may fail."""
         timeout_s = max(5.0, min(timeout_s, self._ends_at - time.monotonic()))
         return subprocess.run(
             command,
-            cwd=TOP,
+            cwd=folder,
             env=self.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,

@@ -155,6 +155,16 @@ def check_data_survives(engine: Engine, cloudctl: Cloudctl | None) -> None:
         cloudctl.check_token(TOKEN)
 
 
+def check_auth_reads(engine: Engine) -> None:
+    say("up with MINICLOUD_AUTH_READS")
+    engine.set(AUTH_TOKEN=TOKEN, MINICLOUD_AUTH_READS="true")
+    up(engine)
+    for node in PORTS:
+        check(f"{node} refuses a read without a token", (response := get(node, "any")).status == 401, response)
+    engine.compose("down", "-v")
+    engine.set(MINICLOUD_AUTH_READS="false")
+
+
 def check_restart_policy(engine: Engine) -> None:
     """Check that the engine restarts a node that ends by itself. It does not restart one that it has sent a signal to."""
     say("a node that ends by itself")

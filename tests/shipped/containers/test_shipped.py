@@ -193,6 +193,7 @@ def test_a_stopping_node_has_time_to_finish_its_requests(service: dict[str, Any]
 
 def test_a_node_reads_secret_and_token_from_the_environment(service: dict[str, Any]) -> None:
     variables = service["environment"]
-    assert set(variables) == {SECRET, "AUTH_TOKEN", "MINICLOUD_BOOTSTRAP_EXPECT"}
+    assert set(variables) == {SECRET, "AUTH_TOKEN", "MINICLOUD_AUTH_READS", "MINICLOUD_BOOTSTRAP_EXPECT"}
     assert variables[SECRET].startswith(f"${{{SECRET}:-"), "there must be a default"
     assert variables["AUTH_TOKEN"] is None, "there must be no default"
+    assert variables["MINICLOUD_AUTH_READS"] is None, "a default would override auth_reads in a config"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from tests.shipped.containers.engine import HEALTH, TOP, Engine
 from tests.shipped.containers.nodes import PORTS, admin, ask, get, leader, member, put
@@ -106,10 +107,19 @@ def check_cloudctl(engine: Engine, found: Mapping[str, str]) -> None:
 def check_guide(engine: Engine, mark: str = "docker") -> None:
     """Run the commands in the blocks of the guides with this mark."""
     say(f"the guide: {mark}")
-    guide = "".join(path.read_text(encoding="utf-8") for path in sorted((TOP / "docs").glob("*.md")))
+    for commands in guide_blocks("sh", mark):
+        run_commands(engine, commands)
+
+
+def guide_blocks(language: str, mark: str) -> list[str]:
+    guides = "".join(path.read_text(encoding="utf-8") for path in sorted((TOP / "docs").glob("*.md")))
+    return re.findall(rf"^```{language} {mark}\n(.*?)^```$", guides, re.MULTILINE | re.DOTALL)
+
+
+def run_commands(engine: Engine, commands: str, folder: Path = TOP) -> None:
+    """Run each line of a guide's block, with this engine's compose."""
     engine.set(COMPOSE_PROJECT_NAME=engine.project)
     docker = "" if engine.name == "docker" else 'docker() { shift; podman-compose "$@"; }; '
-    for commands in re.findall(rf"^```sh {mark}\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL):
-        for command in commands.splitlines():
-            done = engine.attempt("bash", "-c", docker + command, timeout_s=300)
-            check(command, done.returncode == 0, done)
+    for command in commands.splitlines():
+        done = engine.attempt("bash", "-c", docker + command, timeout_s=300, folder=folder)
+        check(command, done.returncode == 0, done)

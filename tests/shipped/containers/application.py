@@ -1,0 +1,69 @@
+"""Follows "An application beside the demo" in docs/deployment.md, in a copy of the repository."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from tests.shipped.containers.engine import TOP, Engine
+from tests.shipped.containers.nodes import ask, put
+from tests.shipped.containers.report import check, say, wait_for
+from tests.shipped.containers.walkthrough import guide_blocks, run_commands
+
+MARK = "beside-demo"
+INSTANCES = 3
+
+WATCHED_S = 10
+"""How long ``--rolling`` watches a new copy."""
+
+ROLLOUT_TIMEOUT_S = 180
+
+
+def check_application(engine: Engine) -> None:
+    say("the guide: an application beside the demo")
+    engine.set(AUTH_TOKEN="")
+    start, make_typo, undo = guide_blocks("sh", MARK)
+    with TemporaryDirectory() as temporary:
+        clone = Path(temporary, "clone")
+        _save_files(clone)
+        run_commands(engine, start, clone)
+        shops = [each for each in engine.ids() if _service_of(engine, each) == "shop"]
+        check(f"there are {INSTANCES} instances", len(shops) == INSTANCES, shops)
+        wait_for("all serve on port 8000", lambda: _all_serve(engine, shops, 8000))
+        time.sleep(WATCHED_S)  # as the guide says
+
+        run_commands(engine, make_typo, clone)
+        wait_for("each reports the typo", lambda: _count_reports() == INSTANCES, ROLLOUT_TIMEOUT_S)
+        wait_for("all are back on port 8000", lambda: _all_serve(engine, shops, 8000))
+        run_commands(engine, undo, clone)
+        wait_for("the reports are gone", lambda: _count_reports() == 0)
+
+        check("a good port is stored", (response := put("node1", "shop/port", b"8001")).status == 200, response)
+        wait_for("all move to it", lambda: _all_serve(engine, shops, 8001), ROLLOUT_TIMEOUT_S)
+        restarts = [engine.inspect(each)["RestartCount"] for each in shops]
+        check("no container has ended on the way", not any(restarts), restarts)
+        run_commands(engine, "docker compose down -v", clone)
+
+
+def _save_files(clone: Path) -> None:
+    shutil.copytree(TOP, clone, ignore=shutil.ignore_patterns(".*", "__pycache__", "data", "tests"))
+    shutil.copy(TOP / ".dockerignore", clone)
+    (clone / "shop").mkdir(exist_ok=True)
+    for language, name in (("dockerfile", "shop/Dockerfile"), ("yaml", "compose.override.yml")):
+        (text,) = guide_blocks(language, MARK)
+        (clone / name).write_text(text, encoding="utf-8")
+
+
+def _service_of(engine: Engine, container: str) -> str:
+    return engine.inspect(container)["Config"]["Labels"]["com.docker.compose.service"]
+
+
+def _all_serve(engine: Engine, containers: list[str], port: int) -> bool:
+    request = f"from urllib.request import urlopen; urlopen('http://127.0.0.1:{port}/', timeout=5)"
+    return all(engine.execute(each, "python", "-c", request).returncode == 0 for each in containers)
+
+
+def _count_reports() -> int:
+    return len(ask("node1", "GET", "/kv?prefix=rollout/shop/lock/failed/").json()["items"])
