@@ -35,6 +35,7 @@ ELSEWHERE = {
     "wheel": "tests/shipped/guides/test_installing.py",
     "git": "tests/shipped/guides/test_installing.py",
     "docker": "tests/shipped/containers/walkthrough.py",
+    "beside-demo": "tests/shipped/containers/application.py",
     "monitoring": "tests/shipped/containers/monitoring.py",
     "systemd": "tests/shipped/test_packaging.py",
     "systemd-recover": "tests/shipped/test_packaging.py",

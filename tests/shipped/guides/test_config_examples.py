@@ -91,6 +91,40 @@ def test_the_steps_of_the_guide_load_the_example_into_nginx(tmp_path: Path) -> N
     run_as_root(NGINX + steps + NGINX_SERVES, tmp_path, PATH=os.pathsep.join([folder, os.environ["PATH"]]))
 
 
+INIT_CLUSTER = f"""\
+for n in 1 2 3; do ip address add 10.0.0.$n/32 dev lo; done
+echo '127.0.0.1 {HOST}' > hosts
+mount --bind hosts /etc/hosts
+cloudctl init prod --node node1=10.0.0.1 --node node2=10.0.0.2 --node node3=10.0.0.3 --alias {HOST}
+for n in 1 2 3; do twistd -n minicloud --config prod/node$n/node.yaml > node$n.log 2>&1 & done
+until cloudctl --client prod/client status --check; do sleep 0.2; done
+cloudctl --client prod/client token create shop --to shop
+mkdir /etc/nginx/minicloud
+cp prod/node1/ca.pem prod/node1/https.pem prod/node1/https-key.pem /etc/nginx/minicloud
+"""
+
+ONLY_HTTPS_SERVES = f"""\
+until curl -sf --cacert shop/ca.pem https://{HOST}/readyz; do sleep 0.05; done
+echo https://{HOST} > shop/servers
+cloudctl --client shop put color blue
+cloudctl --client shop get color
+curl -s http://{HOST}/ || echo ', and no plain HTTP'
+"""
+
+
+@pytest.mark.thorough
+def test_the_recipe_for_a_cluster_from_init_serves_only_https(tmp_path: Path) -> None:
+    folder = str(Path(program("nginx")).parent)
+    (steps,) = (block.text for block in blocks("docs/deployment.md") if block.mark == "nginx")
+    (directives,) = (block.text for block in blocks("docs/deployment.md") if block.language == "nginx")
+    config = (CONFIGS / "nginx.conf").read_text(encoding="utf-8")
+    config = config.replace("proxy_pass http://", "proxy_pass https://").replace("listen 80;", directives)
+    (tmp_path / "configs").mkdir()
+    (tmp_path / "configs/nginx.conf").write_text(config, encoding="utf-8")
+    script = f'PATH="$PATH:{folder}"\n{NGINX}{INIT_CLUSTER}{steps}{ONLY_HTTPS_SERVES}'
+    assert run_as_root(script, tmp_path).endswith("blue, and no plain HTTP\n")
+
+
 NODE_UNIT = (CONFIGS / "minicloud.service").read_text(encoding="utf-8")
 JOB_UNIT = next(block.text for block in blocks("docs/locks.md") if block.language == "ini")
 

@@ -182,7 +182,7 @@ def rebuild(operator: Operator, back_up: str) -> None:
     operator.start(*hosts)
     operator.wait_for(hosts)
     restored = operator.run(operator.read("restore minicloud-Mon.ndjson --all").block.text.strip() + " --yes")
-    assert "These tokens work again: backup." in restored
+    assert "These tokens work again: ann, backup." in restored
     operator.run(back_up)
     operator.write_through_each(hosts, "rebuilt", ALIAS)
     keys = ["added", "aliased", "color", "moved", "rebuilt", "removed", "renewed", "replaced"]
