@@ -182,12 +182,12 @@ def cut_connection(transport: Any) -> None:
 class PieceReader(Protocol):
     """Reads a body piece by piece. The transport is paused between reads, which applies backpressure to the server.
 
-    ``silence_s`` is the timeout for each piece, in seconds.
+    ``read_timeout_s`` is the timeout for each piece, in seconds.
     """
 
-    def __init__(self, reactor: Any, response: IResponse, silence_s: float) -> None:
+    def __init__(self, reactor: Any, response: IResponse, read_timeout_s: float) -> None:
         self._reactor = reactor
-        self._silence_s = silence_s
+        self._read_timeout_s = read_timeout_s
         self._pieces: deque[bytes] = deque()
         self._waiting: Deferred[None] | None = None
         self._has_ended = False
@@ -199,7 +199,7 @@ class PieceReader(Protocol):
         """Return the next piece. Return ``b""`` at the end of the body, and also after a disconnect or timeout."""
         if not self._pieces and not self._has_ended:
             self._waiting = Deferred()
-            self._waiting.addTimeout(self._silence_s, self._reactor, onTimeoutCancel=lambda *_: None)
+            self._waiting.addTimeout(self._read_timeout_s, self._reactor, onTimeoutCancel=lambda *_: None)
             self._control("resumeProducing")
             await self._waiting
         return self._pieces.popleft() if self._pieces else b""
