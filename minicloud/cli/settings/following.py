@@ -1,8 +1,7 @@
-"""Tells ``run --restart`` when the program's variables have changed. No trouble ends the program."""
+"""Knows the newest good settings, for ``run --restart``. No trouble ends the program."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import NamedTuple
 
 import click
@@ -10,7 +9,8 @@ from twisted.internet.task import deferLater
 
 from minicloud.cli.display import output
 from minicloud.cli.reactor_thread import Task, reactor
-from minicloud.cli.settings.source import GoodSettings, SettingsSource
+from minicloud.cli.settings.source import SettingsSource
+from minicloud.cli.settings.versions import SettingsFailure, SettingsVersion, revision_of_change
 from minicloud.client import ClientError
 from minicloud.client.streams.prefix_reader import PrefixState
 from minicloud.common.text import printable
@@ -24,9 +24,6 @@ LONGEST_BURST_S = 10.0
 RETRY_S = 2.0
 """The pause after a read has failed."""
 
-MAX_LOGGED_NAMES = 50
-"""How many changed variables the line about a restart names."""
-
 
 class _News(NamedTuple):
     state: PrefixState
@@ -37,27 +34,33 @@ class _News(NamedTuple):
 class SettingsFollower:
     """Reads the settings in the background after each burst of changes. Only the main thread calls it."""
 
-    def __init__(self, source: SettingsSource, first: GoodSettings) -> None:
+    def __init__(self, source: SettingsSource, first: SettingsVersion) -> None:
+        self.newest = first
+        """The newest good settings."""
+        self.refusal: SettingsFailure | None = None
+        """Set while the cluster has newer ones, which cannot become variables."""
         self._source = source
-        self._variables = first.variables
-        """The newest good ones."""
-        self.is_restarting = False
+        self._state = first.state
+        """What was read last."""
         self._cannot_read = first.is_from_cache
-        self._refusal = ""
-        """Why the newest settings are not good. Empty if they are."""
         self._reading = Task(self._read_again() if first.is_from_cache else self._read_after_change(first.state))
 
-    def variables_for_start(self) -> Mapping[str, str]:
-        """Return the variables for a new copy. They may have changed again while the last one ended."""
-        self.needs_restart()
-        self.is_restarting = False
-        return self._variables
+    def poll(self) -> None:
+        """Bring ``newest`` and ``refusal`` up to date. Call this several times a second."""
+        if not self._reading.is_done():
+            return
+        try:
+            self._take(self._reading.result())
+        except ClientError as error:
+            self._reading = Task(self._read_again())
+            if not self._cannot_read:
+                self._cannot_read = True
+                _warn(f"the settings cannot be read: {printable(str(error))}")
 
-    def needs_restart(self) -> bool:
-        """Return whether the variables have changed since the start. Call this several times a second."""
-        if self._reading.is_done():
-            self._take_result()
-        return self.is_restarting
+    def go_on_from(self, state: PrefixState) -> None:
+        """Take a state that the caller has just read."""
+        self._reading.cancel()
+        self._take(_News(state, revision_of_change(state, self._state)))
 
     def close(self) -> None:
         """End the work in the background."""
@@ -66,48 +69,33 @@ class SettingsFollower:
     async def _read_after_change(self, state: PrefixState) -> _News:
         changed_at = await self._source.reader.wait_for_change(state, quiet_s=QUIET_S, longest_s=LONGEST_BURST_S)
         changed = await self._source.reader.read()
-        return _News(changed, max(changed_at, changed.written_at) if changed_at else changed.revision)
+        if not changed_at:
+            return _News(changed, revision_of_change(changed, state))
+        return _News(changed, max(changed_at, changed.written_at))
 
     async def _read_again(self) -> _News:
         await deferLater(reactor(), RETRY_S)
         state = await self._source.reader.read()
-        return _News(state, state.revision)
+        return _News(state, revision_of_change(state, self._state))
 
-    def _take_result(self) -> None:
-        try:
-            news = self._reading.result()
-        except ClientError as error:
-            self._reading = Task(self._read_again())
-            if not self._cannot_read:
-                self._cannot_read = True
-                _warn(f"the settings cannot be read: {printable(str(error))}")
-            return
+    def _take(self, news: _News) -> None:
+        self._state = news.state
         self._reading = Task(self._read_after_change(news.state))
         if self._cannot_read:
             self._cannot_read = False
             output.write_message("cloudctl: The settings can be read again.")
-        self._take(news)
-
-    def _take(self, news: _News) -> None:
         try:
-            variables = self._source.accept(news.state).variables
+            settings = self._source.accept(news.state, news.changed_at)
         except click.ClickException as error:
-            if error.message != self._refusal:
+            if self.refusal is None or error.message != self.refusal.reason:
+                self.refusal = SettingsFailure(revision=news.changed_at, reason=error.message)
                 _warn(f"at revision {news.changed_at}, {error.message}")
-            self._refusal = error.message
             return
-        if self._refusal:
-            self._refusal = ""
+        if self.refusal is not None:
+            self.refusal = None
             output.write_message(f"cloudctl: At revision {news.changed_at}, the settings are good again.")
-        if names := sorted({name for name, _value in variables.items() ^ self._variables.items()}):
-            output.write_message(f"cloudctl: Restarting for revision {news.changed_at}. Changed: {_listed(names)}.")
-            self._variables = variables
-            self.is_restarting = True
-
-
-def _listed(names: list[str]) -> str:
-    more = f" and {len(names) - MAX_LOGGED_NAMES} more" if len(names) > MAX_LOGGED_NAMES else ""
-    return ", ".join(names[:MAX_LOGGED_NAMES]) + more
+        if settings != self.newest:
+            self.newest = settings
 
 
 def _warn(trouble: str) -> None:

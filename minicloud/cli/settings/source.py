@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
-from attrs import field, frozen
+from attrs import evolve, frozen
 
 from minicloud.cli.display import output
 from minicloud.cli.reactor_thread import wait
 from minicloud.cli.settings.variables import VariableRules
-from minicloud.client import Unavailable
+from minicloud.cli.settings.versions import SettingsVersion, revision_of_change
+from minicloud.client import (
+    ClientError,
+    ErrorResponse,
+    ForeignRedirect,
+    InvalidResponse,
+    NotModified,
+    Unauthorized,
+    Unavailable,
+)
 from minicloud.client.streams.prefix_reader import PrefixReader, PrefixState
 from minicloud.common.text import printable
 
@@ -19,50 +28,81 @@ if TYPE_CHECKING:
     from minicloud.cli.settings.cache import SettingsCache
 
 
-@frozen
-class GoodSettings:
-    """Settings with which the program can start."""
-
-    state: PrefixState
-    variables: Mapping[str, str] = field(repr=False)
-    is_from_cache: bool = False
-
-
-@frozen
+@frozen(kw_only=True)
 class SettingsSource:
-    """See the module."""
+    """Reads the settings, checks them, and keeps the cache."""
 
     reader: PrefixReader
     rules: VariableRules
     cache: SettingsCache | None
+    rolls_back: bool
+    """If so, the cache gets only what is given to ``save``, and also replaces invalid settings."""
 
-    def at_start(self) -> GoodSettings:
+    def at_start(self) -> SettingsVersion:
         """Return the settings for the first start. Raises ClientError and click.ClickException."""
         try:
             state = wait(self.reader.read())
-        except Unavailable as error:
-            if self.cache is None:
+        except ClientError as error:
+            if self.cache is None or not _is_outage(error):
                 raise
-            return self._from_cache(self.cache, error)
-        return self.accept(state)
+            return self._in_outage(self.cache, error)
+        try:
+            return self.accept(state, revision_of_change(state, self.cache.state if self.cache else None))
+        except click.ClickException:
+            if not self.rolls_back or self.cache is None or (cached := self.cached()) is None:
+                raise
+            _warn_of_cache(self.cache, "the newest settings are invalid")
+            return cached
 
-    def accept(self, state: PrefixState) -> GoodSettings:
-        """Check a state from the cluster, and keep it in the cache. Raises click.ClickException."""
-        settings = GoodSettings(state, self.rules.variables(state.values))
-        if self.cache is not None:
-            try:
-                self.cache.save(state)
-            except (click.UsageError, OSError) as error:  # A full disk must not keep the program from starting.
-                output.write_message(f"cloudctl: Warning: the cache {self.cache.file!r} is not up to date: {error}.")
+    def accept(self, state: PrefixState, revision: int) -> SettingsVersion:
+        """Check a state from the cluster. Raises click.ClickException."""
+        settings = self._checked(state, revision)
+        if not self.rolls_back:
+            self.save(settings)
         return settings
 
-    def _from_cache(self, cache: SettingsCache, outage: Unavailable) -> GoodSettings:
+    def save(self, settings: SettingsVersion) -> None:
+        """Keep settings in the cache, if there is one."""
+        if self.cache is None or settings.is_from_cache:
+            return
+        try:
+            self.cache.save(settings.state)
+        except (click.UsageError, OSError) as error:  # A full disk must not keep the program from starting.
+            output.write_message(f"cloudctl: Warning: the cache {self.cache.file!r} is not up to date: {error}.")
+
+    def cached(self) -> SettingsVersion | None:
+        """Return what the cache had at the start, if the program can start with that."""
+        if self.cache is not None and self.cache.state is not None:
+            with suppress(click.ClickException):
+                return self._from_cache(self.cache.state)
+        return None
+
+    def _in_outage(self, cache: SettingsCache, outage: ClientError) -> SettingsVersion:
         if cache.state is None:
-            outage.add_note(f"The cache {cache.file!r} cannot help: it is missing, empty or damaged")
+            fault = "it is missing, empty or damaged" if cache.is_readable else "it cannot be read"
+            outage.add_note(f"The cache {cache.file!r} cannot help: {fault}")
             raise outage
-        variables = self.rules.variables(cache.state.values)
-        output.write_message(
-            f"cloudctl: Warning: the cluster is unavailable ({printable(str(outage))}). "
-            f"Using the settings in {cache.file!r}, which are {output.duration(cache.age_s)} old."
-        )
-        return GoodSettings(cache.state, variables, is_from_cache=True)
+        settings = self._from_cache(cache.state)
+        _warn_of_cache(cache, f"the cluster is unavailable ({printable(str(outage))})")
+        return settings
+
+    def _from_cache(self, state: PrefixState) -> SettingsVersion:
+        return evolve(self._checked(state, revision_of_change(state, None)), is_from_cache=True)
+
+    def _checked(self, state: PrefixState, revision: int) -> SettingsVersion:
+        return SettingsVersion(variables=self.rules.variables(state.values), revision=revision, state=state)
+
+
+def _is_outage(error: ClientError) -> bool:
+    """Return whether no node could answer. A proxy without nodes behind it may send anything."""
+    if isinstance(error, Unauthorized):
+        return False
+    if isinstance(error, ErrorResponse):
+        is_from_node = str(error.problem.document.get("type")).startswith("urn:minicloud:")
+        return not is_from_node
+    return isinstance(error, Unavailable | InvalidResponse | ForeignRedirect | NotModified)
+
+
+def _warn_of_cache(cache: SettingsCache, cause: str) -> None:
+    age = output.duration(cache.age_s)
+    output.write_message(f"cloudctl: Warning: {cause}. Using the settings in {cache.file!r}, which are {age} old.")

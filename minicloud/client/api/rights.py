@@ -1,0 +1,20 @@
+"""Tells what a client's token may do, without trying it."""
+
+from __future__ import annotations
+
+from minicloud.client import responses
+from minicloud.client.api.keys import KeyMethods
+from minicloud.client.errors import Unauthorized
+from minicloud.client.requests import ClientRequest
+
+
+async def may_write_under(keys: KeyMethods, prefix: str) -> bool:
+    """Return whether the token may write all keys that begin with ``prefix``. Raises ClientError."""
+    try:
+        rights = responses.json_object(await keys._send(ClientRequest("GET", "/rights")))
+    except Unauthorized as error:
+        if error.problem.status == 401:  # Where anybody may read, a wrong token gets this far.
+            return False
+        raise
+    allowed = rights.get("prefixes") or [""]  # A token without prefixes has all keys.
+    return not rights.get("read_only") and any(map(prefix.startswith, allowed))
