@@ -1,7 +1,8 @@
 """A program for ``cloudctl run``, which records what it gets.
 
 It appends a line of JSON to a file for each event. It ends with the status in the file ``quit``,
-or ``argv[1]`` seconds after SIGTERM with the status 42.
+or ``argv[1]`` seconds after SIGTERM with the status 42. If it has the setting ``EXIT``, or finds
+the file ``broken``, it ends at once.
 """
 
 import json
@@ -13,6 +14,7 @@ import time
 EVENTS = "events.ndjson"
 NAME_PREFIX = "APP_"
 STATUS_AFTER_SIGTERM = 42
+STATUS_OF_FAILED_START = 9
 
 LIMIT_S = 600
 """After this time, it ends even if its test was killed."""
@@ -38,6 +40,8 @@ def main() -> None:
         if hasattr(signal, name):
             signal.signal(getattr(signal, name), lambda number, _frame: record(signal.Signals(number).name))
     record("started")
+    if f"{NAME_PREFIX}EXIT" in os.environ or os.path.exists("broken"):
+        sys.exit(STATUS_OF_FAILED_START)
     deadline = time.monotonic() + LIMIT_S
     while not os.path.exists("quit") and time.monotonic() < deadline:
         time.sleep(0.05)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -59,13 +59,18 @@ class Service:
 
 
 @contextmanager
-def service_in(folder: Path, *arguments: str, ends_after_s: float = 0.0, **variables: str) -> Iterator[Service]:
-    """Start ``cloudctl run --restart``. ``ends_after_s``: how long the program needs after SIGTERM."""
+def service_in(
+    folder: Path, *arguments: str, ends_after_s: float = 0.0, parent: Sequence[str] = (), **variables: str
+) -> Iterator[Service]:
+    """Start ``cloudctl run --restart``. ``ends_after_s``: how long the program needs after SIGTERM.
+
+    ``parent``: a command that gets the program as its arguments, and starts it.
+    """
     folder.mkdir(exist_ok=True)
     messages = folder / "messages"
     messages.touch()
     options = ("--restart", "--name-prefix", recording_program.NAME_PREFIX)
-    program = (sys.executable, "-I", "-S", recording_program.__file__, str(ends_after_s))
+    program = (*parent, sys.executable, "-I", "-S", recording_program.__file__, str(ends_after_s))
     process = begin([*CLOUDCTL, "run", *arguments, *options, "--", *program], folder, messages, messages, **variables)
     try:
         yield Service(folder, process)

@@ -66,7 +66,7 @@ class SharedTerminal:
             os.close(descriptor)
             return None
 
-    def attend(self) -> None:
+    def poll(self) -> None:
         """Give the terminal to the group that waits for it. Call this several times a second."""
         if self._sentinel.was_suspended():
             self._job_waits = True

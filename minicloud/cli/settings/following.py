@@ -42,7 +42,7 @@ class SettingsFollower:
         self._source = source
         self._state = first.state
         """What was read last."""
-        self._cannot_read = first.is_from_cache
+        self._cannot_read = source.has_begun_in_outage
         self._reading = Task(self._read_again() if first.is_from_cache else self._read_after_change(first.state))
 
     def poll(self) -> None:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
-from attrs import evolve, frozen
+from attrs import define, evolve
 
 from minicloud.cli.display import output
 from minicloud.cli.reactor_thread import wait
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from minicloud.cli.settings.cache import SettingsCache
 
 
-@frozen(kw_only=True)
+@define(kw_only=True)
 class SettingsSource:
     """Reads the settings, checks them, and keeps the cache."""
 
@@ -37,6 +37,7 @@ class SettingsSource:
     cache: SettingsCache | None
     rolls_back: bool
     """If so, the cache gets only what is given to ``save``, and also replaces invalid settings."""
+    has_begun_in_outage: bool = False
 
     def at_start(self) -> SettingsVersion:
         """Return the settings for the first start. Raises ClientError and click.ClickException."""
@@ -83,6 +84,7 @@ class SettingsSource:
             outage.add_note(f"The cache {cache.file!r} cannot help: {fault}")
             raise outage
         settings = self._from_cache(cache.state)
+        self.has_begun_in_outage = True
         _warn_of_cache(cache, f"the cluster is unavailable ({printable(str(outage))})")
         return settings
 

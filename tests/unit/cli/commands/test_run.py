@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from minicloud.cli.commands import run
-from tests.support.scripted_servers import NO_LEADER, Network, document, problem
+from minicloud.cli.settings import cache as cache_module
+from tests.support.scripted_servers import NO_LEADER, Network, document, problem, raw
 from tests.unit.cli.in_process import SERVER, Cloudctl
 
 PROGRAM = ("--", sys.executable)
@@ -50,6 +51,15 @@ def listing(**values: str):
         (("shop/", "--cache", "", *PROGRAM), "--cache"),
         (("shop/", "--cache", ".", *PROGRAM), "--cache"),
         (("shop/", "--grace", "1s", *PROGRAM), "--grace needs --restart"),
+        (("shop/", "--rollback", "0s", *PROGRAM), "expected a duration"),
+        (("shop/", "--health", "", *PROGRAM), "expected a URL"),
+        (("shop/", "--health", "localhost:8000", *PROGRAM), "expected a URL"),
+        (("shop/", "--health", "http://localhost:port/", *PROGRAM), "expected a URL"),
+        (("shop/", "--health", "http://a..b/", *PROGRAM), "expected a URL"),
+        (("shop/", "--health", "http://ann:secret@localhost/", *PROGRAM), "without a password"),
+        (("shop/", "--rolling", "", *PROGRAM), "the name of a lock"),
+        (("shop/", "--rolling", "--restart", *PROGRAM), "the name of a lock"),
+        (("shop/", "--rolling", "x" * 1000, *PROGRAM), "may have 512 bytes"),
         (("shop/", "--", "no-such-program"), "there is no program"),
     ],
 )
@@ -140,10 +150,52 @@ def test_only_the_user_can_read_the_cache(network: Network, cloudctl: Cloudctl, 
     assert list(json.loads(cache.read_bytes())["values"]) == ["shop/"]
 
 
-@pytest.mark.parametrize("refusal", [problem(401, "unauthorized"), problem(403, "forbidden")], ids=["401", "403"])
-def test_a_refused_token_is_no_outage(
-    network: Network, cloudctl: Cloudctl, started: list, cache: Path, refusal
+NOT_FROM_A_NODE = {
+    "no route": raw(404),
+    "an error": raw(500),
+    "a bad request": raw(400),
+    "a page": raw(200, b"<h1>We are back soon</h1>"),
+    "other JSON": document({"status": "maintenance"}),
+    "another problem": raw(404, b'{"type":"about:blank","code":"no_route"}', content_type="application/problem+json"),
+    "not modified": raw(304),
+    "found elsewhere": raw(302, location="http://status.example/"),
+    "moved for now": raw(307, location="http://status.example/"),
+}
+
+
+@pytest.mark.parametrize("response", NOT_FROM_A_NODE)
+def test_a_response_that_is_not_from_a_node_is_an_outage(
+    network: Network, cloudctl: Cloudctl, started: list, cache: Path, response: str
 ) -> None:
+    network.serve(SERVER, listing(host="db1"), always=NOT_FROM_A_NODE[response])
+    assert [run_with(cloudctl, cache).status for _ in range(2)] == [0, 0]
+    assert started[1]["HOST"] == "db1"
+
+
+def test_a_cache_that_cannot_be_read_is_left_alone(
+    network: Network, cloudctl: Cloudctl, started: list, cache: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_arguments: object) -> None:
+        raise PermissionError(13, "Permission denied")
+
+    cache.write_text("of another user")
+    cache.chmod(0o200)
+    monkeypatch.setattr(cache_module, "open", refuse, raising=False)  # Root can read any file.
+    network.serve(SERVER, listing(host="db1"), always=NO_LEADER)
+    done = run_with(cloudctl, cache)
+    assert (done.status, len(started)) == (0, 1)
+    assert "cannot be read (Permission denied)" in done.err
+    assert "cannot help: it cannot be read" in run_with(cloudctl, cache).err
+    cache.chmod(0o600)
+    assert cache.read_text() == "of another user"
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [problem(401, "unauthorized"), problem(403, "forbidden"), raw(401), raw(403), problem(400, "invalid_query")],
+    ids=["401", "403", "401 of a proxy", "403 of a proxy", "400"],
+)
+def test_a_refusal_is_no_outage(network: Network, cloudctl: Cloudctl, started: list, cache: Path, refusal) -> None:
     network.serve(SERVER, listing(host="db1"), always=refusal)
     assert [run_with(cloudctl, cache).status for _ in range(2)] == [0, 1]
     assert len(started) == 1

@@ -20,6 +20,10 @@ pytestmark = pytest.mark.thorough
 PROXY = "127.0.0.1:8000"
 OWN_STATUS = 7
 GOES_ON = "cloudctl: Warning: the program goes on with its old settings, because "
+NAMES_ROLLBACK = (
+    f"cloudctl: The program ended with status {OWN_STATUS}, soon after its restart.\n"
+    "Hint: with --rollback TIME, cloudctl would go back to the earlier settings.\n"
+)
 
 
 @define
@@ -72,7 +76,20 @@ def test_a_burst_is_one_restart_which_names_the_revision_of_its_last_change(scen
     scene.at(3.5, scene.kv.put, "other", "later")
     done = scene.run(5)
     assert (done.status, scene.hosts) == (OWN_STATUS, ["db0", "db5"])
-    assert done.err == f"cloudctl: Restarting for revision {deleted[0].revision}. Changed: APP_HOST.\n"
+    assert done.err == f"cloudctl: Restarting for revision {deleted[0].revision}. Changed: APP_HOST.\n" + NAMES_ROLLBACK
+
+
+def test_a_variable_that_is_gone_is_named_as_removed(scene: Scene) -> None:
+    scene.at(0.5, scene.kv.put, "shop/port", "1")
+    scene.at(0.6, lambda: scene.kv.put("shop/host", "standby", ttl="1h"))
+    assert "Changed: APP_PORT. Removed: APP_HOST.\n" in scene.run(3).err
+
+
+def test_a_late_failure_is_not_blamed_on_the_restart(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restarting, "SOON_S", 1)
+    scene.at(0.5, scene.kv.put, "shop/host", "db1")
+    assert "--rollback" not in scene.run(4).err
+    assert scene.hosts == ["db0", "db1"]
 
 
 def test_a_change_that_leaves_the_variables_as_they_are_is_no_restart(scene: Scene) -> None:
@@ -117,7 +134,7 @@ def test_an_outage_is_one_warning_and_its_changes_are_not_missed(scene: Scene) -
     network.clock.callLater(0.5, lambda: (network.servers.pop(PROXY), network.cut(PROXY)))
     scene.at(1.0, scene.kv.put, "shop/host", "db1")
     network.clock.callLater(5.0, network.servers.update, {PROXY: server})
-    warning, *others = scene.run(8, "-s", PROXY).err.splitlines()
+    warning, *others = scene.run(8, "-s", PROXY).err.removesuffix(NAMES_ROLLBACK).splitlines()
     assert scene.hosts == ["db0", "db1"]
     assert warning.startswith(f"{GOES_ON}the settings cannot be read: http://{PROXY}")
     assert [line.split()[1] for line in others] == ["The", "Restarting"]

@@ -1,0 +1,246 @@
+"""``run --rollback``, ``--health`` and ``--rolling`` with real programs. Tests without a mark also run on Windows."""
+
+import os
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from threading import Thread
+
+import pytest
+
+from minicloud import Client
+from tests.support.cluster import Node, nodes_in, wait_for
+from tests.support.ports import free_ports
+from tests.support.processes import START_LIMIT_S
+from tests.support.recording_program import STATUS_OF_FAILED_START
+from tests.support.services import Service, service_in
+
+pytestmark = pytest.mark.thorough
+
+posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signals")
+
+TOKEN = "of-the-administrator"
+LOCK = "rollout/shop/lock"
+REPORTS = f"{LOCK}/failed/"
+ROLLING = ("--rolling", LOCK)
+WATCHED = ("--rollback", "3s")
+"""A program that fails must get that far in this time, even on a busy machine."""
+HARDLY_WATCHED = ("--rollback", "100ms")
+
+Start = Callable[..., Service]
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[Node]:
+    with nodes_in(tmp_path) as cluster:
+        yield cluster.add("solo", bootstrap_expect=1, auth_token=TOKEN).start().wait_ready()
+
+
+@pytest.fixture
+def kv(node: Node) -> Iterator[Client]:
+    with Client(f"{node.host}:{node.http_port}", token=TOKEN) as client:
+        client.put("shop/host", "db1")
+        yield client
+
+
+@pytest.fixture
+def start(node: Node, kv: Client, tmp_path: Path) -> Iterator[Start]:
+    """Return a function that starts an instance in a folder of that name. Its token has the least rights."""
+    token = kv.create_token("shop", prefixes=LOCK, read_prefixes="shop/").secret
+    variables = {"MINICLOUD_SERVER": f"{node.host}:{node.http_port}", "AUTH_TOKEN": token}
+    with ExitStack() as stack:
+
+        def start(name: str, *options: str, **more: object) -> Service:
+            arguments = ("shop/", "--cache", "cache", *options)
+            return stack.enter_context(service_in(tmp_path / name, *arguments, **variables | more))
+
+        yield start
+
+
+def passed(service: Service) -> Service:
+    """Wait until the first copy has passed."""
+    wait_for((service.folder / "cache").exists, "the cache", START_LIMIT_S)
+    service.wait_for_event("started")
+    return service
+
+
+def kill(service: Service) -> None:
+    service.process.kill()
+    service.process.wait()
+
+
+def wait_for_reports(kv: Client, *lines: str) -> None:
+    def are_there() -> bool:
+        return [item.value.decode() for item in kv.list(REPORTS)] == list(lines)
+
+    wait_for(are_there, f"the reports {lines}", START_LIMIT_S)
+
+
+def python(text: str) -> tuple[str, ...]:
+    return (sys.executable, "-I", "-S", "-c", f"import os, signal, subprocess, sys, time\n{text}")
+
+
+def test_a_typo_is_survived_and_so_is_a_reboot_while_it_is_stored(kv: Client, start: Start) -> None:
+    good = {"HOST": "db1"}
+    bad = {"HOST": "db1", "EXIT": "secret"}
+    service = passed(start("one", *WATCHED))
+    typo = kv.put("shop/exit", "secret").revision
+    service.wait_for_message("has passed")
+    assert f"Revision {typo} has failed: the program ended with status 9. Changed: APP_EXIT." in service.messages()
+    assert "secret" not in service.messages()
+    assert service.starts() == [good, bad, good]
+    kill(service)
+
+    rebooted = start("rebooted", *WATCHED, *ROLLING, "--cache", "../one/cache")
+    rebooted.wait_for_message("has passed")
+    wait_for_reports(kv, f"failed: revision {typo}: the program ended with status 9")
+    kv.delete("shop/exit")
+    wait_for_reports(kv)
+    assert rebooted.quit(7) == 7
+    assert rebooted.starts() == [bad, good]
+
+
+def test_invalid_settings_are_reported_and_do_not_prevent_a_start(kv: Client, start: Start) -> None:
+    kill(passed(start("one", *HARDLY_WATCHED)))
+    revision = kv.put("shop/host", "db\0").revision
+    rebooted = start("rebooted", *HARDLY_WATCHED, *ROLLING, "--cache", "../one/cache")
+    rebooted.wait_for_start(HOST="db1")
+    reason = "these settings cannot become variables: 'shop/host': the value has a NUL byte"
+    wait_for_reports(kv, f"failed: revision {revision}: {reason}")
+    assert rebooted.quit(0) == 0
+    assert kv.count(REPORTS) == 0
+
+
+def test_a_first_copy_that_ends_gives_its_status_and_leaves_a_report(kv: Client, start: Start) -> None:
+    kv.put("shop/exit", "yes")
+    service = start("one", *ROLLING)
+    assert service.process.wait(START_LIMIT_S) == STATUS_OF_FAILED_START
+    (report,) = kv.list(REPORTS)
+    assert report.value.startswith(b"down: ")
+    assert 10 < report.expires_in_s <= 60
+    assert not (service.folder / "cache").exists()
+
+
+def test_an_instance_that_is_down_halts_the_other_even_without_its_lock(kv: Client, start: Start) -> None:
+    broken = passed(start("broken", *WATCHED, *ROLLING))
+    (broken.folder / "broken").touch()
+    revision = kv.put("shop/host", "db2").revision
+    wait_for_reports(kv, f"down: revision {revision}: the program ended with status 9")
+    name = kv[LOCK].decode()
+    other = passed(start("other", *HARDLY_WATCHED, *ROLLING))
+    kv.delete(LOCK)
+    kv.put("shop/host", "db3")
+    other.wait_for_message(f"because an instance is down: {name}. Mend that instance, or stop it.")
+    assert other.events() == ["started"]
+    (broken.folder / "broken").unlink()
+    for service in (other, broken):
+        service.wait_for_start(HOST="db3")
+    wait_for(lambda: kv.count("rollout/") == 0, "no lock and no report", START_LIMIT_S)
+
+
+def test_only_a_restart_needs_the_lock_and_it_skips_what_was_undone(kv: Client, start: Start) -> None:
+    with kv.lock(LOCK):
+        service = passed(start("one", *HARDLY_WATCHED, *ROLLING))
+        kv.put(f"{REPORTS}ghost", "down: so that it says when it waits", ttl=60)
+        kv.put("shop/host", "db2")
+        service.wait_for_message("waits")
+        kv.delete(f"{REPORTS}ghost")
+        kv.put("shop/host", "db1")
+    service.wait_for_message("the settings are those that the program has")
+    assert service.events() == ["started"]
+
+
+@pytest.mark.parametrize(
+    "rights", [{"read_only": True}, {"prefixes": ["shop/", REPORTS]}, None], ids=["read-only", "no lock", "no token"]
+)
+def test_a_token_without_the_rights_is_an_error(kv: Client, start: Start, rights: dict | None) -> None:
+    service = start("one", *ROLLING, AUTH_TOKEN=kv.create_token("weak", **rights).secret if rights else "")
+    assert (service.process.wait(START_LIMIT_S), service.starts()) == (1, [])
+    assert f"--rolling needs a token that may write the lock {LOCK!r}" in service.messages()
+
+
+def test_after_a_start_from_the_cache_that_is_a_warning(node: Node, kv: Client, start: Start) -> None:
+    kill(passed(start("one", *HARDLY_WATCHED)))
+    kv.put("shop/host", "db2")
+    node.kill()
+    late = start("late", *HARDLY_WATCHED, "--rolling", "other/lock", "--cache", "../one/cache")
+    late.wait_for_start(HOST="db1")
+    node.start().wait_ready()
+    late.wait_for_message("Warning: --rolling needs a token")
+    late.wait_for_message("Warning: the lock 'other/lock' cannot be held")
+    assert late.events() == ["started"]
+
+
+def test_the_health_is_asked_directly_and_only_until_a_copy_has_passed(kv: Client, start: Start) -> None:
+    statuses = [500, 204, 302, 404, 503, 200]
+    requests = []
+
+    class Page(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            requests.append((self.path, self.headers["Authorization"]))
+            self.send_response(statuses.pop(0))
+            self.send_header("Location", "/elsewhere")
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Page) as server, ExitStack() as stack:
+        Thread(target=server.serve_forever, daemon=True).start()
+        stack.callback(server.shutdown)
+        url = f"http://127.0.0.1:{server.server_port}/health?all"
+        no_proxy_there = f"http://127.0.0.1:{free_ports(1)[0]}"
+        service = passed(start("one", *HARDLY_WATCHED, "--health", url, http_proxy=no_proxy_there, no_proxy=""))
+        kv.put("shop/host", "db2")
+        service.wait_for_message("has passed")
+        service.wait_for_start(HOST="db1")
+    assert "has failed: the program is not healthy (HTTP status 503)" in service.messages()
+    assert requests == [("/health?all", None)] * 6
+
+
+def test_a_wrong_url_is_not_fatal(start: Start) -> None:
+    service = start("one", *HARDLY_WATCHED, "--health", f"http://127.0.0.1:{free_ports(1)[0]}")
+    service.wait_for_message("Check the URL of --health, or give --rollback more time.")
+    assert service.quit(7) == 7
+
+
+SERVER_WITH_CHILD = """
+def finish(*_reason):
+    time.sleep(float(os.environ['WORK_S']))
+    print('The child is', 'gone.' if child.poll() else 'there.', flush=True)
+    os._exit(0)
+signal.signal(signal.SIGTERM, finish)
+child = subprocess.Popen(sys.argv[1:])
+time.sleep(600)
+"""
+
+
+@posix
+def test_a_server_keeps_its_child_in_a_restart_but_not_in_a_stop(kv: Client, start: Start) -> None:
+    service = passed(start("one", *HARDLY_WATCHED, "--grace", "1m", parent=python(SERVER_WITH_CHILD), WORK_S="2"))
+    kv.put("shop/host", "db2")
+    service.wait_for_start(HOST="db2")
+    assert "The child is there." in service.messages()
+    assert service.events() == ["started", "stopping", "stopped", "started"]
+    service.process.send_signal(signal.SIGTERM)
+    assert service.process.wait(START_LIMIT_S) == 0
+    assert "The child is gone." in service.messages()
+
+
+@posix
+def test_the_child_has_its_own_grace_after_that_of_the_server(kv: Client, start: Start) -> None:
+    server = python(SERVER_WITH_CHILD)
+    service = passed(start("one", *HARDLY_WATCHED, "--grace", "2s", parent=server, ends_after_s=0.2, WORK_S="600"))
+    kv.put("shop/host", "db2")
+    service.wait_for_start(HOST="db2")
+    assert service.events() == ["started", "stopping", "stopped", "started"]
+
+
+@posix
+def test_a_failed_copy_leaves_no_process_behind(kv: Client, start: Start) -> None:
+    script = 'test "$APP_HOST" = db1 && exec "$@"; sleep 600 & echo $! > left'
+    service = passed(start("one", *WATCHED, parent=("sh", "-c", script, "sh")))
+    kv.put("shop/host", "typo")
+    service.wait_for_message("has failed: the program ended with status 0")
+    with pytest.raises(ProcessLookupError):
+        os.kill(int((service.folder / "left").read_text()), 0)
