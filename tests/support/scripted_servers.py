@@ -132,7 +132,12 @@ def document(content: dict[str, Any], status: int = 200, content_type: str = "ap
 
 
 def problem(status: int, code: str, detail: str = "", *, retryable: bool = False, **extra: Any) -> Responder:
-    content = {"type": f"urn:x:{code}", "title": code, "status": status, "detail": detail or f"it is {code}"}
+    content = {
+        "type": f"urn:minicloud:problem:{code}",
+        "title": code,
+        "status": status,
+        "detail": detail or f"it is {code}",
+    }
     return document(content | {"code": code, "retryable": retryable} | extra, status, "application/problem+json")
 
 

@@ -100,8 +100,9 @@ def test_after_a_time_down_the_newest_settings_get_just_one_more_try(world: Worl
         world.run(7)
         assert one.report.is_down
         one.trouble = ""
-        for _ in range(60):
-            world.run(int(one.report.is_down))
+        while one.report.is_down:
+            assert world.now < 200
+            world.run(1)
     starts = len(one.starts)
     one.trouble = ENDS
     world.run(100)

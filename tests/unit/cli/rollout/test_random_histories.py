@@ -12,17 +12,18 @@ HISTORIES_IN_A_TEST = 50
 EVENTS = 25
 
 
-def disturb(world: World, random: Random) -> None:
+def disturb(world: World, random: Random) -> None:  # noqa: C901 - a flat list of cases
     faults = [ENDS, UNHEALTHY] if world.checks_health else [ENDS]
     instance = random.choice(world.instances)
+    affected = random.choice([[instance], world.instances])
     match random.choice(["change"] * 4 + ["trouble", "cut", "lag", "lost lock", "stop", "kill", "restart", "calm"]):
         case "change":  # There are few values, so many changes are undos.
             world.put(random.choice(["good", "good 2", "good 3", *faults]))
         case "trouble":
-            for each in random.choice([[instance], world.instances]):
+            for each in affected:
                 each.trouble = random.choice(faults)
         case "cut":
-            for each in random.choice([[instance], world.instances]):
+            for each in affected:
                 each.is_cut_off = True
         case "lag":
             instance.lags = True
@@ -89,10 +90,8 @@ def run_history(seed: int) -> None:
     world.put("good at last")
     end_troubles(world)
     settle(world)
-    assert [(each.copy.value, each.report) for each in world.instances] == [("good at last", None)] * len(
-        world.instances
-    )
-    assert not any(each.rollout.wants_lock for each in world.instances)
+    for instance in world.instances:
+        assert (instance.copy.value, instance.report, instance.rollout.wants_lock) == ("good at last", None, False)
 
 
 @pytest.mark.thorough(but_first=1)
