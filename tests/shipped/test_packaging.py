@@ -138,6 +138,46 @@ def test_the_steps_of_the_guide_start_a_node_as_a_service(source: Path, tmp_path
     assert "Nothing to do: node1 is the only voter" in output
 
 
+SHOP_UNDER_SYSTEMD = """\
+python3 -m venv /opt/minicloud
+/opt/minicloud/bin/pip install .
+PATH=/opt/minicloud/bin:$PATH
+unset MINICLOUD_BOOTSTRAP_EXPECT MINICLOUD_JOIN_URL
+soon() { for _ in $(seq 90); do "$@" && return; sleep 1; done; journalctl --no-pager --unit shop; exit 1; }
+logs() { journalctl --unit shop | grep "$1"; }
+export AUTH_TOKEN=of-the-administrator
+cloudctl dev &
+soon cloudctl put shop/pool 5
+sh token.sh
+useradd --system shop
+mv shop-client /etc
+chown -R shop: /etc/shop-client
+install -D shop.py /opt/shop/shop.py
+cp shop.service /etc/systemd/system
+systemctl start shop
+soon test -e /var/lib/shop/settings.cache
+cloudctl put shop/pool 1O
+soon logs "Going back"
+systemctl kill --signal KILL shop
+soon logs "has passed"
+echo "The pool is $(curl -s http://127.0.0.1:8000/)."
+systemctl stop shop
+systemctl show --property Result shop
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.systemd
+def test_the_unit_of_an_application_comes_back_while_a_typo_is_stored(source: Path, tmp_path: Path) -> None:
+    blocks = {found.block.mark: found.block.text for found in examples("docs/rollouts.md")}
+    for name, mark in {"shop.py": "shop.py", "shop.service": "shop.service", "token.sh": "rollout-token"}.items():
+        (source / name).write_text(blocks[mark], encoding="utf-8")
+    folders = {"source": source, "python": Path(sys.base_prefix), "packages": Path(sysconfig.get_path("purelib"))}
+    output = run_with_systemd(NEW_MACHINE + SHOP_UNDER_SYSTEMD, tmp_path, folders)
+    assert "The pool is 5." in output
+    assert "Result=success" in output
+
+
 def check_node(nodes: Cluster, installation: Installation) -> int:
     """Start a node with a config from the installation, check its dashboard and its docs, and stop it. Return its port."""
     node = nodes.add("unused")

@@ -28,6 +28,7 @@ GUIDES = (
     "docs/guarantees.md",
     "docs/configuration.md",
     "docs/production.md",
+    "docs/rollouts.md",
     "docs/operations.md",
     "docs/deployment.md",
     "docs/security.md",

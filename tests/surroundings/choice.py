@@ -39,6 +39,8 @@ EXEMPT = (
     Exempt("cloudctl remove node4", "It ends the steps that add a node, which use twistd."),
     Exempt("kill -9 $(lsof", "It kills a node, and so makes its own surroundings."),
     Exempt("sh update-nginx.sh", "It needs a machine with nginx. The example before it has the same watch."),
+    Exempt("rollout/shop/", "It needs several terminals. test_rollouts.py runs it in all surroundings."),
+    Exempt("cloudctl transfer node1\ndocker", "It starts a cluster of its own."),
     Exempt("cloudctl recover", "It works on the folder of a stopped node."),
     Exempt("cloudctl status --check", "It rightly exits with 5 while a member hangs.", only_in="hung_server"),
 )

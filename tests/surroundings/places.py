@@ -11,7 +11,7 @@ from pathlib import Path
 from attrs import evolve, field, frozen
 
 from minicloud import Client
-from minicloud.inputs.client_folder import read_client_folder
+from minicloud.inputs.client_folder import ClientFolder, read_client_folder
 from tests.shipped.guides.nginx import running_nginx
 from tests.shipped.guides.session import TOKEN
 from tests.support.cloudctl_cluster import Cluster
@@ -126,8 +126,8 @@ def hung_server(folder: Path) -> Iterator[Place]:
 
 
 @contextmanager
-def proxy(folder: Path) -> Iterator[Place]:
-    """A cluster from ``cloudctl init`` has one address, under a path."""
+def cluster_from_init(folder: Path) -> Iterator[tuple[Cluster, ClientFolder]]:
+    """Yield three running nodes with TLS and tokens, and the administrator's client folder."""
     first_port = free_range()
     ports = {name: first_port + number for number, name in enumerate(NAMES)}
     hosts = [f"--node={name}=127.0.0.1:{port}" for name, port in ports.items()]
@@ -141,6 +141,13 @@ def proxy(folder: Path) -> Iterator[Place]:
             cluster.adopt(node).start()
         cluster.wait_ready()
         cluster.wait_voters(*NAMES)
+        yield cluster, direct
+
+
+@contextmanager
+def proxy(folder: Path) -> Iterator[Place]:
+    """A cluster from ``cloudctl init`` has one address, under a path."""
+    with cluster_from_init(folder) as (cluster, direct):
         (port,) = free_ports(1)
         server = f"http://127.0.0.1:{port}/team/kv"
         config = PROXY.format(port=port, servers=" ".join(f"server 127.0.0.1:{each};" for each in cluster.ports))

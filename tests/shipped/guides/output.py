@@ -28,7 +28,7 @@ _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 
 _VARYING = re.compile(
     r"""
-      (?:revision|index|term)(?:":\ ?|\ )\d+
+      (?:[Rr]evision|index|term)(?:":\ ?|\ )\d+
     | ^(?:id|ETag|Minicloud-Revision):\ .*
     # Times
     | "(?:expires_in|last_contact_ms|uptime_seconds)":"?[\d.]+

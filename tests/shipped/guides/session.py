@@ -44,6 +44,10 @@ ELSEWHERE = {
     "production": "tests/shipped/guides/test_production.py",
     "nginx": "tests/shipped/guides/test_config_examples.py",
     "nginx-reload": "tests/shipped/guides/test_nginx_reloads.py",
+    "docker-failover": "tests/shipped/containers/walkthrough.py",
+    "rollout-token": "tests/surroundings/test_rollouts.py",
+    "rollout-instances": "tests/surroundings/test_rollouts.py",
+    "rollout-reports": "tests/surroundings/test_rollouts.py",
     "feature-flag": "tests/shipped/guides/test_python_programs.py",
     "web-service": "tests/shipped/guides/test_python_programs.py",
     "gunicorn": "tests/shipped/guides/test_python_programs.py",
@@ -128,9 +132,9 @@ class Session:
         if block.mark == "dev":
             self._start_dev()
             return self._run(example)
-        self._stop_dev()
         if block.mark == "endless":
             return self._start_endless_command(example)
+        self._stop_dev()
         if block.mark in ("token", "admin"):
             return self._run_with_token(example)
         if block.mark == "leader=node1":

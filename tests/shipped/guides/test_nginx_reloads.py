@@ -83,5 +83,5 @@ def test_nginx_is_reloaded_once_for_each_good_change(tmp_path: Path) -> None:
         wait_for(lambda: is_served_by(b"green"), "the new config", START_LIMIT_S)
         # Its failure shows that all runs for the apply are over.
         kv.delete("proxy/backend")
-        wait_for(lambda: messages.read_text().count("exited with status") > 1, "the last run", START_LIMIT_S)
+        wait_for(lambda: "BACKEND: " in messages.read_text(), "the last run", START_LIMIT_S)
         assert (tmp_path / "calls").read_text().count("-s reload") == 2
