@@ -1,4 +1,4 @@
-"""A real Consul and a follower of minicloud get the same requests. They differ exactly as the guide's table says."""
+"""A real Consul and a follower of minicloud get the same requests. They differ exactly as listed."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -25,6 +25,41 @@ PHRASES = ("invalid session", "too large")
 UNSHARED_HEADERS = re.compile(
     r"vary|server|cache-control|content-security-policy|x-content-type-options|x-request-id|minicloud-[\w-]+"
 )
+
+SMALL_DIFFERENCES = {
+    "`/v1/agent/self`": (
+        "the agent's whole config and statistics",
+        "only names, addresses, the leader, the data centre and the shortest TTL",
+    ),
+    "`ns=default`": ("400, as for any `ns`", "200"),
+    "`partition` other than `default`": ("200: it ignores it", "400"),
+    "control character in a key": ("an empty 400", "400 with a text"),
+    "`/v1/kv` without its last `/`": ("301", "404"),
+    "headers such as `If-Match`, `Idempotency-Key` and `Content-Encoding`": (
+        "200: it ignores them",
+        "400 or 415 if the route cannot honour them",
+    ),
+    "index of a prefix after a shorter prefix is deleted": ("does not grow, so blocked reads miss the delete", "grows"),
+    "`index` from the future": ("waits", "returns at once, with the present index"),
+    "odd fields of a session": ("200", "400 for a `LockDelay` that is negative or no duration"),
+    "empty `ServiceChecks`": ("shown as `[]`", "shown as `null`"),
+    "failed read of sessions": ("has `X-Consul-` headers", "has none"),
+    "`Value` as an array of numbers": ("200", "400: send it in base64"),
+    "`get-or-empty`": ("409: it came in a later version", "200"),
+    "write in a transaction that changes nothing": (
+        "reports a new `ModifyIndex`, which the key does not get",
+        "reports the key's `ModifyIndex`",
+    ),
+    "transaction without the token that it needs": ("409", "403"),
+    "`HEAD`": ("405", "200"),
+    "`OPTIONS`": ("200", "405"),
+    "`Allow` of a 405": ("has `OPTIONS`", "has `HEAD` beside `GET`"),
+    "other headers": (
+        "`Vary`",
+        "`Server`, `Cache-Control`, `Content-Security-Policy`, `X-Content-Type-Options`, `X-Request-Id`, and those that begin with `Minicloud-`",
+    ),
+}
+"""Further rows of the guide's table, which no tool notices: what Consul does, and what minicloud does."""
 
 
 def without_wording(answer: Answer) -> Answer:
@@ -69,10 +104,10 @@ def comparable(answer: Answer, but: str = "") -> Answer:
 
 
 def table() -> dict[str, tuple[str, str]]:
-    """Return what the guide says of Consul and of minicloud, by case."""
+    """Return what the guide and SMALL_DIFFERENCES say of Consul and of minicloud, by case."""
     section = document.read(GUIDE).partition("\n## Differences\n")[2]
     _heading, *rows = re.findall(r"^\| (.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)
-    return {case: (consul, minicloud) for case, consul, minicloud in rows}
+    return SMALL_DIFFERENCES | {case: (consul, minicloud) for case, consul, minicloud in rows}
 
 
 @pytest.fixture(scope="module")
