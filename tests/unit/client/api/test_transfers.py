@@ -25,7 +25,7 @@ def two_lines_per_part(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(import_parts, "MAX_PART_BYTES", 2 * len(LINE) + 1)
 
 
-@pytest.mark.parametrize("given", [LINE, bytearray(LINE), LINE.decode()])
+@pytest.mark.parametrize("given", [LINE, bytearray(LINE), memoryview(LINE), LINE.decode()])
 def test_an_import_takes_bytes_and_text(network: Network, given) -> None:
     network.serve(A, document({"written": 1, "revision": 5}))
     assert network.result(network.client(A).import_lines(given)) == 1
