@@ -108,6 +108,16 @@ def test_a_backup_from_a_node_that_has_restarted_alone_warns_and_replaces_no_fil
     assert "Warning: Keys may be missing" in done.err
 
 
+def test_a_restarted_node_without_a_snapshot_has_nothing_to_back_up(
+    network: Network, cloudctl: Cloudctl, tmp_path: Path
+) -> None:
+    start = b'{"format":"minicloud-backup","version":1,"cluster_id":"c","revision":0,"keys":0}\n'
+    network.serve(SERVER, document({"count": 0}), raw(200, start, minicloud_revision="0"))
+    done = cloudctl("backup", "--stale", str(tmp_path / "new"))
+    assert (done.status, (tmp_path / "new").exists()) == (5, False)
+    assert "has not heard from a leader" in done.err
+
+
 def test_a_file_that_a_scanner_holds_is_replaced_a_moment_later(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     refusals = [PermissionError(), PermissionError()]
     replace = os.replace
