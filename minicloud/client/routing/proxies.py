@@ -33,12 +33,8 @@ def check_refusal(request: ClientRequest, response: NodeResponse) -> None:
         route = "/" + request.target.partition("?")[0].split("/")[1]
         if found.code in ("unknown_path", "method_not_allowed") and _leads_out_of(route, request.target):
             raise _key_changed(server, "A proxy has resolved the dots in this key, so nothing was done.")
-        if found.code == "unknown_path" and path and request.needs in (None, "0.2"):
-            detail = (
-                f"The node at {server} does not know the path that it got. Check the address: "
-                f"a proxy must remove {path} from each request."
-            )
-            raise ErrorResponse(server, evolve(found, detail=detail))
+        if path and found.code in ("unknown_path", "method_not_allowed", "key_changed"):
+            raise ErrorResponse(server, evolve(found, detail=_wrong_path(request, server, found)))
     elif response.status == 413:
         detail = f"A proxy at {server} refuses a request of this size. Raise its limit (nginx: client_max_body_size)."
         raise ErrorResponse(server, evolve(problem(response), detail=detail))
@@ -48,6 +44,16 @@ def check_refusal(request: ClientRequest, response: NodeResponse) -> None:
             f"the response has status {response.status}, and is not from a node. This key needs %2F in its path, "
             "which a proxy may refuse (Apache: set AllowEncodedSlashes NoDecode)",
         )
+
+
+def _wrong_path(request: ClientRequest, server: str, found: ProblemDetails) -> str:
+    advice = f"Check the address: a proxy must remove {path_of(server)} from each request."
+    if found.code == "key_changed":
+        has_key = request.target.startswith(("/kv/", "/locks/", "/history/"))
+        return f"{found.detail if has_key else 'Nothing was done.'} {advice}"
+    if request.needs not in (None, "0.2"):
+        advice += f" If it does, the node is too old: this needs minicloud {request.needs} or later."
+    return f"The node at {server} does not know the path that it got. {advice}"
 
 
 def _leads_out_of(folder: str, target: str) -> bool:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minicloud.client import ErrorResponse, InvalidResponse, OutcomeUnknown
+from minicloud.client import ErrorResponse, InvalidResponse, NotFound, OutcomeUnknown
 from minicloud.client.requests import ClientRequest, key_path
 from minicloud.client.transports.http1 import encode_request
 from tests.support.scripted_servers import PUT_DONE, Network, document, found, problem, raw
@@ -51,6 +51,67 @@ def test_a_path_that_is_a_route_of_the_node_writes_no_other_key(network: Network
     with pytest.raises(ErrorResponse, match="changed the key 'k' to 'kv/k'"):
         network.result(network.client(f"{cluster.members[0].http_addr}/kv").put("k", b"v"))
     assert cluster.records == {}
+
+
+CALLS = {
+    "head": lambda kv: kv.head("k"),
+    "get": lambda kv: kv.get("k", default=None),
+    "delete": lambda kv: kv.delete("k"),
+    "page": lambda kv: kv.page(),
+    "tokens": lambda kv: kv.tokens(),
+    "revoke_token": lambda kv: kv.revoke_token("shop"),
+    "lease_info": lambda kv: kv.lease_info(7),
+    "renew_lease": lambda kv: kv.renew_lease(7),
+    "revoke_lease": lambda kv: kv.revoke_lease(7),
+    "remove_history_rule": lambda kv: kv.remove_history_rule(""),
+    "members": lambda kv: kv.members(),
+    "remove": lambda kv: kv.remove("node3"),
+}
+
+
+@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize("path", ["/dashboard", "/kv", "/kv/app", "/locks", "/tokens", "/leases", "/history"])
+def test_a_wrong_path_is_named_and_changes_nothing(network: Network, cluster, path: str, call: str) -> None:
+    network.result(network.client(cluster.members[0].http_addr).put("tokens/shop", b"v"))
+    for member in cluster.members[:2]:
+        with pytest.raises(ErrorResponse, match=f"a proxy must remove {path}|DELETE /locks/.* takes no") as caught:
+            network.result(CALLS[call](network.client(member.http_addr + path)))
+        assert not isinstance(caught.value, NotFound)
+    assert list(cluster.records) == ["tokens/shop"]
+
+
+@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize(
+    "response",
+    [raw(200, b"<html>"), GONE, raw(404, b'{"title": "Not Found"}', content_type="application/problem+json")],
+    ids=["a page for every path", "404", "a gateway's problem"],
+)
+def test_another_application_gives_no_answer(network: Network, response, call: str) -> None:
+    network.serve(PROXY, always=response)
+    with pytest.raises((InvalidResponse, OutcomeUnknown)):
+        network.result(CALLS[call](network.client(UNDER_PATH)))
+
+
+def test_a_key_is_not_missing_because_the_proxy_adds_a_path(network: Network) -> None:
+    network.serve(PROXY, always=problem(404, "unknown_path"))
+    with pytest.raises(ErrorResponse) as caught:
+        network.result(network.client(PROXY).head("k"))
+    assert not isinstance(caught.value, NotFound)
+
+
+def test_only_the_first_missing_key_costs_a_second_request(network: Network) -> None:
+    network.serve(PROXY, always=problem(404, "key_not_found"))
+    client = network.client(UNDER_PATH)
+    for key in "ab":
+        with pytest.raises(NotFound):
+            network.result(client.head(key))
+    assert [seen.method for seen in network.seen] == ["HEAD", "GET", "HEAD"]
+
+
+def test_a_token_is_not_revoked_because_an_older_node_has_deleted_a_key(network: Network) -> None:
+    network.serve(PROXY, document({"key": "tokens/shop", "revision": 3, "deleted": False}))
+    with pytest.raises(InvalidResponse, match="no revoked token"):
+        network.result(network.client(f"{PROXY}/kv").revoke_token("shop"))
 
 
 # A key that changes on its way
