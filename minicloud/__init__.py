@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def __getattr__(name: str) -> Any:
-    """Import the clients when they are first used: they need httpx, and nodes do not."""
+    """Import the clients when they are first used: a node does not need them."""
     if name in ("AsyncClient", "Client"):
         import minicloud.client
 
