@@ -1,4 +1,4 @@
-"""Starts the programs of ``watch`` and ``lock``, and the nodes of ``dev``.
+"""Starts the programs of ``run``, ``watch`` and ``lock``, and the nodes of ``dev``.
 
 A thread waits for each program, because Twisted's ``spawnProcess`` needs an extra package on Windows.
 
@@ -14,6 +14,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -22,7 +23,34 @@ from typing import Any, TypeVar
 
 import click
 
+from minicloud.cli.processes import batch_files
+
 _Started = TypeVar("_Started")
+
+_INTERPRETER_HINT = "If it is a script, put its interpreter before it."
+
+
+def locate(program: Sequence[str]) -> list[str]:
+    """Replace the program's name with its path. Raises click.UsageError if it cannot be started.
+
+    Otherwise, Windows would not find a script: ``deploy`` may mean ``deploy.cmd``.
+    """
+    name, *arguments = program
+    path = shutil.which(name)
+    if path is None:
+        raise click.UsageError(_why_not_found(name))
+    located = [path, *arguments]
+    _command(located, os.environ)  # A refusal should not wait for a lock, or for the first change.
+    return located
+
+
+def _why_not_found(name: str) -> str:
+    if here := shutil.which(os.path.join(os.curdir, name)):
+        return f"there is no program {name!r} on the PATH. For the one in this folder, write {here}"
+    folders = [os.curdir] if os.path.dirname(name) else [os.curdir, *os.get_exec_path()]
+    if any(os.path.isfile(os.path.join(folder, name)) for folder in folders):
+        return f"cannot start {name!r}: the file is not executable. {_INTERPRETER_HINT}"
+    return f"there is no program {name!r}"
 
 
 def run(program: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> int:
@@ -37,17 +65,30 @@ def start(
     how: Callable[..., _Started], program: Sequence[str], environment: Mapping[str, str], **options: Any
 ) -> _Started:
     """Start a program with ``Popen`` or a class like it, and with this environment. Raises click.ClickException."""
+    if sys.platform == "win32":
+        environment = _last_of_each_name(environment)
     try:
         try:
-            return how(program, env=environment, **options)
+            return how(_command(program, environment), env=environment, **options)
         except OSError as error:
             if error.errno != errno.ENOEXEC or sys.platform == "win32":
                 raise
         return how(with_shell(program), env=environment, **options)
     except OSError as error:
-        raise click.ClickException(
-            f"cannot start {program[0]!r}: {error.strerror}. If it is a script, put its interpreter before it."
-        ) from None
+        raise click.ClickException(f"cannot start {program[0]!r}: {error.strerror}. {_INTERPRETER_HINT}") from None
+
+
+def _command(program: Sequence[str], environment: Mapping[str, str]) -> Sequence[str] | str:
+    """Return the first argument for ``Popen``. Raises click.UsageError."""
+    if sys.platform == "win32" and batch_files.is_batch_file(program[0]):
+        return batch_files.command_line(program, environment)
+    return program
+
+
+def _last_of_each_name(environment: Mapping[str, str]) -> dict[str, str]:
+    """Let the setting ``Host`` replace an inherited ``HOST``. Given both, Windows may use either."""
+    spellings = {name.upper(): name for name in environment}
+    return {name: environment[name] for name in spellings.values()}
 
 
 def with_shell(program: Sequence[str]) -> list[str]:

@@ -1,0 +1,110 @@
+"""The command line for a batch file, such as ``npm.cmd``.
+
+Windows hands that line to cmd.exe, which reads it by other rules than ``subprocess`` writes it:
+
+- Outside of quotes, ``& | < > ^`` are operators. ``R&D`` would run the command ``D``.
+- Each quote begins or ends a quoted part, also after a backslash.
+- ``%NAME%`` becomes the variable's value if there is one, also in quotes.
+- A line break ends the command.
+- ``%1`` ends at ``, ; =``, while ``%*`` is the whole line.
+
+A script can see its arguments' quotes. So an argument gets them only if it needs them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from subprocess import list2cmdline
+
+import click
+
+_OPERATOR = re.compile(r"[&|<>^]")
+_SEPARATOR = re.compile(r"[,;=]")
+_SPECIAL_IN_PATH = re.compile(r"[\s&^,;=()]")
+
+_VARIABLE = re.compile(r"%(?=(=[A-Za-z]:|[^%:]+)(?::[^%]*)?%)")
+"""``%NAME%`` or ``%NAME:~1%``. If there is no such variable, the second ``%`` may begin another."""
+
+_BUILT_IN_VARIABLE = re.compile(
+    "CD|DATE|TIME|RANDOM|ERRORLEVEL|CMDEXTVERSION|CMDCMDLINE|HIGHESTNUMANODENUMBER|FIRMWARE_TYPE"
+    "|COMSPEC|PATHEXT|PROMPT|__CD__|__APPDIR__|=[A-Z]:|=EXITCODE"
+)
+"""cmd.exe knows these even if the environment lacks them."""
+
+_CHANGE_OF_QUOTES = re.compile(rb'%~[a-z]*[1-9]|"%[1-9*]', re.IGNORECASE)
+"""With ``"%~1"`` in a script, what stood between an argument's own quotes is outside of quotes."""
+
+
+class UnsafeArgument(click.UsageError):
+    """cmd.exe would change an argument. The message does not show it, since it may be a secret."""
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__(
+            f"{path!r} is a batch file, and cmd.exe would {reason}. "
+            "Pass that text in a variable or a file, or start the batch file's program directly."
+        )
+
+
+def is_batch_file(path: str) -> bool:
+    """Return whether Windows runs this file with cmd.exe. It ignores dots and spaces at the end."""
+    return path.rstrip(". ").lower().endswith((".bat", ".cmd"))
+
+
+def command_line(program: Sequence[str], variables: Iterable[str]) -> str:
+    """Return the line that gives a batch file its arguments. Raises UnsafeArgument.
+
+    ``variables``: the names in its environment.
+    """
+    path, *arguments = program
+    script = _read_script(path)
+    line = path.replace("/", "\\")  # For cmd.exe, a slash begins an option.
+    if _SPECIAL_IN_PATH.search(line):
+        line = _quoted(line)
+    has_quotes = False
+    for number, argument in enumerate(arguments, 1):
+        if "\n" in argument or "\r" in argument:
+            raise UnsafeArgument(path, f"cut argument {number} at its line break")
+        line += " " + _word(argument, script)
+        has_quotes = has_quotes or '"' in argument
+        may_be_unquoted = has_quotes and _OPERATOR.search(argument) and _CHANGE_OF_QUOTES.search(script)
+        if may_be_unquoted or _has_bare_operator(line):
+            raise UnsafeArgument(path, f"act on & | < > or ^ in argument {number}, because of a quote in or before it")
+    if name := _expanded_variable(line, variables):
+        raise UnsafeArgument(path, f"replace %{name}% with the value of that variable")
+    return line
+
+
+def _read_script(path: str) -> bytes:
+    try:
+        return Path(path).read_bytes()
+    except OSError:  # The start will report it.
+        return b""
+
+
+def _word(argument: str, script: bytes) -> str:
+    would_be_split = _SEPARATOR.search(argument) and b"%*" not in script
+    if '"' not in argument and (would_be_split or _OPERATOR.search(argument)):
+        return _quoted(argument)
+    return list2cmdline([argument])
+
+
+def _quoted(text: str) -> str:
+    """Double the backslashes at the end: for the program behind the script, one would escape the quote."""
+    backslashes = text[len(text.rstrip("\\")) :]
+    return f'"{text}{backslashes}"'
+
+
+def _has_bare_operator(line: str) -> bool:
+    outside_of_quotes = line.split('"')[::2]
+    return any(_OPERATOR.search(part) for part in outside_of_quotes)
+
+
+def _expanded_variable(line: str, variables: Iterable[str]) -> str | None:
+    defined = {name.upper() for name in variables}
+    for match in _VARIABLE.finditer(line):
+        name = match[1].upper()
+        if name in defined or _BUILT_IN_VARIABLE.fullmatch(name):
+            return name
+    return None
