@@ -180,3 +180,23 @@ def test_a_key_that_cannot_be_a_variable_is_named(network: Network, cloudctl: Cl
     done = cloudctl("export", "app/", "--format", "env", "--as-variables")
     assert (done.status, done.out) == (1, b"")
     assert repr(line["key"]) in done.err
+
+
+def test_an_empty_value_has_no_quotes_which_docker_would_keep() -> None:
+    assert dump("env", settings({"A": b"", "B": b"1"})) == b"A=\nB=1\n"
+
+
+def test_an_export_can_keep_names(network: Network, cloudctl: Cloudctl) -> None:
+    serve(network, {"key": "app/Db/Host", "value": "1"}, {"key": "app/http_proxy", "value": "2"})
+    done = cloudctl("export", "app/", "--format", "env", "--as-variables", "--keep-names")
+    assert (done.status, done.out) == (0, b"Db__Host=1\nhttp_proxy=2\n")
+    assert "becomes http_proxy, which decides" in done.err
+    assert cloudctl("export", "app/", "--format", "env", "--keep-names").status == 2
+
+
+@pytest.mark.parametrize("key", ["app/Microsoft.AspNetCore", "app/log-level"])
+def test_an_export_refuses_a_kept_name_that_a_shell_cannot_read(network: Network, cloudctl: Cloudctl, key) -> None:
+    serve(network, {"key": key, "value": "1"})
+    done = cloudctl("export", "app/", "--format", "env", "--as-variables", "--keep-names")
+    assert (done.status, done.out) == (1, b"")
+    assert f"{key!r}: a shell cannot read" in done.err
