@@ -9,6 +9,7 @@ from typing import NamedTuple
 from attrs import define, field, frozen
 from msgspec.structs import replace
 
+from minicloud.kv.encoded_batches import EncodedBatches
 from minicloud.kv.records import Change
 
 MAX_CHANGES = 200_000
@@ -24,6 +25,10 @@ MAX_PART_CHANGES = 1000
 MAX_PART_BYTES = 256 * 1024
 """Limit on the keys and values in one part, in bytes. A value above the limit gets its own part. Encoding a part takes a few
 milliseconds."""
+
+ENCODED_SHARE = 1 / 8
+"""Limit on the encoded events, as a share of the limit on the buffer. That is 8 MiB, or some twenty
+parts: watchers may be that far apart, and still share the encoding."""
 
 _ALL = 2**31
 """Higher than any ``Change.number``."""
@@ -89,6 +94,8 @@ class WatchBuffer:
         """Begin an empty buffer. The first change comes after ``revision``."""
         self.start = Position(revision)
         """The buffer has every change that comes after this position."""
+        self.encoded = EncodedBatches(int(max_bytes * ENCODED_SHARE))
+        """The events that watchers share. They have values, so they go at a forget, and with the buffer."""
         self._max_changes = max_changes
         self._max_bytes = max_bytes
         self._parts: list[_Part] = []
@@ -125,12 +132,14 @@ class WatchBuffer:
 
     def forget(self, is_forgotten: Callable[[Change], bool]) -> Iterator[None]:
         """Remove the values of some changes. No reader gets them from now on, and the returned steps free them."""
+        self.encoded.clear()
         for part in self._parts:
             part.forgets.append(is_forgotten)
         return map(_Part.scrub, self._parts.copy())
 
     def free_in_steps(self) -> Iterator[None]:
         """Free all changes, one part per step. Do not use this object afterwards."""
+        self.encoded.clear()
         while self._parts:
             self._parts.pop()
             yield

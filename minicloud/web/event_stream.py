@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 from minicloud.http.messages import NO_STORE, Response, StreamedResponse, json_line
 from minicloud.http.output import Stream
 from minicloud.http.problems import Problem
-from minicloud.kv.records import Change
 from minicloud.web.limits import STREAM_RETRY_MS
 
 _LINES = NO_STORE + b"X-Accel-Buffering: no\r\n"
@@ -45,17 +44,3 @@ def encode_event(name: bytes, document: dict[str, Any], event_id: bytes = b"") -
     id_line = b"id: %b\n" % event_id if event_id else b""
     # an event ends with two newlines; json_line adds the first
     return b"event: %b\n%bdata: %b\n" % (name, id_line, json_line(document))
-
-
-class EncodedChanges:
-    """The latest batch of changes sent to a watcher, and its encoded events. Other watchers of the same keys reuse the encoding."""
-
-    _changes: Sequence[Change] = ()
-    _encoded = b""
-
-    def of(self, changes: Sequence[Change], encode: Callable[[Sequence[Change]], bytes]) -> bytes:
-        """Return ``encode(changes)``."""
-        if changes is not self._changes:
-            self._encoded = encode(changes)
-            self._changes = changes
-        return self._encoded

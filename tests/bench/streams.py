@@ -4,16 +4,28 @@ from __future__ import annotations
 
 import http.client
 import json
+import secrets
+import socket
 import time
 from contextlib import ExitStack, closing
 from functools import partial
 from statistics import median_low
 
 from minicloud.common.latencies import percentile
-from tests.bench.load import VALUE
-from tests.bench.run import Minicloud, Run, print_head, print_row
+from minicloud.service.resources import _raised_limit
+from tests.bench.load import VALUE, Load
+from tests.bench.run import Minicloud, Run, cost_cells, print_head, print_row, rate_columns
 
 OTHER_WATCHERS = 100
+FLEETS = (200, 2000)
+"""How many watchers follow one prefix."""
+
+APPLIED_KEYS = (1, 1000, 1001)
+"""Above 1,000 changes, watchers read from the node's buffer, like those that are behind."""
+
+SMALL_APPLIES = 20
+"""How often a round applies one key. The system counts processor time in steps of 10 ms."""
+
 MOVED_KEYS = 100_000
 """The most keys to import and export."""
 
@@ -21,7 +33,7 @@ TIMEOUT_S = 60
 
 
 def measure_watches(run: Run) -> None:
-    """the time from a write to its event"""
+    """the time from a write to its event, and the cost of many watchers"""
     with run.versions() as systems:
         print_head("from a write to its event", "watchers on other keys", "median", "99th percentile")
         for others in (0, OTHER_WATCHERS):
@@ -29,6 +41,57 @@ def measure_watches(run: Run) -> None:
             for name, rounds in run.alternate(measures).items():
                 ranks = (median_low(percentile(delays, rank) for delays in rounds) for rank in (0.5, 0.99))
                 print_row(name, others, *(f"{delay:.1f} ms" for delay in ranks))
+    _measure_fleets(run)
+
+
+def _measure_fleets(run: Run) -> None:
+    _raised_limit()  # Many systems allow only 1,024 open files by default.
+    with run.versions(run.lone_node) as systems:
+        print_head("watchers", "keys in the apply", *rate_columns([system.name for system in systems]))
+        for size in FLEETS:
+            with ExitStack() as open_connections:
+                fleets = [_Fleet(system, size, open_connections) for system in systems]
+                for keys in APPLIED_KEYS:
+                    costs = run.alternate({fleet.system.name: partial(fleet.cost_ms, keys) for fleet in fleets})
+                    print_row(f"{size:,}", f"{keys:,}", *cost_cells(list(costs.values()), "{:,.0f} ms"))
+
+
+class _Fleet:
+    """Many watchers of one prefix."""
+
+    def __init__(self, system: Minicloud, size: int, open_connections: ExitStack) -> None:
+        self.system = system
+        self._prefix = f"fleet-{size}/"
+        self._watchers = []
+        address = ("127.0.0.1", system.leader())
+        for _ in range(size):
+            watcher = open_connections.enter_context(socket.create_connection(address, TIMEOUT_S))
+            watcher.sendall(f"GET /watch?prefix={self._prefix} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+            _read_until(watcher, b"200 OK")
+            self._watchers.append(watcher)
+
+    def cost_ms(self, keys: int) -> float:
+        """Return the node's processor time for an apply, until all watchers have its last event."""
+        return self.system.cost_us(partial(self._apply, keys, SMALL_APPLIES if keys == 1 else 1)) / 1000
+
+    def _apply(self, keys: int, times: int) -> Load:
+        began = time.monotonic()
+        for _ in range(times):
+            values = {f"{number:04}": secrets.token_hex(len(VALUE) // 2) for number in range(keys)}
+            body = json.dumps({"values": values}).encode()
+            self.system.leading_node.succeed("POST", f"/apply?prefix={self._prefix}", body)
+            last_value = values[max(values)].encode()
+            for watcher in self._watchers:
+                _read_until(watcher, last_value)
+        return Load(times, 0, time.monotonic() - began)
+
+
+def _read_until(watcher: socket.socket, wanted: bytes) -> None:
+    received = b""
+    while wanted not in received:
+        piece = watcher.recv(256 * 1024)
+        assert piece, f"a watch has ended with {received[-300:]!r}"
+        received = received[-len(wanted) :] + piece
 
 
 def _delays_ms(system: Minicloud, others: int, seconds: float) -> list[float]:
