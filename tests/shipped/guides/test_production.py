@@ -1,20 +1,31 @@
-"""Follows ``docs/production.md`` in a network namespace that has the guide's addresses."""
+"""Follows ``docs/production.md`` in a network namespace that has the guide's addresses.
+
+The same cluster goes through an upgrade, new tokens, a new CA and a restore, as the other guides
+describe them. Four ``applications`` run all the while.
+"""
 
 import json
 import os
 import re
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.releases.sources import RELEASES, NoHistory, unpack
+from tests.shipped.guides.applications import KEYS, Applications
 from tests.shipped.guides.output import matches, plain
 from tests.support import document
 from tests.support.document import Example
 from tests.support.terminal import Terminal, in_namespaces, terminal_in
 
 GUIDE = "docs/production.md"
+
+FIRST_MACHINES = {"node1": "10.0.0.1", "node2": "10.0.0.2", "node3": "10.0.0.3"}
+FIRST_HOSTS = list(FIRST_MACHINES.values())
 
 ALIAS = "kv.example.com"
 
@@ -29,6 +40,7 @@ class Operator:
 
     def __init__(self, terminal: Terminal) -> None:
         self.terminal = terminal
+        self.applications = Applications(terminal, self.run)
         self.unread = [each for each in document.examples(GUIDE) if each.block.mark != "systemd"]
         self.run("for n in 1 2 3 4 7 8; do ip address add 10.0.0.$n/32 dev lo; done")
 
@@ -59,13 +71,32 @@ class Operator:
             else:
                 for file in re.split(", | and ", told["files"]):
                     shutil.copy(source / file, machine)
+        if "copy servers into each" in printed:
+            self.run("cp prod/client/servers shop-client")
 
     def machine(self, host: str) -> Path:
         return self.terminal.folder / host
 
-    def start(self, *hosts: str) -> None:
+    def start(self, *hosts: str, source: str = ".") -> None:
+        """``source``: the folder with the code. ``twistd`` imports from its working directory."""
         for host in hosts:
-            self.run(f"(twistd -n minicloud --config {host}/node.yaml >> {host}.log 2>&1 & echo $! > {host}.pid)")
+            node = f'cd {source} && exec twistd -n minicloud --config "$OLDPWD/{host}/node.yaml"'
+            self.run(f"( ({node}) >> {host}.log 2>&1 & echo $! > {host}.pid)")
+
+    def restart_one_at_a_time(self, hosts: list[str], check: str = "cloudctl status --check") -> None:
+        for host in hosts:
+            self.stop(host)
+            self.start(host)
+            self.wait_for(hosts, check)
+
+    @contextmanager
+    def until_reloaded(self, hosts: list[str], *files: str) -> Iterator[None]:
+        """After the block, wait until each node has logged that it has reloaded these files."""
+        sizes = {host: self.machine(f"{host}.log").stat().st_size for host in hosts}
+        yield
+        for host, size in sizes.items():
+            for file in files:
+                self.run(f"until tail -c +{size} {host}.log | grep -q 'reloaded .*/{file}'; do sleep 0.2; done")
 
     def stop(self, host: str, signal: str = "TERM") -> None:
         self.run(f"kill -{signal} $(cat {host}.pid)\nwhile kill -0 $(cat {host}.pid) 2> /dev/null; do sleep 0.1; done")
@@ -91,6 +122,7 @@ class Operator:
         for host in hosts:
             config = yaml.safe_load((self.machine(host) / "node.yaml").read_text())
             assert sorted(config["join_url"]) == [f"https://{each}:9001" for each in sorted(hosts) if each != host]
+        self.applications.check(key)
 
 
 def command_in(crontab: str) -> str:
@@ -98,13 +130,24 @@ def command_in(crontab: str) -> str:
     return crontab.partition("/opt/minicloud/bin/")[2].replace("\\%", "%")
 
 
-def set_up(operator: Operator) -> str:
-    """Start the cluster, and connect to it. Return the command for the nightly backup."""
-    hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+def start_last_release_and_upgrade(operator: Operator) -> None:
+    release = list(RELEASES)[-1]
+    try:
+        unpack(release, operator.terminal.folder / "last-release")
+    except NoHistory as error:
+        pytest.skip(str(error))
     operator.copy_as_told(operator.follow("init prod --node"))
-    operator.start(*hosts)
+    operator.start(*FIRST_HOSTS, source="last-release")
     operator.run('export MINICLOUD_CLIENT="$PWD/prod/client"')
-    operator.wait_for(hosts)
+    operator.wait_for(FIRST_HOSTS)
+    assert f'"version":"{release}.' in operator.run(f"curl -sS {CURL_OPTIONS} https://10.0.0.1:9001/raft/status")
+    operator.applications.install()
+    operator.restart_one_at_a_time(FIRST_HOSTS)
+    operator.applications.check("upgraded")
+
+
+def set_up(operator: Operator) -> str:
+    """Connect to the cluster. Return the command for the nightly backup."""
     assert "blue" in operator.follow("cloudctl put color blue").partition("color: created")[2]
     operator.follow("token create backup")
     assert "may not" in operator.terminal.paste("cloudctl --client backup-client put color red")
@@ -125,6 +168,38 @@ def set_up(operator: Operator) -> str:
     # On a slow machine, the lock could otherwise expire before the backup, or after it.
     operator.run("cloudctl delete nightly")
     return back_up
+
+
+def replace_tokens(operator: Operator) -> None:
+    """Replace that of the applications, and then the administrator's."""
+    section = document.prose("docs/security.md").partition("# Replace a token\n")[2].partition("\n#")[0]
+    create, revoke = re.findall(r"`(cloudctl token [^`]+)`", section)
+    operator.run(f"{create}\n{revoke}")
+    operator.applications.check("new-token")
+
+    operator.run('python -c "import secrets; print(secrets.token_hex(32))" > new-token')
+    with operator.until_reloaded(FIRST_HOSTS, "token"):
+        operator.run("tee -a 10.0.0.?/token < new-token")
+    with operator.until_reloaded(FIRST_HOSTS, "token"):
+        operator.run("tee prod/client/token prod/node?/token 10.0.0.?/token < new-token")
+    operator.applications.check("new-administrator")
+
+
+def change_ca(operator: Operator) -> None:
+    """Follow "Change the CA" in ``docs/operations.md``."""
+    operator.run("cloudctl init new " + " ".join(f"--node {name}={host}" for name, host in FIRST_MACHINES.items()))
+    trusted = "10.0.0.?/ca.pem *-client/ca.pem prod/client/ca.pem"
+    with operator.until_reloaded(FIRST_HOSTS, "ca.pem"):
+        operator.run(f"tee -a {trusted} < new/client/ca.pem")
+    with operator.until_reloaded(FIRST_HOSTS, "https.pem", "peer.pem"):
+        for name, host in FIRST_MACHINES.items():
+            operator.run(f"cp new/{name}/https*.pem new/{name}/peer*.pem {host}")
+    with operator.until_reloaded(FIRST_HOSTS, "ca.pem"):
+        operator.run(f"tee {trusted} < new/client/ca.pem")
+    operator.run("(cd new && cp --parents */*.pem ../prod)\nrm -r new")
+    operator.restart_one_at_a_time(FIRST_HOSTS)  # Only a new connection meets the new certificates.
+    operator.applications.check("new-ca")
+    operator.applications.wait_for_renewal()
 
 
 def change(operator: Operator) -> list[str]:
@@ -150,12 +225,9 @@ def change(operator: Operator) -> list[str]:
     operator.check_change(hosts, "replaced")
 
     operator.copy_as_told(operator.follow(f"--renew --alias {ALIAS}"))
-    check = operator.read("status --check").block.text
-    for host in hosts:
-        operator.stop(host)
-        operator.start(host)
-        operator.wait_for(hosts, check)
+    operator.restart_one_at_a_time(hosts, operator.read("status --check").block.text)
     operator.write_through_each(hosts, "aliased", ALIAS)
+    operator.applications.check("aliased")
 
     operator.follow("cloudctl remove node4")
     operator.stop("10.0.0.4")
@@ -163,12 +235,22 @@ def change(operator: Operator) -> list[str]:
     operator.copy_as_told(operator.follow("--remove node4"))
     operator.check_change(hosts, "removed")
 
-    before = {host: operator.machine(f"{host}.log").read_text().count("reloaded") for host in hosts}
-    operator.copy_as_told(operator.follow("--renew"))
-    for host in hosts:
-        operator.run(f"until [ $(grep -c reloaded {host}.log) -ge {before[host] + 2} ]; do sleep 0.2; done")
+    with operator.until_reloaded(hosts, "https.pem", "peer.pem"):
+        operator.copy_as_told(operator.follow("--renew"))
     operator.write_through_each(hosts, "renewed", ALIAS)
+    operator.applications.check("renewed")
     return hosts
+
+
+def restore(operator: Operator) -> None:
+    applications = operator.applications
+    applications.check("not-in-backup")
+    operator.run("cloudctl restore minicloud-Mon.ndjson --yes")
+    for name in ("run", "watch", "mirror"):
+        applications.wait_for_value(name, "renewed")
+    assert "The lock was lost" in applications.wait_for_end("lock")
+    applications.start("lock")
+    applications.check("restored")
 
 
 def rebuild(operator: Operator, back_up: str) -> None:
@@ -181,30 +263,38 @@ def rebuild(operator: Operator, back_up: str) -> None:
         assert operator.run(f"cat {host}/secret") != old_secret
     operator.start(*hosts)
     operator.wait_for(hosts)
+    assert "token" in operator.applications.wait_for_end("watch")
     restored = operator.run(operator.read("restore minicloud-Mon.ndjson --all").block.text.strip() + " --yes")
-    assert "These tokens work again: ann, backup." in restored
+    assert "These tokens work again: ann, backup, shop-2." in restored
+    assert "The lock was lost" in operator.applications.wait_for_end("lock")
+    operator.applications.start("watch", "lock")
+    operator.applications.check("rebuilt")
     operator.run(back_up)
     operator.write_through_each(hosts, "rebuilt", ALIAS)
     keys = ["added", "aliased", "color", "moved", "rebuilt", "removed", "renewed", "replaced"]
-    assert operator.run("cloudctl list -o plain 2> /dev/null").split() == keys
+    assert operator.run("cloudctl list -o plain 2> /dev/null").split() == sorted([*keys, *KEYS, "shop/lock"])
     operator.run("cloudctl put color typo\ncloudctl undo color --yes")
     assert operator.run("cloudctl get color").strip() == "blue"
 
 
 @pytest.mark.thorough
-def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys(tmp_path: Path) -> None:
+def test_a_cluster_goes_through_every_recipe_of_the_guide_and_keeps_its_keys_and_programs(tmp_path: Path) -> None:
     if not in_namespaces():
         pytest.skip("this system has no network namespaces (unshare)")
     assert {each.block.mark for each in document.examples(GUIDE)} == {"", "systemd", "production"}
     with terminal_in(tmp_path) as terminal:
         operator = Operator(terminal)
+        start_last_release_and_upgrade(operator)
         back_up = set_up(operator)
+        replace_tokens(operator)
+        change_ca(operator)
         hosts = change(operator)
 
         operator.run(back_up)
         (backup,) = tmp_path.glob("minicloud-*.ndjson")
-        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7
+        assert json.loads(backup.read_text().splitlines()[0])["keys"] == 7 + len(KEYS) + 1, "the operator's keys, the applications', and the lock"
         backup.rename(tmp_path / "minicloud-Mon.ndjson")
+        restore(operator)
         for host in hosts:
             operator.stop(host, "KILL")
         operator.run("rm -r 10.0.0.?")
